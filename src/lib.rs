@@ -91,13 +91,16 @@
     )
 )]
 
+pub mod budget;
 pub mod classify;
 pub mod context;
 pub mod error;
+mod frequency;
 mod keyed;
 mod name;
 mod ratio;
 mod ready;
+pub mod replay;
 mod rng;
 mod runtime;
 mod sync;
@@ -140,6 +143,7 @@ pub mod trace;
 pub use classify::{Classify, Failure, Outcome, Pushback};
 pub use context::{Attempt, Deadline, Priority};
 pub use error::{ConfigError, Error, Executed, Kind, Rejection, StackError};
+pub use frequency::Rate;
 pub use name::Name;
 pub use ratio::Ratio;
 pub use rng::Rng;

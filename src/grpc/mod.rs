@@ -223,7 +223,6 @@ mod idempotency;
 mod presets;
 mod protobuf;
 mod pushback;
-#[cfg(feature = "retry")]
 mod replay;
 mod respond;
 #[cfg(feature = "breaker")]
@@ -241,7 +240,6 @@ pub use cover::{CoverStream, CoveredStream};
 #[cfg(feature = "idempotency")]
 pub use idempotency::ResultPolicy;
 pub use pushback::pushback;
-#[cfg(feature = "retry")]
 pub use replay::IdempotentMethods;
 pub use respond::RespondLayer;
 #[cfg(feature = "breaker")]

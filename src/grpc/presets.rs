@@ -34,7 +34,6 @@ use super::AtTrailers;
 use super::ByCode;
 #[cfg(feature = "deadline")]
 use super::CoverStream;
-#[cfg(feature = "retry")]
 use super::IdempotentMethods;
 #[cfg(feature = "idempotency")]
 use super::ResultPolicy;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::error::ConfigError;
 use crate::http::SafeMethods;
-use crate::retry::Replay;
+use crate::replay::Replay;
 
 /// Retries the listed methods. Calls to all other methods are retried only if they did not run.
 ///

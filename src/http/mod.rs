@@ -319,7 +319,6 @@ mod idempotency;
 mod presets;
 #[cfg(feature = "rate")]
 mod rate;
-#[cfg(feature = "retry")]
 mod replay;
 mod request_context;
 #[cfg(feature = "reqwest")]
@@ -344,7 +343,6 @@ pub(crate) use idempotency::Judge;
 pub use idempotency::{KeyHeader, PostAndPatch, ReadBody, RecordResponse, ResultPolicy, Verdict};
 #[cfg(feature = "rate")]
 pub use rate::{ForwardedFor, RateLimitFields};
-#[cfg(feature = "retry")]
 pub use replay::SafeMethods;
 #[expect(deprecated, reason = "the old name keeps working")]
 pub use request_context::Extensions;

@@ -21,9 +21,7 @@ use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 
 #[cfg(feature = "deadline")]
 use super::CoverBody;
-#[cfg(feature = "retry")]
-use super::SafeMethods;
-use super::{ByStatus, RequestContext};
+use super::{ByStatus, RequestContext, SafeMethods};
 #[cfg(feature = "idempotency")]
 use super::{KeyHeader, PostAndPatch, RecordResponse};
 

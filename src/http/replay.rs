@@ -2,7 +2,7 @@
 
 use http::header::HeaderName;
 
-use crate::retry::Replay;
+use crate::replay::Replay;
 
 use super::body::RecordingRef;
 
@@ -18,6 +18,9 @@ use super::body::RecordingRef;
 /// PUT is lost, its retry can overwrite the later write of another client.
 ///
 /// The callee must support the `Idempotency-Key` header. This is not checked.
+///
+/// Only safe methods are hedged. With an `Idempotency-Key`, the hedge would get a 409 while the
+/// first attempt runs. The slower of two PUTs could overwrite the caller's next write.
 ///
 /// A request is copied by cloning it. This works as is for a body that is `Clone`, such as
 /// `Full<Bytes>`. [`ReplayBody`](super::ReplayBody) records a streamed body. A request with a body
@@ -51,6 +54,10 @@ impl<B: Clone> Replay<http::Request<B>> for SafeMethods {
                 .headers()
                 .get(IDEMPOTENCY_KEY)
                 .is_some_and(|key| !key.is_empty())
+    }
+
+    fn is_safe_in_parallel(&self, request: &http::Request<B>) -> bool {
+        request.method().is_safe()
     }
 
     fn is_intact(&self, copy: &http::Request<B>) -> bool {

@@ -141,7 +141,8 @@ mod policy_tests;
 mod report;
 mod service;
 
-pub use config::{Rate, RateConfig};
+pub use crate::frequency::Rate;
+pub use config::RateConfig;
 pub use future::ResponseFuture;
 pub use key::{Cost, FindKey, OneUnit, RateKey, Unkeyed};
 pub use layer::{RateHandle, RateLayer, RateSnapshot};

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use crate::time;
 
-use super::config::{LIMITS_MAX, Rate, RateConfig};
+use super::Rate;
+use super::config::{LIMITS_MAX, RateConfig};
 
 /// The arrival times of one key, one for each limit, in nanoseconds since the layer was made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

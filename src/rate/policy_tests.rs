@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::Rng;
 
-use super::config::{Rate, RateConfig};
 use super::policy::{Admission, Arrivals, Limits, Payment};
+use super::{Rate, RateConfig};
 
 const SECOND: u64 = 1_000_000_000;
 const NEVER: u64 = u64::MAX;

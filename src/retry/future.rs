@@ -11,6 +11,7 @@ use tower::Service;
 use crate::classify::{Classify, Failure, Outcome};
 use crate::context::{CallContext, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::replay::Replay;
 use crate::sync::ShardedRef;
 use crate::telemetry::{End, Tally};
 use crate::time;
@@ -19,7 +20,7 @@ use crate::timer::Timer;
 use super::Stop;
 use super::layer::Shared;
 use super::policy::{ReplaySafety, RetryDecision};
-use super::service::{Replay, RetryGuard, copy};
+use super::service::{RetryGuard, copy};
 
 /// The result of one attempt.
 type AttemptResult<S, Req> = Result<<S as Service<Req>>::Response, <S as Service<Req>>::Error>;

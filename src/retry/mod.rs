@@ -184,20 +184,24 @@
 //! - When the layer wraps a service, it keeps a copy of it. Each retry calls a clone of this copy.
 
 mod backoff;
-pub mod budget;
 mod config;
 mod counters;
 mod future;
 mod layer;
+#[cfg(all(test, mainstay_loom))]
+mod loom_tests;
 mod policy;
 mod service;
 
-pub use budget::{
-    Budget, ConcurrencyBudget, ConcurrencyConfig, Receipt, ThrottleBudget, ThrottleConfig,
-    TokenBudget, TokenConfig, Unlimited, WindowedBudget, WindowedConfig,
+#[expect(deprecated, reason = "the old name keeps working")]
+pub use crate::budget::ThrottleConfig;
+pub use crate::budget::{
+    self, Budget, ConcurrencyBudget, ConcurrencyConfig, Receipt, ThrottleBudget,
+    ThrottleBudgetConfig, TokenBudget, TokenConfig, Unlimited, WindowedBudget, WindowedConfig,
 };
+pub use crate::replay::{ByClone, Replay};
 pub use config::{Jitter, Nested, RetryConfig};
 pub use counters::{RetrySnapshot, Stop};
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};
-pub use service::{ByClone, Replay, Retry};
+pub use service::Retry;

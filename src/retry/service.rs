@@ -9,6 +9,7 @@ use tower::Service;
 use crate::classify::{ByError, Classify, Failure, Outcome};
 use crate::context::{Ambient, Attempt, CallContext, Deadline, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::replay::{ByClone, Replay};
 use crate::sync::{ShardedArc, ShardedRef};
 use crate::telemetry::{End, Metered, Start, Tally};
 use crate::time::{self, Instant};
@@ -149,44 +150,6 @@ pub(super) fn copy<Req>(request: &Req, attempt: Attempt, replay: &impl Replay<Re
 /// Returns false for an outer layer with a single attempt: it never retries.
 fn can_retry(outer: Attempt) -> bool {
     outer.max() > 1
-}
-
-/// Copies requests for retries, and decides whether a retry is safe.
-///
-/// No copy is made for the last attempt. With a maximum of one attempt, no copy is made at all.
-pub trait Replay<Req> {
-    /// Returns a copy to send again, or `None` if the request cannot be copied.
-    fn copy(&self, request: &Req) -> Option<Req>;
-
-    /// Returns true if running the request twice has the same effect as running it once.
-    ///
-    /// An unsafe request is retried only if the failure shows that it did not run
-    /// ([`Executed::No`](crate::Executed::No)).
-    fn is_safe(&self, request: &Req) -> bool;
-
-    /// Returns true if `copy` can still be sent. Called after the previous attempt failed, and
-    /// again before the copy is sent.
-    ///
-    /// A body that is recorded while it streams may have outgrown its buffer by then.
-    fn is_intact(&self, _copy: &Req) -> bool {
-        true
-    }
-}
-
-/// The default rule: clones every request and treats every retry as safe.
-///
-/// If some requests must not run twice, write your own rule. For HTTP, use `http::SafeMethods`.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ByClone;
-
-impl<Req: Clone> Replay<Req> for ByClone {
-    fn copy(&self, request: &Req) -> Option<Req> {
-        Some(request.clone())
-    }
-
-    fn is_safe(&self, _request: &Req) -> bool {
-        true
-    }
 }
 
 /// Reports the end of a call once, to the counters and to the budget. If dropped earlier, the call

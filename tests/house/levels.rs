@@ -14,13 +14,16 @@ pub(crate) enum Level {
 
 /// Every module at the root of the crate.
 pub(crate) const LEVELS: &[(&str, Level)] = &[
+    ("budget", Level::Core),
     ("classify", Level::Core),
     ("context", Level::Core),
     ("error", Level::Core),
+    ("frequency", Level::Core),
     ("keyed", Level::Core),
     ("name", Level::Core),
     ("ratio", Level::Core),
     ("ready", Level::Core),
+    ("replay", Level::Core),
     ("rng", Level::Core),
     ("runtime", Level::Core),
     ("settings", Level::Core),

@@ -10,7 +10,7 @@ use mainstay::http::BodyTimeoutConfig;
 use mainstay::idempotency::{IdempotencyConfig, MemoryStoreConfig};
 use mainstay::rate::RateConfig;
 use mainstay::retry::{
-    ConcurrencyConfig, RetryConfig, ThrottleConfig, TokenConfig, WindowedConfig,
+    ConcurrencyConfig, RetryConfig, ThrottleBudgetConfig, TokenConfig, WindowedConfig,
 };
 use mainstay::timeout::TimeoutConfig;
 use mainstay::trace::TraceConfig;
@@ -49,7 +49,7 @@ fn the_sample_has_every_setting_with_its_default() {
     sample.check::<WindowedConfig>("windowed_budget");
     sample.check::<TokenConfig>("token_budget");
     sample.check::<ConcurrencyConfig>("concurrency_budget");
-    sample.check::<ThrottleConfig>("throttle_budget");
+    sample.check::<ThrottleBudgetConfig>("throttle_budget");
     sample.check::<BreakerConfig>("breaker");
     sample.check::<RateConfig>("rate");
     sample.check::<BulkheadConfig>("bulkhead");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay::Ratio;
 use mainstay::retry::{
-    ConcurrencyConfig, Jitter, Nested, RetryConfig, RetryLayer, ThrottleConfig, TokenConfig,
+    ConcurrencyConfig, Jitter, Nested, RetryConfig, RetryLayer, ThrottleBudgetConfig, TokenConfig,
     WindowedConfig,
 };
 use serde::Serialize;
@@ -23,7 +23,7 @@ fn settings_round_trip_and_unknown_fields_are_rejected() {
     there_and_back(RetryConfig::default().attempts(7).nested(Nested::Retry));
     there_and_back(WindowedConfig::default().floor(7).ratio(ratio));
     there_and_back(TokenConfig::default().cost(7));
-    there_and_back(ThrottleConfig::default().token_ratio(ratio));
+    there_and_back(ThrottleBudgetConfig::default().token_ratio(ratio));
     there_and_back(ConcurrencyConfig::default().minimum(7));
     let file = r#"{"jitter": "decorrelated", "nested": "pass_through"}"#;
     let config: RetryConfig = serde_json::from_str(file).unwrap();

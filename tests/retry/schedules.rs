@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use mainstay::retry::{
-    Budget, ConcurrencyBudget, ConcurrencyConfig, Receipt, ThrottleBudget, ThrottleConfig,
+    Budget, ConcurrencyBudget, ConcurrencyConfig, Receipt, ThrottleBudget, ThrottleBudgetConfig,
     TokenBudget, TokenConfig,
 };
 use mainstay::{Failure, Outcome, Ratio, Rng};
@@ -168,7 +168,7 @@ fn token_budget_matches_its_model() {
 #[test]
 fn throttle_budget_matches_its_model() {
     for seed in seeds(SCHEDULES) {
-        let config = ThrottleConfig::default().token_ratio(Ratio::percent(10).unwrap());
+        let config = ThrottleBudgetConfig::default().token_ratio(Ratio::percent(10).unwrap());
         let budget = ThrottleBudget::new(config.tokens_max(6)).unwrap();
         schedule(seed, &budget, &mut Throttle { left: 60, most: 60 });
     }

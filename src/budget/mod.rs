@@ -1,4 +1,4 @@
-//! Budgets that limit retries.
+//! Budgets that limit retries and hedges.
 //!
 //! Retries add load when the service can bear it least. With `n` attempts, a service that fails
 //! every call receives `n` times the load, and the retries alone can keep it down after the cause
@@ -31,9 +31,13 @@ use crate::classify::{Failure, Outcome};
 use crate::time::Instant;
 
 pub use concurrency::{ConcurrencyBudget, ConcurrencyConfig};
-pub use throttle::{ThrottleBudget, ThrottleConfig};
+pub use throttle::{ThrottleBudget, ThrottleBudgetConfig};
 pub use token::{TokenBudget, TokenConfig};
 pub use windowed::{WindowedBudget, WindowedConfig};
+
+/// Former name of [`ThrottleBudgetConfig`].
+#[deprecated(since = "0.2.0", note = "renamed to `ThrottleBudgetConfig`")]
+pub type ThrottleConfig = ThrottleBudgetConfig;
 
 /// Decides which extra attempts are allowed. Every attempt after the first of a call is an extra
 /// one: a retry, or a hedge.

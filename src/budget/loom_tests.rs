@@ -7,9 +7,6 @@ use loom::thread;
 
 use crate::classify::Outcome;
 use crate::ratio::Ratio;
-use crate::retry::Stop;
-use crate::retry::counters::RetryCounters;
-use crate::telemetry::Scope;
 use crate::time;
 
 use super::bucket::TokenBucket;
@@ -111,16 +108,4 @@ fn loom_concurrent_calls_are_all_counted() {
             assert_eq!(entered.total(), 4);
         });
     }
-}
-
-#[test]
-fn loom_concurrent_counts_are_not_lost() {
-    loom::model(|| {
-        let counters = Arc::new(RetryCounters::new(Scope::new("retry", "test".into())));
-        let twin = Arc::clone(&counters);
-        let other = thread::spawn(move || twin.stopped(Stop::Budget));
-        counters.stopped(Stop::Budget);
-        other.join().unwrap();
-        assert_eq!(counters.snapshot().stops(Stop::Budget), 2);
-    });
 }

@@ -21,7 +21,7 @@ use super::{Budget, Receipt};
 #[derive(Debug)]
 pub struct ThrottleBudget {
     millionths: TokenBucket,
-    config: ThrottleConfig,
+    config: ThrottleBudgetConfig,
 }
 
 /// Settings of a [`ThrottleBudget`].
@@ -29,12 +29,12 @@ pub struct ThrottleBudget {
 #[must_use]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
-pub struct ThrottleConfig {
+pub struct ThrottleBudgetConfig {
     tokens_max: u32,
     token_ratio: Ratio,
 }
 
-impl Default for ThrottleConfig {
+impl Default for ThrottleBudgetConfig {
     fn default() -> Self {
         Self {
             tokens_max: 10,
@@ -43,7 +43,7 @@ impl Default for ThrottleConfig {
     }
 }
 
-impl ThrottleConfig {
+impl ThrottleBudgetConfig {
     /// The maximum number of tokens, and the number at the start. Default: 10. Range: 1 to 1000.
     pub const fn tokens_max(mut self, tokens_max: u32) -> Self {
         self.tokens_max = tokens_max;
@@ -82,12 +82,12 @@ impl ThrottleBudget {
     ///
     /// # Errors
     /// If a setting is out of range.
-    pub fn new(config: ThrottleConfig) -> Result<Self, ConfigError> {
+    pub fn new(config: ThrottleBudgetConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         Ok(Self::full(config))
     }
 
-    fn full(config: ThrottleConfig) -> Self {
+    fn full(config: ThrottleBudgetConfig) -> Self {
         Self {
             millionths: TokenBucket::full(TOKEN.saturating_mul(config.tokens_max.into())),
             config,
@@ -107,7 +107,7 @@ impl ThrottleBudget {
 
 impl Default for ThrottleBudget {
     fn default() -> Self {
-        Self::full(ThrottleConfig::default())
+        Self::full(ThrottleBudgetConfig::default())
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn settings_out_of_range_are_rejected_by_name() {
-        let config = ThrottleConfig::default();
+        let config = ThrottleBudgetConfig::default();
         let field = |config| ThrottleBudget::new(config).unwrap_err().field();
         assert_eq!(field(config.clone().tokens_max(0)), "tokens_max");
         assert_eq!(field(config.clone().tokens_max(1001)), "tokens_max");

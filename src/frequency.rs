@@ -1,0 +1,121 @@
+//! A number of units in a time, for rate limits and quotas.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::error::ConfigError;
+
+/// A number of units in a time, such as 10 a second.
+///
+/// ```
+/// use mainstay::Rate;
+///
+/// let rate = Rate::per_minute(600).burst(20); // 10 a second on average, and at most 20 at once
+/// assert_eq!(rate.to_string(), "600 per 60s");
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+pub struct Rate {
+    pub(crate) count: u32,
+    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
+    pub(crate) period: Duration,
+    #[cfg_attr(
+        feature = "serde",
+        serde(default, skip_serializing_if = "Option::is_none")
+    )]
+    burst: Option<u32>,
+}
+
+/// The longest time in which a used-up limit fills again. Sums of instants then stay in range.
+const LONGEST_REFILL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+impl Rate {
+    /// Allows `count` units in `period`. Range: at least 1, and a period above zero.
+    pub const fn new(count: u32, period: Duration) -> Self {
+        Self {
+            count,
+            period,
+            burst: None,
+        }
+    }
+
+    /// Allows `count` units a second.
+    pub const fn per_second(count: u32) -> Self {
+        Self::new(count, Duration::from_secs(1))
+    }
+
+    /// Allows `count` units a minute.
+    pub const fn per_minute(count: u32) -> Self {
+        Self::new(count, Duration::from_secs(60))
+    }
+
+    /// Allows `count` units an hour.
+    pub const fn per_hour(count: u32) -> Self {
+        Self::new(count, Duration::from_secs(3600))
+    }
+
+    /// Allows `count` units a day.
+    pub const fn per_day(count: u32) -> Self {
+        Self::new(count, Duration::from_secs(24 * 3600))
+    }
+
+    /// The most units that can pass at once, after a pause. Default: the count. Range: at least 1.
+    ///
+    /// In any time `t`, at most the burst and the units of `t` pass. So after a pause, up to twice
+    /// the count can pass within one period. With a burst of 1, requests pass one by one.
+    pub const fn burst(mut self, burst: u32) -> Self {
+        self.burst = Some(burst);
+        self
+    }
+
+    /// Returns the most units that can pass at once.
+    pub(crate) fn units(&self) -> u32 {
+        self.burst.unwrap_or(self.count)
+    }
+
+    /// Returns the time for one unit, in nanoseconds. Rounded up, so that the limit is never
+    /// exceeded.
+    pub(crate) fn interval(&self) -> u64 {
+        let interval = self
+            .period
+            .as_nanos()
+            .div_ceil(u128::from(self.count.max(1)));
+        u64::try_from(interval).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the time in which all [`units`](Self::units) come back, in whole seconds, rounded
+    /// up.
+    pub(crate) fn window(&self) -> u64 {
+        let nanos = self.period.as_nanos().saturating_mul(self.units().into());
+        let second = u128::from(self.count.max(1)).saturating_mul(1_000_000_000);
+        u64::try_from(nanos.div_ceil(second)).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        if self.count == 0 {
+            return Err(ConfigError::new("count", 0, "at least 1"));
+        }
+        if self.period.is_zero() {
+            return Err(ConfigError::duration("period", self.period, "above zero"));
+        }
+        if self.burst == Some(0) {
+            return Err(ConfigError::new("burst", 0, "at least 1"));
+        }
+        if u128::from(self.interval()).saturating_mul(self.units().into())
+            > LONGEST_REFILL.as_nanos()
+        {
+            let allowed = "short enough for the burst to come back within ten years";
+            return Err(ConfigError::duration("period", self.period, allowed));
+        }
+        Ok(())
+    }
+}
+
+/// For example `10 per 1s`.
+impl fmt::Display for Rate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} per {:?}", self.count, self.period)
+    }
+}

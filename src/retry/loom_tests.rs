@@ -1,0 +1,21 @@
+//! Tests every interleaving of two threads on the counters.
+
+use loom::sync::Arc;
+use loom::thread;
+
+use crate::telemetry::Scope;
+
+use super::Stop;
+use super::counters::RetryCounters;
+
+#[test]
+fn loom_concurrent_counts_are_not_lost() {
+    loom::model(|| {
+        let counters = Arc::new(RetryCounters::new(Scope::new("retry", "test".into())));
+        let twin = Arc::clone(&counters);
+        let other = thread::spawn(move || twin.stopped(Stop::Budget));
+        counters.stopped(Stop::Budget);
+        other.join().unwrap();
+        assert_eq!(counters.snapshot().stops(Stop::Budget), 2);
+    });
+}
