@@ -264,6 +264,8 @@ mod tests {
             Kind::QueueTimeout,
             Kind::RateLimited,
             Kind::CostTooHigh,
+            Kind::QuotaExhausted,
+            Kind::Throttled,
             Kind::NotReady,
         ] {
             assert_eq!(of(kind, Executed::No), Outcome::Ignored, "{kind:?}");

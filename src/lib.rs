@@ -6,8 +6,11 @@
 //! | [`timeout`] | ends a call after a limit, or at the caller's deadline |
 //! | [`retry`] | retries transient failures, within a budget and the deadline |
 //! | [`breaker`] | stops calls to a dependency that keeps failing, and probes it until it works again |
-//! | [`bulkhead`] | limits concurrent calls, with an optional queue |
+//! | [`bulkhead`] | limits concurrent calls to a fixed or an adaptive number, with an optional queue |
 //! | [`rate`] | limits the rate of calls, for each client |
+//! | [`quota`] | keeps a client within the limits of a service, in requests and tokens |
+//! | [`hedge`] | sends a second request if the first one is unusually slow |
+//! | [`throttle`] | rejects a share of the calls to an overloaded service |
 //! | [`trace`] | propagates the W3C trace context |
 //! | [`deadline`] | propagates the remaining time |
 //! | `idempotency` | runs a request once and replays its response to duplicates; feature `idempotency` |
@@ -15,7 +18,7 @@
 //! | [`http`] | statuses, methods, `Retry-After` and bodies for all layers; responses for rejections |
 //! | `grpc` | the same for gRPC; feature `grpc` |
 //! | [`transport`] | classifies the errors of HTTP clients: never sent, caller's mistake, or failure |
-//! | [`error`], [`classify`], [`context`], [`telemetry`] | shared by all layers |
+//! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
 //! | `status` | health checks and a status page for axum; feature `status` |
 //! | `test_util` | a test kit for your own layers; feature `test-util` |
 //!
@@ -98,6 +101,7 @@ pub mod error;
 mod frequency;
 mod keyed;
 mod name;
+mod quantile;
 mod ratio;
 mod ready;
 pub mod replay;
@@ -119,10 +123,14 @@ pub mod coordination;
 pub mod deadline;
 #[cfg(feature = "grpc")]
 pub mod grpc;
+#[cfg(feature = "hedge")]
+pub mod hedge;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "idempotency")]
 pub mod idempotency;
+#[cfg(feature = "quota")]
+pub mod quota;
 #[cfg(feature = "rate")]
 pub mod rate;
 #[cfg(feature = "retry")]
@@ -135,6 +143,8 @@ pub mod stack;
 pub mod status;
 #[cfg(feature = "test-util")]
 pub mod test_util;
+#[cfg(feature = "throttle")]
+pub mod throttle;
 #[cfg(feature = "timeout")]
 pub mod timeout;
 #[cfg(feature = "trace")]

@@ -44,6 +44,11 @@ impl Rng {
         }
     }
 
+    /// Returns a uniformly distributed number that is at least 0 and below 1.
+    pub(crate) fn fraction(&self) -> f64 {
+        f64::from((self.bits() >> 32) as u32) / 2_f64.powi(32)
+    }
+
     /// Returns a uniformly distributed duration from `range`, exact to the nanosecond. Returns the
     /// start of an empty range.
     ///

@@ -8,6 +8,7 @@ use std::time::Duration;
 use pin_project::pin_project;
 
 use crate::classify::{Classify, Failure, Outcome};
+use crate::context::is_superseded;
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::name::Name;
 use crate::sync::ShardedRef;
@@ -106,11 +107,7 @@ where
                     Ok(response) => call.settle.is_settled(response, outcome),
                     Err(_) => true,
                 };
-                let end = match classified {
-                    Outcome::Failure(_) => End::Error,
-                    Outcome::Success | Outcome::Ignored => End::of(&result),
-                };
-                admitted.responded(end, now);
+                admitted.responded(End::classified(&result, classified), now);
                 let unsettled = if is_settled {
                     match outcome {
                         Outcome::Ignored if ended_by_deadline(&result) => admitted.cancelled(now),
@@ -328,6 +325,8 @@ impl Drop for AdmittedCall {
         }
         if self.is_running {
             self.settle(Outcome::Failure(Failure::transient()), time::now());
+        } else if is_superseded() {
+            self.settle(Outcome::Ignored, time::now());
         } else {
             self.cancelled(time::now());
         }

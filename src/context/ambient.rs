@@ -14,6 +14,7 @@ thread_local! {
     static DEADLINE: Cell<Option<Deadline>> = const { Cell::new(None) };
     static ATTEMPT: Cell<Option<Attempt>> = const { Cell::new(None) };
     static PRIORITY: Cell<Option<Priority>> = const { Cell::new(None) };
+    static SUPERSEDED: Cell<Option<Superseded>> = const { Cell::new(None) };
 }
 
 /// Finds the deadline, the attempt and the priority of a request.
@@ -74,6 +75,20 @@ pub(crate) fn enter_deadline(deadline: Deadline) -> Option<Entered<Deadline>> {
     (deadline != Deadline::NEVER).then(|| Entered::deadline(deadline))
 }
 
+/// The mark of an attempt that is dropped because another attempt of its call was faster.
+#[derive(Clone, Copy)]
+pub(crate) struct Superseded;
+
+/// Marks the futures that are dropped before the guard as superseded.
+pub(crate) fn supersede() -> Entered<Superseded> {
+    Entered::new(Superseded)
+}
+
+/// Returns true while a superseded attempt is dropped. Its caller has not given up.
+pub(crate) fn is_superseded() -> bool {
+    SUPERSEDED.get().is_some()
+}
+
 /// A value that is current for a task, stored in a thread-local of its own type.
 pub(crate) trait CurrentValue: Sized + 'static {
     /// Calls `then` with the thread-local.
@@ -98,6 +113,12 @@ impl CurrentValue for Priority {
     #[inline]
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
         PRIORITY.with(then)
+    }
+}
+
+impl CurrentValue for Superseded {
+    fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
+        SUPERSEDED.with(then)
     }
 }
 

@@ -51,7 +51,9 @@ pub use trace::{
     Baggage, BaggageMember, InScope, SpanId, TraceContext, TraceFlags, TraceId, TraceState,
 };
 
-pub(crate) use ambient::{Carried, Carry, CurrentValue, Entered, enter_attempt, enter_deadline};
+pub(crate) use ambient::{
+    Carried, Carry, CurrentValue, Entered, enter_attempt, enter_deadline, is_superseded, supersede,
+};
 pub(crate) use trace::{
     Current, Extracted, ParentFound, StateFound, Swapped, TRACEPARENT, TRACESTATE, read_b3,
     remove_b3,

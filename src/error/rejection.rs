@@ -68,6 +68,10 @@ pub enum Kind {
     /// The lease ended while the leader ran the request. The request may have run in full, in part
     /// or not at all.
     LeadershipLost,
+    /// The quota that the called service grants is used up.
+    QuotaExhausted,
+    /// The called service is overloaded, so the client rejects a share of its own calls.
+    Throttled,
 }
 
 impl Kind {
@@ -101,6 +105,8 @@ impl Kind {
             Self::TermUnrecorded => "term_unrecorded",
             Self::NotLeader => "not_leader",
             Self::LeadershipLost => "leadership_lost",
+            Self::QuotaExhausted => "quota_exhausted",
+            Self::Throttled => "throttled",
         }
     }
 
@@ -139,6 +145,8 @@ impl Kind {
             Self::TermUnrecorded => "the term of the fencing token could not be recorded",
             Self::NotLeader => "this node is not the leader",
             Self::LeadershipLost => "the lease ended while the call ran",
+            Self::QuotaExhausted => "the quota of the service is used up",
+            Self::Throttled => "the service is overloaded, so the call was not sent",
         }
     }
 }

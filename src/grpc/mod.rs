@@ -223,6 +223,8 @@ mod idempotency;
 mod presets;
 mod protobuf;
 mod pushback;
+#[cfg(feature = "quota")]
+mod quota;
 mod replay;
 mod respond;
 #[cfg(feature = "breaker")]

@@ -12,6 +12,8 @@ use crate::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer, Format,
 };
 use crate::error::ConfigError;
+#[cfg(feature = "hedge")]
+use crate::hedge::{HedgeConfig, HedgeLayer};
 #[cfg(feature = "deadline")]
 use crate::http::CoverBody;
 #[cfg(feature = "bulkhead")]
@@ -22,10 +24,14 @@ use crate::http::{KeyHeader, RecordResponse};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyConfig, IdempotencyLayer, Unscoped};
 use crate::name::Name;
+#[cfg(feature = "quota")]
+use crate::quota::{NoTokens, QuotaConfig, QuotaLayer};
 #[cfg(feature = "rate")]
 use crate::rate::{NoReport, OneUnit, RateConfig, RateLayer, Unkeyed};
 #[cfg(feature = "retry")]
 use crate::retry::{RetryConfig, RetryLayer};
+#[cfg(feature = "throttle")]
+use crate::throttle::{ThrottleConfig, ThrottleLayer};
 #[cfg(feature = "timeout")]
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 
@@ -79,6 +85,55 @@ impl RetryLayer<ByCode, IdempotentMethods, RequestContext> {
             .classify(ByCode::default())
             .replay(IdempotentMethods::default())
             .context(context))
+    }
+}
+
+#[cfg(feature = "hedge")]
+impl HedgeLayer<ByCode, IdempotentMethods, RequestContext> {
+    /// Creates a hedge layer for gRPC. It hedges only the methods that you list with
+    /// [`replay`](Self::replay) and [`IdempotentMethods`]. The first response head without a
+    /// failure wins.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn grpc(
+        name: impl Into<Name>,
+        config: impl Into<HedgeConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(HedgeLayer::new(name, config)?
+            .classify(ByCode::default())
+            .replay(IdempotentMethods::default())
+            .context(RequestContext::default()))
+    }
+}
+
+#[cfg(feature = "throttle")]
+impl ThrottleLayer<ByCode> {
+    /// Creates a throttle that counts `RESOURCE_EXHAUSTED` as overload.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn grpc(
+        name: impl Into<Name>,
+        config: impl Into<ThrottleConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(ThrottleLayer::new(name, config)?.classify(ByCode::default().uncounted([])))
+    }
+}
+
+#[cfg(feature = "quota")]
+impl QuotaLayer<NoTokens, NoTokens, ByCode, RequestContext> {
+    /// Creates a quota that also waits for the pushback of a `RESOURCE_EXHAUSTED`.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn grpc(
+        name: impl Into<Name>,
+        config: impl Into<QuotaConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(QuotaLayer::new(name, config)?
+            .reports(ByCode::default())
+            .context(RequestContext::default()))
     }
 }
 

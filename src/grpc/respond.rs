@@ -24,7 +24,7 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// |---|---|
 /// | `Timeout`, `DeadlineExceeded` | `DEADLINE_EXCEEDED` (4) |
 /// | `BulkheadFull`, `QueueTimeout`, `RateLimited`, `BodyTooLarge` | `RESOURCE_EXHAUSTED` (8) |
-/// | `CircuitOpen`, `NotReady` | `UNAVAILABLE` (14) |
+/// | `CircuitOpen`, `NotReady`, `QuotaExhausted`, `Throttled` | `UNAVAILABLE` (14) |
 /// | `KeyMissing`, `KeyMalformed`, `ScopeMissing`, `KeyReused` | `INVALID_ARGUMENT` (3) |
 /// | `BodyFailed`, `TokenMissing`, `TokenMalformed`, `CostTooHigh` | `INVALID_ARGUMENT` (3) |
 /// | `BodyFailed`, if the body belongs to the response of another service | `UNAVAILABLE` (14) |
@@ -152,6 +152,8 @@ pub(super) fn default_code(rejection: &Rejection) -> Code {
             Code::ResourceExhausted
         }
         Kind::CircuitOpen
+        | Kind::QuotaExhausted
+        | Kind::Throttled
         | Kind::NotReady
         | Kind::StoreUnavailable
         | Kind::StoreFull
@@ -207,7 +209,9 @@ fn message(detail: &str, name: Option<&str>) -> String {
 mod tests {
     use super::*;
 
-    const KINDS: [(Kind, &str); 27] = [
+    const KINDS: [(Kind, &str); 29] = [
+        (Kind::QuotaExhausted, "14"),
+        (Kind::Throttled, "14"),
         (Kind::Timeout, "4"),
         (Kind::DeadlineExceeded, "4"),
         (Kind::BulkheadFull, "8"),

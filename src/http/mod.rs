@@ -317,6 +317,8 @@ mod hold;
 #[cfg(feature = "idempotency")]
 mod idempotency;
 mod presets;
+#[cfg(feature = "quota")]
+mod quota;
 #[cfg(feature = "rate")]
 mod rate;
 mod replay;
@@ -341,6 +343,8 @@ pub use hold::{HeldBody, UntilBodyEnd};
 pub(crate) use idempotency::Judge;
 #[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, ReadBody, RecordResponse, ResultPolicy, Verdict};
+#[cfg(feature = "quota")]
+pub use quota::QuotaFields;
 #[cfg(feature = "rate")]
 pub use rate::{ForwardedFor, RateLimitFields};
 pub use replay::SafeMethods;

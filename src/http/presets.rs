@@ -9,18 +9,26 @@ use crate::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
 use crate::error::ConfigError;
+#[cfg(feature = "hedge")]
+use crate::hedge::{HedgeConfig, HedgeLayer};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, Unscoped};
 use crate::name::Name;
+#[cfg(feature = "quota")]
+use crate::quota::{NoTokens, QuotaConfig, QuotaLayer};
 #[cfg(feature = "rate")]
 use crate::rate::{NoReport, OneUnit, RateConfig, RateLayer, Unkeyed};
 #[cfg(feature = "retry")]
 use crate::retry::{RetryConfig, RetryLayer};
+#[cfg(feature = "throttle")]
+use crate::throttle::{ThrottleConfig, ThrottleLayer};
 #[cfg(feature = "timeout")]
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 
 #[cfg(feature = "deadline")]
 use super::CoverBody;
+#[cfg(feature = "quota")]
+use super::QuotaFields;
 use super::{ByStatus, RequestContext, SafeMethods};
 #[cfg(feature = "idempotency")]
 use super::{KeyHeader, PostAndPatch, RecordResponse};
@@ -61,6 +69,54 @@ impl RetryLayer<ByStatus, SafeMethods, RequestContext> {
         Ok(RetryLayer::new(name, config)?
             .classify(ByStatus)
             .replay(SafeMethods::default())
+            .context(RequestContext::default()))
+    }
+}
+
+#[cfg(feature = "hedge")]
+impl HedgeLayer<ByStatus, SafeMethods, RequestContext> {
+    /// Creates a layer that hedges requests with [safe methods](SafeMethods), and classifies
+    /// responses [by status](ByStatus).
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn http(
+        name: impl Into<Name>,
+        config: impl Into<HedgeConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(HedgeLayer::new(name, config)?
+            .classify(ByStatus)
+            .replay(SafeMethods::default())
+            .context(RequestContext::default()))
+    }
+}
+
+#[cfg(feature = "throttle")]
+impl ThrottleLayer<ByStatus> {
+    /// Creates a throttle that counts a 503 as overload; see [`ByStatus`].
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn http(
+        name: impl Into<Name>,
+        config: impl Into<ThrottleConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(ThrottleLayer::new(name, config)?.classify(ByStatus))
+    }
+}
+
+#[cfg(feature = "quota")]
+impl QuotaLayer<NoTokens, NoTokens, QuotaFields, RequestContext> {
+    /// Creates a quota that also follows the rate limit headers of responses; see [`QuotaFields`].
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn http(
+        name: impl Into<Name>,
+        config: impl Into<QuotaConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(QuotaLayer::new(name, config)?
+            .reports(QuotaFields)
             .context(RequestContext::default()))
     }
 }

@@ -19,12 +19,19 @@ use httpdate::HttpDate;
 /// A date in the past is a wait of zero. If the response has a `Date`, neither side's clock
 /// matters.
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let sent = headers
-        .get(DATE)
-        .and_then(|value| date(value.to_str().ok()?));
+    let sent = sent(headers);
     let values = headers.get_all(RETRY_AFTER).iter();
     let texts = values.filter_map(|value| value.to_str().ok());
     texts.filter_map(|text| longest(text, sent)).max()
+}
+
+/// Returns the wait until a time of day in a response, counted as for `Retry-After`.
+pub(super) fn wait_until(until: SystemTime, headers: &HeaderMap) -> Duration {
+    wait(until, sent(headers))
+}
+
+fn sent(headers: &HeaderMap) -> Option<SystemTime> {
+    date(headers.get(DATE)?.to_str().ok()?)
 }
 
 /// Returns the longest wait in a list. A date can contain a comma itself, after the name of the
@@ -60,7 +67,7 @@ fn seconds(text: &str) -> Option<Duration> {
 }
 
 /// Parses all three date formats of RFC 9110, 5.6.7.
-fn date(text: &str) -> Option<SystemTime> {
+pub(super) fn date(text: &str) -> Option<SystemTime> {
     Some(text.parse::<HttpDate>().ok()?.into())
 }
 

@@ -158,7 +158,7 @@ where
                 let this = forwarded.project();
                 let result = ready!(this.inner.poll(cx));
                 let outcome = this.classify.classify(result.as_ref());
-                this.tally.end(end_of(&result, outcome));
+                this.tally.end(End::classified(&result, outcome));
                 Poll::Ready(result)
             }
             StateProjection::Rejected(rejection) => {
@@ -188,7 +188,7 @@ where
                     let mut result = ready!(retrier.poll_attempt(attempt, cx));
                     let outcome = retrier.classify.classify(result.as_ref());
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
-                        retrier.guard.close(end_of(&result, outcome));
+                        retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(
                             result.map_err(|error| retrier.correct_executed(error)),
                         );
@@ -385,14 +385,5 @@ where
         // Only failures are retried, so the last result is one.
         self.guard.close(End::Error);
         last
-    }
-}
-
-/// Returns how the metrics count a result. A response that the classifier calls a failure counts as
-/// an error.
-fn end_of<T, E>(result: &Result<T, E>, outcome: Outcome) -> End {
-    match outcome {
-        Outcome::Failure(_) => End::Error,
-        Outcome::Success | Outcome::Ignored => End::of(result),
     }
 }

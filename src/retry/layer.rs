@@ -24,11 +24,11 @@ use super::{Budget, ByClone, Retry, RetryConfig, RetrySnapshot, WindowedBudget};
 #[derive(Clone, Debug)]
 pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     handle: RetryHandle,
-    budget: Arc<dyn Budget>,
-    rng: Rng,
-    classify: K,
-    replay: R,
-    context: X,
+    pub(crate) budget: Arc<dyn Budget>,
+    pub(crate) rng: Rng,
+    pub(crate) classify: K,
+    pub(crate) replay: R,
+    pub(crate) context: X,
 }
 
 /// State that a service shares with its clones.

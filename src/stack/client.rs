@@ -1,5 +1,7 @@
 //! The stacks of clients.
 
+#![expect(clippy::type_complexity, reason = "the types list all layers")]
+
 use tower::Layer;
 use tower::layer::util::Identity;
 
@@ -7,47 +9,57 @@ use crate::breaker::{BreakerConfig, BreakerLayer};
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineClientConfig, DeadlineClientLayer, DeadlineConfig, DeadlineLayer};
 use crate::error::ErrorLayer;
+use crate::hedge::{HedgeConfig, HedgeLayer};
 use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
     SafeMethods,
 };
 use crate::name::Name;
+use crate::quota::QuotaLayer;
 use crate::retry::{RetryConfig, RetryLayer};
+use crate::throttle::{ThrottleConfig, ThrottleLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 
 use super::builder::valid;
+use super::rules::WithRulesOf;
 use super::{Part, StackBuilder};
 
-/// The layers of a client, the outermost first: outer layers, retry, bulkhead, breaker, body
-/// timeout, timeout, inner layers.
+/// The layers of a client, the outermost first: outer layers, retry, middle layers, bulkhead,
+/// breaker, body timeout, timeout, inner layers.
 #[derive(Clone, Debug)]
-pub struct Client<O, R, K, C, Y, T, I>((O, R, K, C, Y, T, I));
+pub struct Client<O, R, M, K, C, Y, T, I>((O, R, M, K, C, Y, T, I));
 
-impl<O, R, K, C, Y, T, I> Client<O, R, K, C, Y, T, I> {
-    pub(super) const fn new(layers: (O, R, K, C, Y, T, I)) -> Self {
+impl<O, R, M, K, C, Y, T, I> Client<O, R, M, K, C, Y, T, I> {
+    pub(super) const fn new(layers: (O, R, M, K, C, Y, T, I)) -> Self {
         Self(layers)
     }
 }
 
-impl<S, O, R, K, C, Y, T, I> Layer<S> for Client<O, R, K, C, Y, T, I>
+impl<S, O, R, H, L, Q, K, C, Y, T, I> Layer<S> for Client<O, R, Middle<H, L, Q>, K, C, Y, T, I>
 where
-    (O, R, K, C, Y, T, I): Layer<S>,
+    H: WithRulesOf<R>,
+    L: WithRulesOf<R>,
+    (O, R, H::Layer, L::Layer, Q, K, C, Y, T, I): Layer<S>,
+    Self: Clone,
 {
-    type Service = <(O, R, K, C, Y, T, I) as Layer<S>>::Service;
+    type Service = <(O, R, H::Layer, L::Layer, Q, K, C, Y, T, I) as Layer<S>>::Service;
 
     fn layer(&self, inner: S) -> Self::Service {
-        self.0.layer(inner)
+        let (o, retry, (hedge, throttle, quota), k, c, body, limit, i) = self.clone().0;
+        let (hedge, throttle) = (hedge.with_rules_of(&retry), throttle.with_rules_of(&retry));
+        (o, retry, hedge, throttle, quota, k, c, body, limit, i).layer(inner)
     }
 }
 
 /// The builder of a client's stack.
-pub type ClientBuilder<O, R, K, C, Y, T, I> = StackBuilder<Client<O, R, K, C, Y, T, I>>;
+pub type ClientBuilder<O, R, M, K, C, Y, T, I> = StackBuilder<Client<O, R, M, K, C, Y, T, I>>;
 
 /// The layers of an HTTP client.
-pub type HttpClient<O = Outer> = Client<
+pub type HttpClient<O = Outer, M = Middle> = Client<
     O,
     RetryLayer<ByStatus, SafeMethods, RequestContext>,
+    M,
     BulkheadLayer<UntilResponse, RequestContext>,
     BreakerLayer<ByStatus, RequestContext>,
     BodyTimeoutLayer,
@@ -57,10 +69,13 @@ pub type HttpClient<O = Outer> = Client<
 
 /// The layers of a client whose requests are of any type.
 pub type PlainClient =
-    Client<Outer, RetryLayer, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
+    Client<Outer, RetryLayer, Middle, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
 
 /// The layers outside of the retry: the form of errors, the deadline, and recorded request bodies.
 pub type Outer<D = Identity, B = Identity, A = Identity> = (A, D, B);
+
+/// The layers between the retry and the bulkhead: hedge, throttle and quota.
+pub type Middle<H = Identity, L = Identity, Q = Identity> = (H, L, Q);
 
 /// The layers next to the transport: trace, deadline, and the layer that lets the transport's error
 /// hold rejections.
@@ -83,8 +98,10 @@ impl StackBuilder<HttpClient> {
             Part::BodyTimeout(bodies.handle()),
             Part::Timeout(timeout.handle()),
         ];
-        let (outer, inner) = Default::default();
-        let layers = Client((outer, retry, bulkhead, breaker, bodies, timeout, inner));
+        let (outer, middle, inner) = Default::default();
+        let layers = Client((
+            outer, retry, middle, bulkhead, breaker, bodies, timeout, inner,
+        ));
         Self::new(name, layers, parts)
     }
 }
@@ -101,14 +118,16 @@ impl StackBuilder<PlainClient> {
             Part::Breaker(breaker.handle()),
             Part::Timeout(timeout.handle()),
         ];
-        let (outer, bodies, inner) = Default::default();
-        let layers = Client((outer, retry, bulkhead, breaker, bodies, timeout, inner));
+        let (outer, middle, bodies, inner) = Default::default();
+        let layers = Client((
+            outer, retry, middle, bulkhead, breaker, bodies, timeout, inner,
+        ));
         Self::new(name, layers, parts)
     }
 }
 
 /// Settings, in any order. They do not change the order of the layers.
-impl<O, R, K, C, Y, T, I> ClientBuilder<O, R, K, C, Y, T, I> {
+impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
     /// Sets the limit of one attempt, until the head of its response. Default: 30 s.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
@@ -136,129 +155,187 @@ impl<O, R, K, C, Y, T, I> ClientBuilder<O, R, K, C, Y, T, I> {
 }
 
 /// The layers outside of the retry.
-impl<A, D, B, R, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, K, C, Y, T, I> {
+impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
     /// Limits the whole call, with all its attempts and waits.
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,
-    ) -> ClientBuilder<Outer<DeadlineLayer, B, A>, R, K, C, Y, T, I> {
+    ) -> ClientBuilder<Outer<DeadlineLayer, B, A>, R, M, K, C, Y, T, I> {
         let deadline = valid(DeadlineLayer::new(DeadlineConfig::default()));
         let builder = self.without("deadline").with(deadline.handle());
         let set = builder.set(config.into());
-        set.map(|Client(((a, _, b), r, k, c, y, t, i))| {
-            Client(((a, deadline, b), r, k, c, y, t, i))
+        set.map(|Client(((a, _, b), r, m, k, c, y, t, i))| {
+            Client(((a, deadline, b), r, m, k, c, y, t, i))
         })
     }
 
     /// Records streamed request bodies, so that a retry can send them again. The transport then
     /// gets requests with a [`ReplayBody`](crate::http::ReplayBody).
-    pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, K, C, Y, T, I> {
+    pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, M, K, C, Y, T, I> {
         let replay = ReplayBodyLayer::new();
-        self.map(|Client(((a, d, _), r, k, c, y, t, i))| Client(((a, d, replay), r, k, c, y, t, i)))
+        self.map(|Client(((a, d, _), r, m, k, c, y, t, i))| {
+            Client(((a, d, replay), r, m, k, c, y, t, i))
+        })
+    }
+}
+
+/// The layers between the retry and the bulkhead.
+impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+    /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
+    /// uses the classifier, the replay rule and the budget of the retry layer.
+    pub fn hedge(
+        self,
+        config: impl Into<HedgeConfig>,
+    ) -> ClientBuilder<O, R, Middle<HedgeLayer, L, Q>, K, C, Y, T, I> {
+        let hedge = valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
+        let builder = self.without("hedge").with(hedge.handle());
+        let set = builder.set(config.into());
+        set.map_middle(|(_, throttle, quota)| (hedge, throttle, quota))
+    }
+
+    /// Rejects a share of the calls while the service is overloaded; see
+    /// [`throttle`](crate::throttle). It uses the classifier of the retry layer.
+    ///
+    /// A gRPC client must set [`ThrottleConfig::count_rate_limits`], because gRPC has one code for
+    /// overload and for rate limits.
+    pub fn throttle(
+        self,
+        config: impl Into<ThrottleConfig>,
+    ) -> ClientBuilder<O, R, Middle<H, ThrottleLayer, Q>, K, C, Y, T, I> {
+        let name = self.name().clone();
+        let throttle = valid(ThrottleLayer::new(name, ThrottleConfig::default()));
+        let builder = self.without("throttle").with(throttle.handle());
+        let set = builder.set(config.into());
+        set.map_middle(|(hedge, _, quota)| (hedge, throttle, quota))
+    }
+
+    /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
+    /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
+    pub fn quota<E, U, P, X>(
+        self,
+        quota: QuotaLayer<E, U, P, X>,
+    ) -> ClientBuilder<O, R, Middle<H, L, QuotaLayer<E, U, P, X>>, K, C, Y, T, I> {
+        let builder = self.without("quota").with(quota.handle());
+        builder.map_middle(|(hedge, throttle, _)| (hedge, throttle, quota))
+    }
+
+    fn map_middle<N>(
+        self,
+        change: impl FnOnce(Middle<H, L, Q>) -> N,
+    ) -> ClientBuilder<O, R, N, K, C, Y, T, I> {
+        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, change(m), k, c, y, t, i)))
     }
 }
 
 /// The layers next to the transport.
-impl<O, R, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, K, C, Y, T, Inner<Tr, D, E>> {
+impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
     /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
     /// off.
-    pub fn trace(self) -> ClientBuilder<O, R, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
+    pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
         let builder = self.without("trace").with(trace.handle());
-        builder
-            .map(|Client((o, r, k, c, y, t, (_, d, e)))| Client((o, r, k, c, y, t, (trace, d, e))))
+        builder.map(|Client((o, r, m, k, c, y, t, (_, d, e)))| {
+            Client((o, r, m, k, c, y, t, (trace, d, e)))
+        })
     }
 
     /// Sends the time that is left with each attempt, so that the callee stops when its caller
     /// does.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn send_deadline(
         self,
         config: impl Into<DeadlineClientConfig>,
-    ) -> ClientBuilder<O, R, K, C, Y, T, Inner<Tr, DeadlineClientLayer<CoverBody>, E>> {
+    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, DeadlineClientLayer<CoverBody>, E>> {
         let deadline = valid(DeadlineClientLayer::http(
             self.name().clone(),
             DeadlineClientConfig::default(),
         ));
         let builder = self.without("deadline_client").with(deadline.handle());
         let set = builder.set(config.into());
-        set.map(|Client((o, r, k, c, y, t, (tr, _, e)))| {
-            Client((o, r, k, c, y, t, (tr, deadline, e)))
+        set.map(|Client((o, r, m, k, c, y, t, (tr, _, e)))| {
+            Client((o, r, m, k, c, y, t, (tr, deadline, e)))
         })
     }
 
     /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
     /// [`BoxError`](tower::BoxError).
-    pub fn own_error(self) -> ClientBuilder<O, R, K, C, Y, T, Inner<Tr, D, Identity>> {
-        self.map(|Client((o, r, k, c, y, t, (tr, d, _)))| {
-            Client((o, r, k, c, y, t, (tr, d, Identity::new())))
+    pub fn own_error(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
+        self.map(|Client((o, r, m, k, c, y, t, (tr, d, _)))| {
+            Client((o, r, m, k, c, y, t, (tr, d, Identity::new())))
         })
     }
 }
 
 /// Parts that are left out, and changes that are more than settings.
-impl<O, R, K, C, Y, T, I> ClientBuilder<O, R, K, C, Y, T, I> {
+impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
     /// Leaves the retry out. Requests then need not be `Clone`.
-    pub fn without_retry(self) -> ClientBuilder<O, Identity, K, C, Y, T, I> {
+    pub fn without_retry(self) -> ClientBuilder<O, Identity, M, K, C, Y, T, I> {
         self.without("retry").map_retry(|_| Identity::new())
     }
 
     /// Leaves the bulkhead out.
-    pub fn without_bulkhead(self) -> ClientBuilder<O, R, Identity, C, Y, T, I> {
+    pub fn without_bulkhead(self) -> ClientBuilder<O, R, M, Identity, C, Y, T, I> {
         self.without("bulkhead").map_bulkhead(|_| Identity::new())
     }
 
     /// Leaves the breaker out.
-    pub fn without_breaker(self) -> ClientBuilder<O, R, K, Identity, Y, T, I> {
+    pub fn without_breaker(self) -> ClientBuilder<O, R, M, K, Identity, Y, T, I> {
         self.without("breaker").map_breaker(|_| Identity::new())
     }
 
     /// Leaves the limits of response bodies out. Responses then keep the body type of the
     /// transport.
-    pub fn without_body_timeout(self) -> ClientBuilder<O, R, K, C, Identity, T, I> {
+    pub fn without_body_timeout(self) -> ClientBuilder<O, R, M, K, C, Identity, T, I> {
         self.without("body_timeout")
-            .map(|Client((o, r, k, c, _, t, i))| Client((o, r, k, c, Identity::new(), t, i)))
+            .map(|Client((o, r, m, k, c, _, t, i))| Client((o, r, m, k, c, Identity::new(), t, i)))
     }
 
     /// Leaves the timeout out.
-    pub fn without_timeout(self) -> ClientBuilder<O, R, K, C, Y, Identity, I> {
+    pub fn without_timeout(self) -> ClientBuilder<O, R, M, K, C, Y, Identity, I> {
         self.without("timeout").map_timeout(|_| Identity::new())
     }
 
     /// Changes the retry layer, for example its classifier, its budget, or which requests are safe
     /// to send again.
-    pub fn map_retry<N>(self, change: impl FnOnce(R) -> N) -> ClientBuilder<O, N, K, C, Y, T, I> {
-        self.map(|Client((o, r, k, c, y, t, i))| Client((o, change(r), k, c, y, t, i)))
+    pub fn map_retry<N>(
+        self,
+        change: impl FnOnce(R) -> N,
+    ) -> ClientBuilder<O, N, M, K, C, Y, T, I> {
+        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, change(r), m, k, c, y, t, i)))
     }
 
     /// Changes the bulkhead layer, for example until when a call holds its permit.
     pub fn map_bulkhead<N>(
         self,
         change: impl FnOnce(K) -> N,
-    ) -> ClientBuilder<O, R, N, C, Y, T, I> {
-        self.map(|Client((o, r, k, c, y, t, i))| Client((o, r, change(k), c, y, t, i)))
+    ) -> ClientBuilder<O, R, M, N, C, Y, T, I> {
+        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, change(k), c, y, t, i)))
     }
 
     /// Changes the breaker layer, for example its classifier.
-    pub fn map_breaker<N>(self, change: impl FnOnce(C) -> N) -> ClientBuilder<O, R, K, N, Y, T, I> {
-        self.map(|Client((o, r, k, c, y, t, i))| Client((o, r, k, change(c), y, t, i)))
+    pub fn map_breaker<N>(
+        self,
+        change: impl FnOnce(C) -> N,
+    ) -> ClientBuilder<O, R, M, K, N, Y, T, I> {
+        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, k, change(c), y, t, i)))
     }
 
     /// Changes the timeout layer, for example to compute the limit of each request.
-    pub fn map_timeout<N>(self, change: impl FnOnce(T) -> N) -> ClientBuilder<O, R, K, C, Y, N, I> {
-        self.map(|Client((o, r, k, c, y, t, i))| Client((o, r, k, c, y, change(t), i)))
+    pub fn map_timeout<N>(
+        self,
+        change: impl FnOnce(T) -> N,
+    ) -> ClientBuilder<O, R, M, K, C, Y, N, I> {
+        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, k, c, y, change(t), i)))
     }
 }
 
-impl<O, KR, P, XR, K, KC, XC, H, Y, T, I>
-    ClientBuilder<O, RetryLayer<KR, P, XR>, K, BreakerLayer<KC, XC, H>, Y, T, I>
+impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
+    ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
 {
     /// Sets which results are failures, for the retry and the breaker together.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn classify<N: Clone>(
         self,
         classify: N,
-    ) -> ClientBuilder<O, RetryLayer<N, P, XR>, K, BreakerLayer<N, XC, H>, Y, T, I> {
+    ) -> ClientBuilder<O, RetryLayer<N, P, XR>, M, K, BreakerLayer<N, XC, H>, Y, T, I> {
         let same = classify.clone();
         self.map_retry(|retry| retry.classify(classify))
             .map_breaker(|breaker| breaker.classify(same))

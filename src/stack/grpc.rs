@@ -18,7 +18,7 @@ use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceServerLayer;
 
 use super::builder::valid;
-use super::client::{Client, Inner, Outer};
+use super::client::{Client, Inner, Middle, Outer};
 use super::server::Server;
 use super::{Part, Stack, StackBuilder};
 
@@ -26,6 +26,7 @@ use super::{Part, Stack, StackBuilder};
 pub type TonicClient = Client<
     Outer<Identity, ReplayBodyLayer, StatusLayer>,
     RetryLayer<ByCode, IdempotentMethods, RequestContext>,
+    Middle,
     BulkheadLayer<UntilBodyEnd, RequestContext>,
     BreakerLayer<ByCode, RequestContext, AtTrailers>,
     Identity,
@@ -92,6 +93,7 @@ impl Stack {
         let layers = (
             outer,
             retry,
+            Middle::default(),
             bulkhead,
             breaker,
             Identity::new(),

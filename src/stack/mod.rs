@@ -67,6 +67,9 @@
 //! A client can also have [`deadline`](ClientBuilder::deadline), a limit for the whole call;
 //! [`send_deadline`](ClientBuilder::send_deadline) and [`trace`](ClientBuilder::trace), which write
 //! headers for the callee; and [`replay_bodies`](ClientBuilder::replay_bodies) for streamed uploads.
+//! [`hedge`](ClientBuilder::hedge), [`throttle`](ClientBuilder::throttle) and
+//! [`quota`](ClientBuilder::quota) go between the retry and the bulkhead, in that order.
+//!
 //! A [`Preset`] has settings for a common kind of calls. A server can also have a
 //! [`rate`](ServerBuilder::rate) limit, outside of the bulkhead.
 //!
@@ -114,12 +117,13 @@ mod part;
 mod per_key;
 mod preset;
 mod registry;
+mod rules;
 mod server;
 
 use crate::name::Name;
 
 pub use builder::{StackBuilder, StackLayer};
-pub use client::{Client, ClientBuilder, HttpClient, Inner, Outer, PlainClient};
+pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainClient};
 #[cfg(feature = "stack-file")]
 pub use file::{FileWatch, SettingsError};
 #[cfg(feature = "tonic")]

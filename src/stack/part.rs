@@ -11,11 +11,14 @@ use crate::deadline::{
     DeadlineServerConfig, DeadlineServerHandle,
 };
 use crate::error::ConfigError;
+use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
+use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
+use crate::throttle::{ThrottleConfig, ThrottleHandle};
 use crate::timeout::{TimeoutConfig, TimeoutHandle};
 use crate::trace::{TraceConfig, TraceHandle};
 
@@ -122,6 +125,12 @@ parts! {
     Bulkhead(BulkheadHandle, BulkheadConfig) = "bulkhead",
     /// A rate limit.
     Rate(RateHandle, RateConfig) = "rate",
+    /// The quota of a called service.
+    Quota(QuotaHandle, QuotaConfig) = "quota",
+    /// A hedge layer.
+    Hedge(HedgeHandle, HedgeConfig) = "hedge",
+    /// A client's throttle.
+    Throttle(ThrottleHandle, ThrottleConfig) = "throttle",
     /// The time limits of response bodies.
     BodyTimeout(BodyTimeoutHandle, BodyTimeoutConfig) = "body_timeout",
     /// The deadline of a whole call.
@@ -172,6 +181,9 @@ impl PartConfig {
             Self::Breaker(config) => config.validate(),
             Self::Bulkhead(config) => config.validate(),
             Self::Rate(config) => config.validate(),
+            Self::Quota(config) => config.validate(),
+            Self::Hedge(config) => config.validate(),
+            Self::Throttle(config) => config.validate(),
             Self::BodyTimeout(config) => config.validate(),
             Self::Deadline(config) => config.validate(),
             Self::DeadlineServer(config) => config.validate(),

@@ -235,6 +235,8 @@ impl<L> AtRest for Instance<L> {
             Part::Breaker(breaker) => breaker.state() == State::Closed,
             Part::Bulkhead(bulkhead) => bulkhead.in_flight() == 0,
             Part::Rate(rate) => rate.is_at_rest(now),
+            Part::Quota(quota) => quota.is_at_rest(now),
+            Part::Throttle(throttle) => throttle.snapshot().probability() <= 0.0,
             _ => true,
         })
     }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::classify::Outcome;
 use crate::error::{Executed, Kind, Rejection};
 use crate::time::{self, Instant};
 
@@ -29,6 +30,15 @@ impl End {
             Self::Ok | Self::Error => true,
             Self::Rejected(kind) => matches!(kind, Timeout | QueueTimeout | DeadlineExceeded),
             Self::Cancelled => false,
+        }
+    }
+
+    /// Returns the outcome of a classified result. A response that is a failure counts as an error.
+    #[inline]
+    pub(crate) const fn classified<T, E>(result: &Result<T, E>, outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Failure(_) => Self::Error,
+            Outcome::Success | Outcome::Ignored => Self::of(result),
         }
     }
 

@@ -60,6 +60,12 @@ const METRICS: &[(&str, Kind, Unit, &str)] = &[
         "Calls that hold a permit.",
     ),
     (
+        "mainstay_bulkhead_limit",
+        Gauge,
+        Unit::Count,
+        "The current limit of an adaptive bulkhead.",
+    ),
+    (
         "mainstay_bulkhead_wait_seconds",
         Histogram,
         Unit::Seconds,
@@ -156,6 +162,12 @@ const METRICS: &[(&str, Kind, Unit, &str)] = &[
         "Calls of a new term that wait for those of the old one.",
     ),
     (
+        "mainstay_hedges_total",
+        Counter,
+        Unit::Count,
+        "Hedges that were due, by outcome.",
+    ),
+    (
         "mainstay_idempotency_bypassed_total",
         Counter,
         Unit::Count,
@@ -244,6 +256,18 @@ const METRICS: &[(&str, Kind, Unit, &str)] = &[
         Counter,
         Unit::Count,
         "Calls to acceptors that failed.",
+    ),
+    (
+        "mainstay_quota_wait_seconds",
+        Histogram,
+        Unit::Seconds,
+        "The time that calls waited for their quota.",
+    ),
+    (
+        "mainstay_quota_waiting",
+        Gauge,
+        Unit::Count,
+        "Calls that wait for their quota.",
     ),
     (
         "mainstay_rate_waiting",

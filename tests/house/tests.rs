@@ -12,9 +12,12 @@ fn with(path: &str, text: &str, expected: &[&str]) {
         "bulkhead",
         "coordination",
         "deadline",
+        "hedge",
         "idempotency",
+        "quota",
         "rate",
         "retry",
+        "throttle",
         "timeout",
         "trace",
     ] {

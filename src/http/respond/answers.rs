@@ -136,9 +136,11 @@ pub(crate) const fn detail(kind: Kind) -> &'static str {
         Kind::BulkheadFull | Kind::QueueTimeout => "The service is at capacity.",
         Kind::RateLimited => "The client has sent too many requests.",
         Kind::CostTooHigh => "The request is larger than the rate limit allows.",
-        Kind::CircuitOpen | Kind::NotReady | Kind::ShuttingDown => {
-            "The service cannot take the request now."
-        }
+        Kind::CircuitOpen
+        | Kind::QuotaExhausted
+        | Kind::Throttled
+        | Kind::NotReady
+        | Kind::ShuttingDown => "The service cannot take the request now.",
         Kind::KeyMissing => "The request needs an Idempotency-Key.",
         Kind::KeyMalformed => {
             "The Idempotency-Key must be one key of 1 to 255 visible ASCII characters. A key with spaces, \

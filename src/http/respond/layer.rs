@@ -18,7 +18,7 @@ use super::{Answer, Answers, Respond};
 ///
 /// | Rejection | Status |
 /// |---|---|
-/// | `CircuitOpen`, `BulkheadFull`, `QueueTimeout`, `NotReady` | 503 |
+/// | `CircuitOpen`, `BulkheadFull`, `QueueTimeout`, `NotReady`, `QuotaExhausted`, `Throttled` | 503 |
 /// | `StoreUnavailable`, `StoreFull`, `TooManyWaiters`, `ShuttingDown` | 503 |
 /// | `TermUnrecorded`, `NotLeader` | 503 |
 /// | `Timeout`, `DeadlineExceeded`, `LeadershipLost` | 504 |
@@ -154,6 +154,8 @@ fn default_status(rejection: &Rejection) -> StatusCode {
         Kind::CircuitOpen
         | Kind::BulkheadFull
         | Kind::QueueTimeout
+        | Kind::QuotaExhausted
+        | Kind::Throttled
         | Kind::NotReady
         | Kind::StoreUnavailable
         | Kind::StoreFull

@@ -1,0 +1,217 @@
+//! The hedge layer and its handle.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tower::Layer;
+
+use crate::budget::{Budget, Unlimited};
+use crate::classify::ByError;
+use crate::context::Ambient;
+use crate::error::ConfigError;
+use crate::name::Name;
+use crate::replay::ByClone;
+use crate::sync::{Lock, ShardedArc, Switch};
+use crate::telemetry::{Calls, Counter, Metered, Scope, event};
+use crate::time;
+
+use super::policy::Policy;
+use super::{Hedge, HedgeConfig};
+
+/// Creates [`Hedge`] services.
+///
+/// The services of one layer and of its clones share their delay and their limit on hedges. The
+/// layer keeps a copy of each service that it wraps. Hedges are sent by clones of this copy.
+#[derive(Clone, Debug)]
+pub struct HedgeLayer<K = ByError, R = ByClone, X = Ambient> {
+    shared: Arc<Shared>,
+    budget: Arc<dyn Budget>,
+    classify: K,
+    replay: R,
+    context: X,
+}
+
+/// State that all services of one layer share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) switch: Switch,
+    pub(super) policy: Lock<Policy>,
+    pub(super) won: Counter,
+    pub(super) lost: Counter,
+    pub(super) denied: Counter,
+    calls: Calls,
+}
+
+/// State that a service shares with its clones.
+#[derive(Debug)]
+pub(super) struct PerService<S> {
+    pub(super) layer: Arc<Shared>,
+    pub(super) budget: Arc<dyn Budget>,
+    pub(super) spare: Lock<S>,
+}
+
+impl<S> Metered for PerService<S> {
+    fn calls(&self) -> &Calls {
+        &self.layer.calls
+    }
+}
+
+impl HedgeLayer {
+    /// Creates a layer that hedges calls to the service called `name`. It treats every request as
+    /// safe to run twice, unless [`replay`](Self::replay) is set.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn new(name: impl Into<Name>, config: impl Into<HedgeConfig>) -> Result<Self, ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let scope = Scope::new("hedge", name.into());
+        let hedges = |outcome| scope.counter_by("mainstay_hedges_total", "outcome", outcome);
+        let shared = Shared {
+            switch: Switch::new(config.enabled),
+            policy: Lock::new(Policy::new(config, time::now())),
+            won: hedges("won"),
+            lost: hedges("lost"),
+            denied: hedges("denied"),
+            calls: Calls::new(scope, &[]),
+        };
+        Ok(Self {
+            shared: Arc::new(shared),
+            budget: Arc::new(Unlimited),
+            classify: ByError,
+            replay: ByClone,
+            context: Ambient,
+        })
+    }
+}
+
+impl<K, R, X> HedgeLayer<K, R, X> {
+    /// Sets the classifier, which decides which results are failures.
+    #[must_use]
+    pub fn classify<N>(self, classify: N) -> HedgeLayer<N, R, X> {
+        HedgeLayer {
+            shared: self.shared,
+            budget: self.budget,
+            classify,
+            replay: self.replay,
+            context: self.context,
+        }
+    }
+
+    /// Sets the rule that copies requests and decides whether a hedge is safe.
+    #[must_use]
+    pub fn replay<N>(self, replay: N) -> HedgeLayer<K, N, X> {
+        HedgeLayer {
+            shared: self.shared,
+            budget: self.budget,
+            classify: self.classify,
+            replay,
+            context: self.context,
+        }
+    }
+
+    /// Sets the context from which the layer reads deadlines and attempts.
+    #[must_use]
+    pub fn context<N>(self, context: N) -> HedgeLayer<K, R, N> {
+        HedgeLayer {
+            shared: self.shared,
+            budget: self.budget,
+            classify: self.classify,
+            replay: self.replay,
+            context,
+        }
+    }
+
+    /// Sets a budget that must allow each hedge, in addition to the
+    /// [share](HedgeConfig::share).
+    ///
+    /// Inside a retry layer, pass the same `Arc` to both. The retry layer then reports the calls to
+    /// the budget, and this layer only withdraws.
+    #[must_use]
+    pub fn budget(mut self, budget: impl Budget) -> Self {
+        self.budget = Arc::new(budget);
+        self
+    }
+
+    /// Returns a handle that watches and controls all services of this layer.
+    pub fn handle(&self) -> HedgeHandle {
+        HedgeHandle {
+            shared: Arc::clone(&self.shared),
+        }
+    }
+}
+
+impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for HedgeLayer<K, R, X> {
+    type Service = Hedge<S, K, R, X>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Hedge {
+            shared: ShardedArc::new(PerService {
+                layer: Arc::clone(&self.shared),
+                budget: Arc::clone(&self.budget),
+                spare: Lock::new(inner.clone()),
+            }),
+            inner,
+            classify: self.classify.clone(),
+            replay: self.replay.clone(),
+            context: self.context.clone(),
+        }
+    }
+}
+
+/// Watches and controls a [`HedgeLayer`] at runtime.
+#[derive(Clone, Debug)]
+pub struct HedgeHandle {
+    shared: Arc<Shared>,
+}
+
+impl HedgeHandle {
+    /// Returns the current settings.
+    pub fn config(&self) -> HedgeConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    /// Returns the current state.
+    pub fn snapshot(&self) -> HedgeSnapshot {
+        let timing = self.shared.policy.lock().timing();
+        let timing = timing.filter(|_| self.shared.switch.is_on());
+        HedgeSnapshot {
+            delay: timing.map(|timing| timing.delay),
+        }
+    }
+
+    /// Replaces the settings. The recorded durations stay, and running calls keep their delays.
+    ///
+    /// # Errors
+    /// If a setting is out of range. The old settings then stay.
+    pub fn reconfigure(&self, config: impl Into<HedgeConfig>) -> Result<(), ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let scope = self.shared.calls.scope();
+        event(scope, "reconfigured", format_args!("{config:?}"));
+        let mut policy = self.shared.policy.lock();
+        self.shared.switch.turn(config.enabled);
+        policy.reconfigure(config);
+        Ok(())
+    }
+
+    /// Returns a function that returns this handle while the layer is in use.
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move || shared.upgrade().map(|shared| Self { shared })
+    }
+}
+
+/// The state of a hedge layer, returned by [`HedgeHandle::snapshot`].
+#[derive(Clone, Debug)]
+pub struct HedgeSnapshot {
+    delay: Option<Duration>,
+}
+
+impl HedgeSnapshot {
+    /// Returns the age at which calls are hedged. Returns `None` if the layer is off, or has seen
+    /// too few calls.
+    pub const fn delay(&self) -> Option<Duration> {
+        self.delay
+    }
+}

@@ -1,0 +1,197 @@
+//! Sends the first attempt of each call, and plans its hedge.
+
+use std::mem;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tower::Service;
+
+use crate::budget::Receipt;
+use crate::classify::{ByError, Classify, Outcome};
+use crate::context::{Ambient, CallContext, Deadline};
+use crate::error::StackError;
+use crate::replay::{ByClone, Replay};
+use crate::sync::{ShardedArc, ShardedRef};
+use crate::telemetry::{End, Tally};
+use crate::time::{self, Instant};
+
+use super::ResponseFuture;
+use super::layer::PerService;
+
+/// Sends a second request if the first one is slow; created by [`HedgeLayer`](super::HedgeLayer).
+///
+/// It is ready if the inner service is. A hedge reserves nothing until it is due.
+#[derive(Clone, Debug)]
+pub struct Hedge<S, K = ByError, R = ByClone, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost), S: Clone, Request: Clone */
+{
+    pub(super) inner: S,
+    pub(super) shared: ShardedArc<PerService<S>>,
+    pub(super) classify: K,
+    pub(super) replay: R,
+    pub(super) context: X,
+}
+
+impl<S, K, R, X> Hedge<S, K, R, X> {
+    /// Returns the inner service.
+    pub const fn get_ref(&self) -> &S {
+        &self.inner
+    }
+
+    /// Returns the inner service for changes. They apply to first attempts only.
+    pub const fn get_mut(&mut self) -> &mut S {
+        &mut self.inner
+    }
+
+    /// Consumes this service and returns the inner one.
+    pub fn into_inner(self) -> S {
+        self.inner
+    }
+
+    /// Plans the hedge of a call that begins at `now`, if it can have one.
+    fn plan<Req>(&self, request: &Req, now: Instant) -> Option<Plan<S, Req>>
+    where
+        R: Replay<Req>,
+        X: CallContext<Req>,
+    {
+        let timing = self.shared.layer.policy.lock().begin()?;
+        Some(Plan {
+            at: time::after(now, timing.delay)?,
+            median: timing.median,
+            deadline: self.context.deadline(request).unwrap_or(Deadline::NEVER),
+            copy: self.replay.copy(request)?,
+            service: None,
+        })
+    }
+}
+
+impl<S, Req, K, R, X> Service<Req> for Hedge<S, K, R, X>
+where
+    S: Service<Req> + Clone,
+    S::Error: StackError,
+    K: Classify<S::Response, S::Error> + Clone,
+    R: Replay<Req> + Clone,
+    X: CallContext<Req>,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = ResponseFuture<S, Req, K, R>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Req) -> Self::Future {
+        let is_on = self.shared.layer.switch.is_on();
+        let attempt = self.context.attempt(&request);
+        let guard = HedgeGuard::new(&self.shared, is_on && attempt.is_none());
+        let may_hedge = is_on
+            && attempt.is_none_or(|attempt| attempt.number() == 1)
+            && self.replay.is_safe_in_parallel(&request);
+        let began = may_hedge.then(time::now);
+        let plan = began.and_then(|now| self.plan(&request, now));
+        let (classify, replay) = (self.classify.clone(), self.replay.clone());
+        let first = self.inner.call(request);
+        ResponseFuture::new(first, began, plan, classify, replay, guard)
+    }
+}
+
+/// A hedge that is not sent yet.
+pub(super) struct Plan<S, Req> {
+    pub(super) at: Instant,
+    median: Duration,
+    pub(super) deadline: Deadline,
+    pub(super) copy: Req,
+    /// The instance that is made ready once the hedge is due.
+    pub(super) service: Option<Box<S>>,
+}
+
+impl<S, Req> Plan<S, Req> {
+    /// Returns true if a usual call that begins at `now` ends before the deadline.
+    pub(super) fn has_time(&self, now: Instant) -> bool {
+        self.deadline.remaining(now) > self.median
+    }
+}
+
+/// Reports a call to the counters and the budget, once, however the call ends.
+pub(super) struct HedgeGuard<S> {
+    tally: Tally<PerService<S>, ShardedRef<PerService<S>>>,
+    /// False if an outer retry layer reports the call to the budget.
+    has_entered: bool,
+    first: Outcome,
+    /// The receipt of a hedge that is running.
+    receipt: Option<Receipt>,
+}
+
+impl<S> HedgeGuard<S> {
+    fn new(shared: &ShardedArc<PerService<S>>, enters: bool) -> Self {
+        if enters {
+            shared.budget.enter();
+        }
+        Self {
+            tally: Tally::by(shared.hold()),
+            has_entered: enters,
+            first: Outcome::Ignored,
+            receipt: None,
+        }
+    }
+
+    /// Returns a service for the hedge. It is not ready yet.
+    pub(super) fn spare(&self) -> S
+    where
+        S: Clone,
+    {
+        self.tally.spare.lock().clone()
+    }
+
+    /// Records the duration of the first attempt, if it was measured.
+    pub(super) fn record(&self, began: Option<Instant>) {
+        if let Some(began) = began {
+            let now = time::now();
+            let duration = now.saturating_duration_since(began);
+            self.tally.layer.policy.lock().record(duration, now);
+        }
+    }
+
+    /// Asks the layer's own limit and the budget for a hedge. Returns true if both allow it.
+    #[must_use]
+    pub(super) fn withdraw(&mut self, now: Instant) -> bool {
+        if self.tally.layer.policy.lock().withdraw() {
+            self.receipt = self.tally.budget.withdraw(now, None);
+        }
+        if self.receipt.is_none() {
+            self.tally.layer.denied.increment(1);
+        }
+        self.receipt.is_some()
+    }
+
+    pub(super) const fn settle_first(&mut self, outcome: Outcome) {
+        self.first = outcome;
+    }
+
+    pub(super) fn settle_hedge(&mut self, outcome: Outcome) {
+        let Some(receipt) = self.receipt.take() else {
+            return;
+        };
+        self.tally.budget.settle(Some(receipt), outcome);
+        match outcome {
+            Outcome::Success => self.tally.layer.won.increment(1),
+            Outcome::Failure(_) | Outcome::Ignored => self.tally.layer.lost.increment(1),
+        }
+    }
+
+    /// Ends the call. Only the first end counts.
+    pub(super) fn close(&mut self, end: End) {
+        self.tally.end(end);
+        self.settle_hedge(Outcome::Ignored);
+        if mem::take(&mut self.has_entered) {
+            self.tally.budget.settle(None, self.first);
+            self.tally.budget.leave();
+        }
+    }
+}
+
+impl<S> Drop for HedgeGuard<S> {
+    fn drop(&mut self) {
+        self.close(End::Cancelled);
+    }
+}

@@ -1,0 +1,114 @@
+//! The units that remain of one limit: of the settings, or as the service has reported it.
+
+use std::time::Duration;
+
+use crate::frequency::Rate;
+use crate::time::Instant;
+
+use super::Allowance;
+
+/// A rounding error below this number of units does not cause a wait.
+const EPSILON: f64 = 1e-6;
+
+/// The time between calls that test a limit after its reset, until one of them has a response.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The units that remain of one limit. They are negative after calls that cost more than expected.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Balance {
+    pub(super) units: f64,
+    updated: Instant,
+    refill: Refill,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Refill {
+    Continuous {
+        capacity: f64,
+        per_second: f64,
+    },
+    /// An unknown number of units returns after this time. One call then passes to find it out.
+    After(Duration),
+}
+
+impl Balance {
+    /// Creates a full balance for a limit of the settings.
+    pub(super) fn configured(rate: Rate, now: Instant) -> Self {
+        let capacity = f64::from(rate.units());
+        let per_second = f64::from(rate.count) / rate.period.as_secs_f64();
+        Self {
+            units: capacity,
+            updated: now,
+            refill: Refill::Continuous {
+                capacity,
+                per_second,
+            },
+        }
+    }
+
+    /// Creates the balance of one of `clients` processes that share a reported limit.
+    pub(super) fn reported(allowance: Allowance, clients: u32, now: Instant) -> Self {
+        let share = |units: u32| f64::from(units) / f64::from(clients);
+        let Allowance {
+            remaining,
+            reset,
+            limit,
+        } = allowance;
+        let refill = match limit {
+            Some(limit) if limit > remaining && !reset.is_zero() => Refill::Continuous {
+                capacity: share(limit),
+                per_second: (share(limit) - share(remaining)) / reset.as_secs_f64(),
+            },
+            _ => Refill::After(reset),
+        };
+        Self {
+            units: share(remaining),
+            updated: now,
+            refill,
+        }
+    }
+
+    /// Adds the units that have returned by `now`.
+    pub(super) fn advance(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(self.updated);
+        self.updated = self.updated.max(now);
+        match self.refill {
+            Refill::Continuous { per_second, .. } => self.add(per_second * elapsed.as_secs_f64()),
+            Refill::After(reset) => self.refill = Refill::After(reset.saturating_sub(elapsed)),
+        }
+    }
+
+    /// Returns the wait of a call that costs `cost`, behind calls that cost `ahead`.
+    ///
+    /// A call needs at least one unit, because its cost may be unknown. It needs at most a full
+    /// balance, or it would wait for ever.
+    pub(super) fn wait(&self, cost: f64, ahead: f64) -> Duration {
+        let missing = ahead + cost.max(1.0).min(self.capacity()) - self.units;
+        match self.refill {
+            _ if missing < EPSILON => Duration::ZERO,
+            Refill::Continuous { per_second, .. } => {
+                Duration::try_from_secs_f64(missing / per_second).unwrap_or(Duration::MAX)
+            }
+            Refill::After(reset) => reset,
+        }
+    }
+
+    pub(super) fn pay(&mut self, cost: f64) {
+        if matches!(self.refill, Refill::After(_)) && self.units < cost.max(1.0) {
+            self.refill = Refill::After(PROBE_INTERVAL);
+        }
+        self.units -= cost;
+    }
+
+    /// Adds units, or removes them if the number is negative.
+    pub(super) fn add(&mut self, units: f64) {
+        self.units = (self.units + units).min(self.capacity());
+    }
+
+    pub(super) const fn capacity(&self) -> f64 {
+        match self.refill {
+            Refill::Continuous { capacity, .. } => capacity,
+            Refill::After(_) => f64::INFINITY,
+        }
+    }
+}

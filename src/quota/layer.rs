@@ -1,0 +1,241 @@
+//! The quota layer and its handle.
+
+use std::time::Duration;
+
+use tokio::sync::{Notify, Semaphore};
+use tower::Layer;
+
+use crate::context::Ambient;
+use crate::error::{ConfigError, Kind};
+use crate::name::Name;
+use crate::sync::{self, Lock, ShardedArc, Switch};
+use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
+use crate::time::{self, Instant};
+
+use super::policy::Policy;
+use super::{Dimension, NoTokens, Quota, QuotaConfig, Tokens, Unreported};
+
+/// Creates [`Quota`] services.
+///
+/// The services of one layer and of its clones share one quota and one queue.
+#[derive(Clone, Debug)]
+pub struct QuotaLayer<E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> {
+    pub(super) shared: ShardedArc<Shared>,
+    pub(super) estimate: E,
+    pub(super) usage: U,
+    pub(super) reports: R,
+    pub(super) context: X,
+}
+
+/// State that all services of one layer share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) switch: Switch,
+    pub(super) policy: Lock<Policy>,
+    /// Has one permit, which the first call of the queue holds.
+    pub(super) front: Semaphore,
+    /// Wakes the first call of the queue.
+    pub(super) changed: Notify,
+    pub(super) waiting: Gauge,
+    pub(super) wait_time: Histogram,
+    calls: Calls,
+}
+
+impl Metered for Shared {
+    fn calls(&self) -> &Calls {
+        &self.calls
+    }
+}
+
+impl Shared {
+    /// Changes the quota, and lets the first call of the queue compute its wait again.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Policy)) {
+        let mut policy = self.policy.lock();
+        change(&mut policy);
+        if policy.has_waiters() {
+            drop(policy);
+            sync::wake(|| self.changed.notify_one());
+        }
+    }
+}
+
+impl QuotaLayer {
+    /// Creates a layer that keeps calls within the quota of the service called `name`.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn new(name: impl Into<Name>, config: impl Into<QuotaConfig>) -> Result<Self, ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let scope = Scope::new("quota", name.into());
+        let shared = Shared {
+            switch: Switch::new(config.enabled),
+            policy: Lock::new(Policy::new(config, time::now())),
+            front: Semaphore::new(1),
+            changed: Notify::new(),
+            waiting: scope.gauge("mainstay_quota_waiting"),
+            wait_time: scope.histogram("mainstay_quota_wait_seconds"),
+            calls: Calls::new(scope, &[Kind::QuotaExhausted, Kind::DeadlineExceeded]),
+        };
+        Ok(Self {
+            shared: ShardedArc::new(shared),
+            estimate: NoTokens,
+            usage: NoTokens,
+            reports: Unreported,
+            context: Ambient,
+        })
+    }
+}
+
+impl<E, U, R, X> QuotaLayer<E, U, R, X> {
+    /// Estimates the tokens of a call from its request; see [`CountTokens`](super::CountTokens).
+    /// The call reserves them before it is sent. Default: no tokens.
+    #[must_use]
+    pub fn estimate<N>(self, estimate: N) -> QuotaLayer<N, U, R, X> {
+        QuotaLayer {
+            shared: self.shared,
+            estimate,
+            usage: self.usage,
+            reports: self.reports,
+            context: self.context,
+        }
+    }
+
+    /// Reads the tokens that a call has used from its response. They replace the estimate. If they
+    /// are in a streamed body, use [`QuotaHandle::settle`] instead.
+    #[must_use]
+    pub fn usage<N>(self, usage: N) -> QuotaLayer<E, N, R, X> {
+        QuotaLayer {
+            shared: self.shared,
+            estimate: self.estimate,
+            usage,
+            reports: self.reports,
+            context: self.context,
+        }
+    }
+
+    /// Reads the state of the quota from each response; see [`ReadQuota`](super::ReadQuota).
+    #[must_use]
+    pub fn reports<N>(self, reports: N) -> QuotaLayer<E, U, N, X> {
+        QuotaLayer {
+            shared: self.shared,
+            estimate: self.estimate,
+            usage: self.usage,
+            reports,
+            context: self.context,
+        }
+    }
+
+    /// Sets the context from which the layer reads deadlines.
+    #[must_use]
+    pub fn context<N>(self, context: N) -> QuotaLayer<E, U, R, N> {
+        QuotaLayer {
+            shared: self.shared,
+            estimate: self.estimate,
+            usage: self.usage,
+            reports: self.reports,
+            context,
+        }
+    }
+
+    /// Returns a handle that watches and controls all services of this layer.
+    pub fn handle(&self) -> QuotaHandle {
+        QuotaHandle {
+            shared: self.shared.clone(),
+        }
+    }
+}
+
+impl<S, E: Clone, U: Clone, R: Clone, X: Clone> Layer<S> for QuotaLayer<E, U, R, X> {
+    type Service = Quota<S, E, U, R, X>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Quota {
+            inner,
+            layer: self.clone(),
+        }
+    }
+}
+
+/// Watches and controls a [`QuotaLayer`] at runtime.
+#[derive(Clone, Debug)]
+pub struct QuotaHandle {
+    shared: ShardedArc<Shared>,
+}
+
+impl QuotaHandle {
+    /// Returns the current settings.
+    pub fn config(&self) -> QuotaConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    /// Returns the current state.
+    pub fn snapshot(&self) -> QuotaSnapshot {
+        let now = time::now();
+        self.shared.policy.lock().snapshot(now)
+    }
+
+    /// Replaces the settings. A limit keeps the used units of the old limit with the same period.
+    /// The new limits also apply to the calls that wait.
+    ///
+    /// # Errors
+    /// If a setting is out of range. The old settings then stay.
+    pub fn reconfigure(&self, config: impl Into<QuotaConfig>) -> Result<(), ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let scope = self.shared.calls.scope();
+        event(scope, "reconfigured", format_args!("{config:?}"));
+        let now = time::now();
+        self.shared.change(|policy| {
+            self.shared.switch.turn(config.enabled);
+            policy.reconfigure(config, now);
+        });
+        Ok(())
+    }
+
+    /// Replaces the estimate of a call by the tokens that it has used. Call it once, after you have
+    /// read a successful response, unless [`QuotaLayer::usage`] finds the tokens.
+    pub fn settle(&self, estimate: Tokens, used: Tokens) {
+        if self.shared.switch.is_on() {
+            let now = time::now();
+            self.shared
+                .change(|policy| policy.correct(estimate, used, now));
+        }
+    }
+
+    /// Returns true if all limits are full again.
+    pub(crate) fn is_at_rest(&self, now: Instant) -> bool {
+        self.shared.policy.lock().is_at_rest(now)
+    }
+
+    /// Returns a function that returns this handle while the layer is in use.
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
+        let upgrade = self.shared.downgrade();
+        move || upgrade().map(|shared| Self { shared })
+    }
+}
+
+/// The state of a quota, returned by [`QuotaHandle::snapshot`].
+#[derive(Clone, Debug)]
+pub struct QuotaSnapshot {
+    pub(super) remaining: [Option<u32>; 4],
+    pub(super) waiting: u32,
+    pub(super) wait: Duration,
+}
+
+impl QuotaSnapshot {
+    /// Returns the units that this process may use now, or `None` if no limit is known.
+    pub fn remaining(&self, dimension: Dimension) -> Option<u32> {
+        *self.remaining.get(dimension as usize)?
+    }
+
+    /// Returns the number of calls that wait.
+    pub const fn waiting(&self) -> u32 {
+        self.waiting
+    }
+
+    /// Returns the shortest wait that a new call can expect.
+    pub const fn wait(&self) -> Duration {
+        self.wait
+    }
+}

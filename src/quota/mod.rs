@@ -1,0 +1,125 @@
+//! Keeps a client within the rate limits of a service, in requests and in tokens.
+//!
+//! Use it for an API that gives your account a quota, such as that of a language model.
+//!
+//! Do **not** use it
+//!
+//! - to limit your own callers: that needs a `rate` limit.
+//! - for several quotas at once. If the service counts each tenant or model by itself, give each a
+//!   layer, for example with `stack::PerKeyLayer`. Otherwise the 429 of one stops all.
+//!
+//! ```
+//! use mainstay::quota::{QuotaLayer, Rate};
+//! use mainstay::stack::Stack;
+//!
+//! let quota = QuotaLayer::http("maps", Rate::per_minute(600))?;
+//! let maps = Stack::client("maps").quota(quota).build()?;
+//! # drop(maps);
+//! # Ok::<(), mainstay::ConfigError>(())
+//! ```
+//!
+//! A call reserves an estimate of its tokens. The response shows how many it has used:
+//!
+//! ```
+//! use mainstay::quota::{Dimension, QuotaConfig, QuotaLayer, Rate, Tokens};
+//! use tower::{BoxError, Layer, ServiceExt, service_fn};
+//!
+//! struct Prompt { words: u32, max_output: u32 }
+//! struct Completion { used: Tokens }
+//!
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), BoxError> {
+//! let limits = QuotaConfig::default()
+//!     .requests([Rate::per_minute(500), Rate::per_day(10_000)])
+//!     .tokens([Rate::per_minute(30_000)]);
+//! let quota = QuotaLayer::new("model", limits)?
+//!     .estimate(|prompt: &Prompt| Tokens::new(2 * prompt.words, prompt.max_output))
+//!     .usage(|completion: &Completion| completion.used);
+//! let model = quota.layer(service_fn(async |_: Prompt| {
+//!     Ok::<_, BoxError>(Completion { used: Tokens::new(700, 300) })
+//! }));
+//!
+//! model.oneshot(Prompt { words: 500, max_output: 4_000 }).await?;
+//! assert_eq!(quota.handle().snapshot().remaining(Dimension::Tokens), Some(29_000));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! `examples/quota.rs` has several clients on one account.
+//!
+//! # Limits
+//! A call passes if the limits of the settings and those that the service reports both allow it.
+//!
+//! **The limits of the settings** belong to this process, and fill continuously. Without them,
+//! nothing limits the calls before the first response. If the service counts in fixed windows and
+//! reports nothing, set a small [burst](Rate::burst).
+//!
+//! **Reported limits** come from each response; `http::QuotaFields` lists the headers. The calls in
+//! flight are subtracted from them. If a used-up limit has only a time of reset, one call passes
+//! at that time, and the others wait for its report. A 429 with `Retry-After` makes all calls wait.
+//!
+//! If several processes use one account, set [`clients`](QuotaConfig::clients). They do not
+//! communicate, so a 429 stays possible when their load changes suddenly.
+//!
+//! | A call that | Costs |
+//! |---|---|
+//! | has a response | a request, and its [usage](QuotaLayer::usage) or else its estimate |
+//! | gets a 429 | a request |
+//! | fails or is dropped after it was sent | a request and its estimate |
+//! | is rejected by a layer or dropped before it was sent | nothing |
+//!
+//! # Waiting
+//! Calls wait in order. A refund shortens their wait, and a report can lengthen it. A call is
+//! rejected as soon as its wait is known to be too long. A call that is larger than a limit passes
+//! when that limit is full.
+//!
+//! A future that is kept but no longer polled keeps its place, and blocks the calls behind it.
+//!
+//! # Rejections
+//! | Kind | Executed | When | Details |
+//! |---|---|---|---|
+//! | [`QuotaExhausted`](crate::Kind::QuotaExhausted) | `No` | the call would wait longer than `max_wait` or past its deadline, or the queue is full | the time until it could pass |
+//! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | |
+//!
+//! A retry layer does not retry these, so the used-up quota of a day costs no further requests.
+//! Some services report an empty account only in the body of a 429. Let the classifier of the retry
+//! return [`Pushback::Never`](crate::Pushback::Never) for it.
+//!
+//! # Defaults
+//! | Setting | Default | Range |
+//! |---|---|---|
+//! | [`requests`](QuotaConfig::requests), [`tokens`](QuotaConfig::tokens), [`input_tokens`](QuotaConfig::input_tokens), [`output_tokens`](QuotaConfig::output_tokens) | no limits | at most 4 limits each |
+//! | [`clients`](QuotaConfig::clients) | 1 | at least 1 |
+//! | [`max_wait`](QuotaConfig::max_wait) | 30 s | any |
+//! | [`queue`](QuotaConfig::queue) | 1000 | any |
+//! | [`max_report_age`](QuotaConfig::max_report_age) | 15 min | above zero |
+//!
+//! # Telemetry
+//! | Metric | Meaning |
+//! |---|---|
+//! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="quota"` |
+//! | `mainstay_quota_waiting` | gauge: calls in the queue |
+//! | `mainstay_quota_wait_seconds` | histogram: time in the queue, of calls that then passed |
+//!
+//! # In a stack
+//! Place it inside retry and hedge, so that each attempt pays. Place it outside bulkhead, breaker
+//! and timeout, so that a waiting call holds no permit and does not count as slow.
+
+mod balance;
+mod config;
+mod cost;
+mod future;
+mod layer;
+mod meter;
+mod policy;
+mod report;
+mod reservation;
+mod service;
+
+pub use crate::frequency::Rate;
+pub use config::QuotaConfig;
+pub use cost::{CountTokens, Dimension, NoTokens, Tokens};
+pub use future::ResponseFuture;
+pub use layer::{QuotaHandle, QuotaLayer, QuotaSnapshot};
+pub use report::{Allowance, QuotaReport, ReadQuota, Unreported};
+pub use service::Quota;

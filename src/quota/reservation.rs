@@ -1,0 +1,143 @@
+//! The place of one call in the queue, and then its payment. Both are released on drop.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::error::{Executed, Kind, Rejection};
+use crate::runtime;
+use crate::sync::ShardedRef;
+use crate::telemetry::Tally;
+use crate::time::{self, Instant};
+
+use super::layer::Shared;
+use super::meter::Charge;
+use super::policy::Decision;
+use super::{QuotaReport, Tokens};
+
+/// The claim of one call on the quota.
+pub(super) struct Reservation {
+    pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    /// The call holds nothing: it is new or has ended, or the layer is off.
+    Empty,
+    Queued(Tokens),
+    Paid(Charge),
+    Sent(Charge),
+}
+
+impl Reservation {
+    pub(super) fn new(shared: ShardedRef<Shared>) -> Self {
+        Self {
+            tally: Tally::by(shared),
+            stage: Stage::Empty,
+        }
+    }
+
+    /// Pays for the call or joins the queue, if either is possible.
+    pub(super) fn admit(
+        &mut self,
+        estimate: Tokens,
+        time_left: Duration,
+        now: Instant,
+    ) -> Decision {
+        let decision = self.tally.policy.lock().admit(estimate, time_left, now);
+        match decision {
+            Decision::Pass(charge) => self.stage = Stage::Paid(charge),
+            Decision::Wait(_) => {
+                self.stage = Stage::Queued(estimate);
+                self.tally.waiting.increment(1.0);
+            }
+            Decision::Reject(_) => {}
+        }
+        decision
+    }
+
+    /// Waits in the queue until the call has paid, for at most `patience` after `since`.
+    pub(super) async fn wait(
+        mut self,
+        since: Instant,
+        patience: Duration,
+    ) -> Result<Self, Rejection> {
+        let Stage::Queued(estimate) = self.stage else {
+            unreachable!("only a call in the queue waits")
+        };
+        let paid = pay_in_turn(&self.tally, estimate, since, patience).await;
+        let charge = paid.map_err(|wait| self.reject(wait))?;
+        self.stage = Stage::Paid(charge);
+        self.tally.waiting.decrement(1.0);
+        let waited = time::now().saturating_duration_since(since);
+        self.tally.wait_time.record(waited);
+        Ok(self)
+    }
+
+    pub(super) fn reject(&mut self, wait: Duration) -> Rejection {
+        let rejection = self.tally.reject(Kind::QuotaExhausted, Executed::No);
+        rejection.with_retry_after(wait)
+    }
+
+    /// Sets whether the request may have reached the service. Otherwise it is refunded on drop.
+    pub(super) const fn set_sent(&mut self, is_sent: bool) {
+        if let Stage::Paid(charge) | Stage::Sent(charge) = self.stage {
+            self.stage = if is_sent {
+                Stage::Sent(charge)
+            } else {
+                Stage::Paid(charge)
+            };
+        }
+    }
+
+    /// Ends the call with the used tokens and the report that `read` finds in its response.
+    pub(super) fn settle(&mut self, read: impl FnOnce() -> (Option<Tokens>, QuotaReport)) {
+        if let Stage::Sent(charge) = self.stage {
+            let (used, report) = read();
+            let now = time::now();
+            self.stage = Stage::Empty;
+            self.tally
+                .change(|policy| policy.settle(charge, used, &report, now));
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        match self.stage {
+            Stage::Empty => {}
+            Stage::Queued(estimate) => {
+                self.tally.policy.lock().leave_queue(estimate);
+                self.tally.waiting.decrement(1.0);
+            }
+            Stage::Paid(charge) => self.tally.change(|policy| policy.refund(charge)),
+            Stage::Sent(charge) => self.tally.change(|policy| policy.abandon(charge)),
+        }
+    }
+}
+
+/// Waits for the front of the queue, and then for the quota. The error is the time after which the
+/// call could pass.
+async fn pay_in_turn(
+    shared: &Shared,
+    estimate: Tokens,
+    since: Instant,
+    patience: Duration,
+) -> Result<Charge, Duration> {
+    runtime::needed_by("quota");
+    let left = |now: Instant| patience.saturating_sub(now.saturating_duration_since(since));
+    let Ok(_front) = timeout(left(time::now()), shared.front.acquire()).await else {
+        let now = time::now();
+        return Err(shared.policy.lock().snapshot(now).wait);
+    };
+    loop {
+        let now = time::now();
+        let decision = shared.policy.lock().admit_first(estimate, left(now), now);
+        match decision {
+            Decision::Pass(charge) => return Ok(charge),
+            Decision::Reject(wait) => return Err(wait),
+            Decision::Wait(wait) => _ = timeout(wait, shared.changed.notified()).await,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Admits calls while the quota allows it.
+
+use std::task::{Context, Poll};
+
+use tower::Service;
+
+use crate::context::{Ambient, CallContext, Deadline};
+use crate::error::{Executed, Kind, StackError};
+use crate::ready::{CallIfReady, call_if_ready};
+use crate::telemetry::End;
+use crate::time;
+
+use super::future::{Awaits, State};
+use super::policy::Decision;
+use super::reservation::Reservation;
+use super::{CountTokens, NoTokens, QuotaLayer, ReadQuota, ResponseFuture, Unreported};
+
+/// Keeps calls within the quota of a service; created by [`QuotaLayer`].
+///
+/// A clone holds no quota, and no capacity of the inner service.
+#[derive(Clone, Debug)]
+pub struct Quota<S, E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
+{
+    pub(super) inner: S,
+    pub(super) layer: QuotaLayer<E, U, R, X>,
+}
+
+impl<S, E, U, R, X> Quota<S, E, U, R, X> {
+    /// Returns the inner service.
+    pub const fn get_ref(&self) -> &S {
+        &self.inner
+    }
+
+    /// Returns the inner service for changes.
+    pub const fn get_mut(&mut self) -> &mut S {
+        &mut self.inner
+    }
+
+    /// Consumes this service and returns the inner one.
+    pub fn into_inner(self) -> S {
+        self.inner
+    }
+
+    fn admit<Req>(&mut self, request: Req) -> State<S, Req>
+    where
+        S: Service<Req, Error: StackError> + Clone,
+        E: CountTokens<Req>,
+        X: CallContext<Req>,
+    {
+        let layer = &self.layer;
+        let mut reservation = Reservation::new(layer.shared.hold());
+        if !layer.shared.switch.is_on() {
+            return self.send(request, Deadline::NEVER, reservation);
+        }
+        let estimate = layer.estimate.count(&request).unwrap_or_default();
+        let deadline = layer.context.deadline(&request).unwrap_or(Deadline::NEVER);
+        let now = time::now();
+        if deadline.has_passed(now) {
+            let tally = &mut reservation.tally;
+            let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+            return State::Ended(Some(rejection.into()));
+        }
+        match reservation.admit(estimate, deadline.remaining(now), now) {
+            Decision::Pass(_) => self.send(request, deadline, reservation),
+            Decision::Wait(patience) => {
+                let turn = Awaits::Turn(Box::pin(reservation.wait(now, patience)));
+                State::waiting(self.inner.clone(), request, deadline, turn)
+            }
+            Decision::Reject(wait) => State::Ended(Some(reservation.reject(wait).into())),
+        }
+    }
+
+    /// Calls the inner service if it is ready now. Otherwise the response future waits for it.
+    fn send<Req>(
+        &mut self,
+        request: Req,
+        deadline: Deadline,
+        mut reservation: Reservation,
+    ) -> State<S, Req>
+    where
+        S: Service<Req> + Clone,
+    {
+        match call_if_ready(&mut self.inner, request) {
+            CallIfReady::Called(inner) => State::running(inner, reservation),
+            CallIfReady::Failed(error) => {
+                reservation.tally.end(End::Error);
+                State::Ended(Some(error))
+            }
+            CallIfReady::NotReady(inner, request) => {
+                State::waiting(inner, request, deadline, Awaits::Service(reservation))
+            }
+        }
+    }
+}
+
+impl<S, Req, E, U, R, X> Service<Req> for Quota<S, E, U, R, X>
+where
+    S: Service<Req> + Clone,
+    S::Error: StackError,
+    E: CountTokens<Req>,
+    U: CountTokens<S::Response> + Clone,
+    R: ReadQuota<S::Response> + Clone,
+    X: CallContext<Req>,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = ResponseFuture<S, Req, U, R>;
+
+    /// Always ready. The inner service is polled once the quota allows a call.
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Req) -> Self::Future {
+        ResponseFuture {
+            usage: self.layer.usage.clone(),
+            reports: self.layer.reports.clone(),
+            state: self.admit(request),
+        }
+    }
+}

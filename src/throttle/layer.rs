@@ -1,0 +1,184 @@
+//! The throttle layer and its handle.
+
+use tower::Layer;
+
+use crate::classify::{ByError, Outcome};
+use crate::error::{ConfigError, Kind};
+use crate::name::Name;
+use crate::rng::Rng;
+use crate::sync::{Lock, ShardedArc, Switch};
+use crate::telemetry::{Calls, Metered, Scope, event};
+use crate::time;
+
+use super::policy::Policy;
+use super::{Throttle, ThrottleConfig};
+
+/// Creates [`Throttle`] services.
+///
+/// The services of one layer and of its clones share their window of calls.
+#[derive(Clone, Debug)]
+pub struct ThrottleLayer<K = ByError> {
+    shared: ShardedArc<Shared>,
+    rng: Rng,
+    classify: K,
+}
+
+/// State that all services of one layer share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    policy: Lock<Policy>,
+    /// Both switches change only under the lock of the policy.
+    enabled: Switch,
+    may_reject: Switch,
+    calls: Calls,
+}
+
+impl Metered for Shared {
+    fn calls(&self) -> &Calls {
+        &self.calls
+    }
+}
+
+impl Shared {
+    /// Returns true if a call may pass.
+    pub(super) fn admit(&self, rng: &Rng) -> bool {
+        if !self.may_reject.is_on() {
+            return true;
+        }
+        let (draw, now) = (rng.fraction(), time::now());
+        self.policy.lock().admit(draw, now)
+    }
+
+    /// Records the end of a call that passed.
+    pub(super) fn record(&self, outcome: Outcome) {
+        if self.enabled.is_on() {
+            let now = time::now();
+            let mut policy = self.policy.lock();
+            policy.record(outcome, now);
+            self.may_reject.turn(policy.may_reject());
+        }
+    }
+}
+
+impl ThrottleLayer {
+    /// Creates a layer that throttles calls to the service called `name`.
+    ///
+    /// Set a [classifier](Self::classify) that finds [overloads](crate::Failure::overload). The
+    /// default classifier finds none.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn new(
+        name: impl Into<Name>,
+        config: impl Into<ThrottleConfig>,
+    ) -> Result<Self, ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let shared = Shared {
+            enabled: Switch::new(config.enabled),
+            may_reject: Switch::new(false),
+            policy: Lock::new(Policy::new(config, time::now())),
+            calls: Calls::new(Scope::new("throttle", name.into()), &[Kind::Throttled]),
+        };
+        Ok(Self {
+            shared: ShardedArc::new(shared),
+            rng: Rng::thread(),
+            classify: ByError,
+        })
+    }
+}
+
+impl<K> ThrottleLayer<K> {
+    /// Sets the classifier, which decides which results are overloads.
+    #[must_use]
+    pub fn classify<N>(self, classify: N) -> ThrottleLayer<N> {
+        ThrottleLayer {
+            shared: self.shared,
+            rng: self.rng,
+            classify,
+        }
+    }
+
+    /// Sets the random source that chooses the rejected calls.
+    #[must_use]
+    pub fn rng(mut self, rng: Rng) -> Self {
+        self.rng = rng;
+        self
+    }
+
+    /// Returns a handle that watches and controls all services of this layer.
+    pub fn handle(&self) -> ThrottleHandle {
+        ThrottleHandle {
+            shared: self.shared.clone(),
+        }
+    }
+}
+
+impl<S, K: Clone> Layer<S> for ThrottleLayer<K> {
+    type Service = Throttle<S, K>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Throttle {
+            inner,
+            shared: self.shared.clone(),
+            rng: self.rng.clone(),
+            classify: self.classify.clone(),
+        }
+    }
+}
+
+/// Watches and controls a [`ThrottleLayer`] at runtime.
+#[derive(Clone, Debug)]
+pub struct ThrottleHandle {
+    shared: ShardedArc<Shared>,
+}
+
+impl ThrottleHandle {
+    /// Returns the current settings.
+    pub fn config(&self) -> ThrottleConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    /// Returns the current state.
+    pub fn snapshot(&self) -> ThrottleSnapshot {
+        let now = time::now();
+        ThrottleSnapshot {
+            probability: self.shared.policy.lock().probability(now),
+        }
+    }
+
+    /// Replaces the settings. The counted calls stay.
+    ///
+    /// # Errors
+    /// If a setting is out of range. The old settings then stay.
+    pub fn reconfigure(&self, config: impl Into<ThrottleConfig>) -> Result<(), ConfigError> {
+        let config = config.into();
+        config.validate()?;
+        let scope = self.shared.calls.scope();
+        event(scope, "reconfigured", format_args!("{config:?}"));
+        let mut policy = self.shared.policy.lock();
+        self.shared.enabled.turn(config.enabled);
+        policy.reconfigure(config);
+        self.shared.may_reject.turn(policy.may_reject());
+        Ok(())
+    }
+
+    /// Returns a function that returns this handle while the layer is in use.
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
+        let upgrade = self.shared.downgrade();
+        move || upgrade().map(|shared| Self { shared })
+    }
+}
+
+/// The state of a throttle, returned by [`ThrottleHandle::snapshot`].
+#[derive(Clone, Debug)]
+pub struct ThrottleSnapshot {
+    probability: f64,
+}
+
+impl ThrottleSnapshot {
+    /// Returns the probability that the next call is rejected.
+    pub const fn probability(&self) -> f64 {
+        self.probability
+    }
+}

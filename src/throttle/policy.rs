@@ -1,0 +1,142 @@
+//! Computes the share of calls to reject, from the calls that the service accepted recently.
+//!
+//! # Invariants
+//! - I1: a call is counted when it ends, so calls in flight do not look like rejections.
+//! - I2: the throttle's own rejections count as calls that were not accepted.
+//! - I3: some calls always pass.
+//! - I4: once the overload has ended, a few accepted calls end the throttling.
+
+use std::time::Duration;
+
+use crate::classify::Outcome;
+use crate::time::{self, Instant};
+
+use super::ThrottleConfig;
+
+const BUCKETS: u32 = 30;
+
+/// After this time without an overload, each accepted call halves the share of rejections. A
+/// service that counts calls by the second accepts all of them for almost a second.
+const QUIET: Duration = Duration::from_secs(1);
+/// After this number of halvings the service has recovered, and its overloads are forgotten.
+const RECOVERED: u8 = 8;
+
+/// The calls of the window.
+#[derive(Debug)]
+pub(super) struct Policy {
+    config: ThrottleConfig,
+    /// The newest bucket is the first.
+    buckets: [Counts; BUCKETS as usize],
+    bucket_ends: Instant,
+    /// `None` if the service has recovered since, or was never overloaded.
+    last_overload: Option<Instant>,
+    halvings: u8,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    accepted: f64,
+    /// By the service or by the throttle.
+    rejected: f64,
+}
+
+impl Policy {
+    pub(super) fn new(config: ThrottleConfig, now: Instant) -> Self {
+        Self {
+            config,
+            buckets: Default::default(),
+            bucket_ends: now,
+            last_overload: None,
+            halvings: 0,
+        }
+    }
+
+    pub(super) const fn config(&self) -> &ThrottleConfig {
+        &self.config
+    }
+
+    pub(super) const fn reconfigure(&mut self, config: ThrottleConfig) {
+        self.config = config;
+    }
+
+    /// Returns false if every call passes.
+    pub(super) const fn may_reject(&self) -> bool {
+        self.config.enabled && self.last_overload.is_some()
+    }
+
+    /// Returns the probability that a call is rejected.
+    pub(super) fn probability(&mut self, now: Instant) -> f64 {
+        if !self.may_reject() {
+            return 0.0;
+        }
+        self.advance(now);
+        let accepted: f64 = self.buckets.iter().map(|counts| counts.accepted).sum();
+        let rejected: f64 = self.buckets.iter().map(|counts| counts.rejected).sum();
+        let calls = accepted + rejected;
+        let excess = calls - accepted / self.config.accept_ratio.as_f64();
+        let share = excess / (calls + f64::from(self.config.padding));
+        share.clamp(0.0, self.config.max_rejected.as_f64()) * 0.5_f64.powi(self.halvings.into())
+    }
+
+    /// Returns true if a call may pass. `draw` is a random number from 0 to 1.
+    #[must_use]
+    pub(super) fn admit(&mut self, draw: f64, now: Instant) -> bool {
+        let passes = draw >= self.probability(now);
+        if !passes {
+            self.buckets[0].rejected += 1.0;
+        }
+        passes
+    }
+
+    /// Records the end of a call that passed.
+    pub(super) fn record(&mut self, outcome: Outcome, now: Instant) {
+        self.advance(now);
+        match outcome {
+            Outcome::Failure(failure)
+                if failure.is_overload()
+                    && (failure.is_counted() || self.config.count_rate_limits) =>
+            {
+                self.buckets[0].rejected += 1.0;
+                self.last_overload = Some(now);
+                self.halvings = 0;
+            }
+            Outcome::Success | Outcome::Failure(_) => {
+                self.buckets[0].accepted += 1.0;
+                self.recover(now);
+            }
+            Outcome::Ignored => {}
+        }
+    }
+
+    fn recover(&mut self, now: Instant) {
+        let is_recent = |overload| now.saturating_duration_since(overload) < QUIET;
+        if self.last_overload.is_none_or(is_recent) {
+            return;
+        }
+        self.halvings = self.halvings.saturating_add(1);
+        if self.halvings == RECOVERED {
+            self.last_overload = None;
+            for counts in &mut self.buckets {
+                counts.rejected = 0.0;
+            }
+        }
+    }
+
+    /// Drops the buckets that have left the window.
+    fn advance(&mut self, now: Instant) {
+        for _ in 0..BUCKETS {
+            if now < self.bucket_ends {
+                return;
+            }
+            self.buckets.rotate_right(1);
+            self.buckets[0] = Counts::default();
+            self.bucket_ends = self.end_of_bucket(self.bucket_ends);
+        }
+        self.bucket_ends = self.end_of_bucket(now);
+    }
+
+    fn end_of_bucket(&self, start: Instant) -> Instant {
+        let length = self.config.window.checked_div(BUCKETS).unwrap_or_default();
+        time::after(start, length).unwrap_or(start)
+    }
+}

@@ -1,0 +1,111 @@
+//! Rejects a share of the calls, and records the results of the others.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use pin_project::pin_project;
+use tower::Service;
+
+use crate::classify::{ByError, Classify};
+use crate::error::{Executed, Kind, StackError};
+use crate::rng::Rng;
+use crate::sync::{ShardedArc, ShardedRef};
+use crate::telemetry::{End, Tally};
+
+use super::layer::Shared;
+
+/// Rejects a share of the calls to an overloaded service; created by
+/// [`ThrottleLayer`](super::ThrottleLayer).
+///
+/// It is ready if the inner service is. A rejection releases the capacity that this has reserved.
+#[derive(Clone, Debug)]
+pub struct Throttle<S, K = ByError> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
+{
+    pub(super) inner: S,
+    pub(super) shared: ShardedArc<Shared>,
+    pub(super) rng: Rng,
+    pub(super) classify: K,
+}
+
+impl<S, K> Throttle<S, K> {
+    /// Returns the inner service.
+    pub const fn get_ref(&self) -> &S {
+        &self.inner
+    }
+
+    /// Returns the inner service for changes.
+    pub const fn get_mut(&mut self) -> &mut S {
+        &mut self.inner
+    }
+
+    /// Consumes this service and returns the inner one.
+    pub fn into_inner(self) -> S {
+        self.inner
+    }
+}
+
+impl<S, Req, K> Service<Req> for Throttle<S, K>
+where
+    S: Service<Req> + Clone,
+    S::Error: StackError,
+    K: Classify<S::Response, S::Error> + Clone,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = ResponseFuture<S::Future, K>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Req) -> Self::Future {
+        let tally = Tally::by(self.shared.hold());
+        let inner = if self.shared.admit(&self.rng) {
+            Some(self.inner.call(request))
+        } else {
+            // Drops the ready instance, and its reservation with it.
+            self.inner = self.inner.clone();
+            None
+        };
+        ResponseFuture {
+            inner,
+            classify: self.classify.clone(),
+            tally,
+        }
+    }
+}
+
+/// The response future of a [`Throttle`].
+///
+/// # Cancel safety
+/// Can be dropped at any time. The call then counts as cancelled.
+#[pin_project]
+#[derive(Debug)]
+pub struct ResponseFuture<F, K> {
+    /// `None` if the call is rejected.
+    #[pin]
+    inner: Option<F>,
+    classify: K,
+    tally: Tally<Shared, ShardedRef<Shared>>,
+}
+
+impl<F, K, T, E> Future for ResponseFuture<F, K>
+where
+    F: Future<Output = Result<T, E>>,
+    K: Classify<T, E>,
+    E: StackError,
+{
+    type Output = Result<T, E>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        let Some(inner) = this.inner.as_pin_mut() else {
+            return Poll::Ready(Err(this.tally.reject(Kind::Throttled, Executed::No).into()));
+        };
+        let result = ready!(inner.poll(cx));
+        let outcome = this.classify.classify(result.as_ref());
+        this.tally.record(outcome);
+        this.tally.end(End::classified(&result, outcome));
+        Poll::Ready(result)
+    }
+}
