@@ -223,7 +223,7 @@ fn warn_of_http<Res>() {
     if type_name::<Res>().starts_with("http::response::Response<") {
         WARNED.call_once(|| {
             telemetry::warn(
-                "a layer made with `new` counts every HTTP response as a success; use `http`",
+                "a layer counts every HTTP response as a success; use `http`, or set `classify`",
             );
         });
     }

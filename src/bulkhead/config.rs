@@ -32,6 +32,8 @@ pub struct BulkheadConfig {
     pub(super) backlog_wait: Duration,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) backlog_after: Duration,
+    pub(super) adaptive: bool,
+    pub(super) min_concurrency: u32,
     #[cfg_attr(
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
@@ -69,6 +71,8 @@ impl Default for BulkheadConfig {
             by_priority: false,
             backlog_wait: Duration::MAX,
             backlog_after: Duration::from_millis(100),
+            adaptive: false,
+            min_concurrency: 8,
             enabled: true,
         }
     }
@@ -91,6 +95,20 @@ impl BulkheadConfig {
     /// t` of them in flight.
     pub const fn concurrency(mut self, concurrency: u32) -> Self {
         self.concurrency = concurrency;
+        self
+    }
+
+    /// Whether the limit [follows the capacity](super#adaptive-limit) of the service.
+    /// [`concurrency`](Self::concurrency) is then its maximum. Default: `false`.
+    pub const fn adaptive(mut self, adaptive: bool) -> Self {
+        self.adaptive = adaptive;
+        self
+    }
+
+    /// The lowest value of an adaptive limit, unless `concurrency` is lower. Default: 8. Range: at
+    /// least 1.
+    pub const fn min_concurrency(mut self, min_concurrency: u32) -> Self {
+        self.min_concurrency = min_concurrency;
         self
     }
 
@@ -180,6 +198,9 @@ impl BulkheadConfig {
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.concurrency == 0 {
             return Err(ConfigError::new("concurrency", 0, "at least 1"));
+        }
+        if self.min_concurrency == 0 {
+            return Err(ConfigError::new("min_concurrency", 0, "at least 1"));
         }
         if self.max_wait.is_zero() {
             let allowed = "above zero (to reject calls immediately, set `queue` to 0)";

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
+use crate::classify::{ByError, Classify};
 use crate::context::enter_deadline;
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::ShardedRef;
@@ -14,6 +15,7 @@ use crate::telemetry::{End, Tally};
 use crate::time;
 use crate::timer::Timer;
 
+use super::adaptive::Measurement;
 use super::layer::Shared;
 use super::policy::{Expired, Wait};
 use super::service::{Hold, Permit, QueuePlace};
@@ -24,10 +26,12 @@ use super::service::{Hold, Permit, QueuePlace};
 /// Can be dropped at any time. This releases its place in the queue, or drops the inner future and
 /// releases the permit. The call counts as cancelled.
 #[pin_project]
-pub struct ResponseFuture<S: Service<Req>, Req, H> {
+pub struct ResponseFuture<S: Service<Req>, Req, H, K = ByError> {
     #[pin]
     state: State<S, Req>,
+    measurement: Option<Measurement>,
     hold: H,
+    classify: K,
 }
 
 /// The states share their memory, so a waiting call and its inner future use the same space. An
@@ -53,39 +57,57 @@ pub(super) struct WaitingCall<S, Req, P> {
     pub(super) held: P,
 }
 
-impl<S: Service<Req>, Req, H> ResponseFuture<S, Req, H> {
+impl<S: Service<Req>, Req, H, K> ResponseFuture<S, Req, H, K> {
     #[inline]
-    pub(super) const fn queued(waiting: WaitingCall<S, Req, QueuePlace>, hold: H) -> Self {
-        let state = State::Queued(Some(waiting), None);
-        Self { state, hold }
+    pub(super) fn queued(waiting: WaitingCall<S, Req, QueuePlace>, rules: (H, K)) -> Self {
+        Self::new(State::Queued(Some(waiting), None), None, rules)
     }
 
     #[inline]
-    pub(super) const fn admitted(waiting: WaitingCall<S, Req, Permit>, hold: H) -> Self {
-        let state = State::Admitted(Some(waiting), None);
-        Self { state, hold }
+    pub(super) fn admitted(
+        waiting: WaitingCall<S, Req, Permit>,
+        measurement: Option<Measurement>,
+        rules: (H, K),
+    ) -> Self {
+        Self::new(State::Admitted(Some(waiting), None), measurement, rules)
     }
 
     #[inline]
-    pub(super) const fn running(inner: S::Future, permit: Permit, hold: H) -> Self {
+    pub(super) fn running(
+        inner: S::Future,
+        permit: Permit,
+        measurement: Option<Measurement>,
+        rules: (H, K),
+    ) -> Self {
+        Self::new(State::Running(inner, Some(permit)), measurement, rules)
+    }
+
+    #[inline]
+    pub(super) fn ended(error: S::Error, rules: (H, K)) -> Self {
+        Self::new(State::Ended(Some(error)), None, rules)
+    }
+
+    #[inline]
+    fn new(
+        state: State<S, Req>,
+        measurement: Option<Measurement>,
+        (hold, classify): (H, K),
+    ) -> Self {
         Self {
-            state: State::Running(inner, Some(permit)),
+            state,
+            measurement,
             hold,
+            classify,
         }
-    }
-
-    #[inline]
-    pub(super) const fn ended(error: S::Error, hold: H) -> Self {
-        let state = State::Ended(Some(error));
-        Self { state, hold }
     }
 }
 
-impl<S, Req, H> Future for ResponseFuture<S, Req, H>
+impl<S, Req, H, K> Future for ResponseFuture<S, Req, H, K>
 where
     S: Service<Req>,
     S::Error: StackError,
     H: Hold<S::Response>,
+    K: Classify<S::Response, S::Error>,
 {
     type Output = Result<H::Response, S::Error>;
 
@@ -105,6 +127,7 @@ where
                         Ok(permit) => permit,
                         Err(error) => break error,
                     };
+                    *this.measurement = permit.measure();
                     let admitted = slot.take().expect(AFTER_READY).admitted(permit);
                     let next = State::Admitted(Some(admitted), None);
                     this.state.set(next);
@@ -121,6 +144,10 @@ where
                     let result = ready!(inner.poll(cx));
                     let mut permit = slot.take().expect(AFTER_READY);
                     permit.tally.answered(&result);
+                    if let Some(measurement) = this.measurement.take() {
+                        let rejection = result.as_ref().err().and_then(StackError::rejection);
+                        measurement.end(this.classify.classify(result.as_ref()), rejection);
+                    }
                     this.state.set(State::Ended(None));
                     return Poll::Ready(result.map(|response| this.hold.hold(response, permit)));
                 }
@@ -129,6 +156,7 @@ where
         };
         // Releases everything that the call held before the caller sees the result.
         this.state.set(State::Ended(None));
+        *this.measurement = None;
         Poll::Ready(Err(error))
     }
 }
@@ -228,7 +256,7 @@ fn reject(tally: &mut Tally<Shared, ShardedRef<Shared>>, expired: Expired) -> Re
     }
 }
 
-impl<S: Service<Req>, Req, H> fmt::Debug for ResponseFuture<S, Req, H> {
+impl<S: Service<Req>, Req, H, K> fmt::Debug for ResponseFuture<S, Req, H, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match &self.state {
             State::Queued(..) => "Queued",

@@ -2,12 +2,14 @@
 
 use tower::Layer;
 
+use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
 use crate::name::Name;
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
 
+use super::adaptive::Adaptive;
 use super::semaphore::Semaphore;
 use super::{Bulkhead, BulkheadConfig, UntilResponse};
 
@@ -15,16 +17,18 @@ use super::{Bulkhead, BulkheadConfig, UntilResponse};
 ///
 /// The services of one layer and of its clones share permits, queue and metrics.
 #[derive(Clone, Debug)]
-pub struct BulkheadLayer<H = UntilResponse, X = Ambient> {
+pub struct BulkheadLayer<H = UntilResponse, X = Ambient, K = ByError> {
     shared: ShardedArc<Shared>,
     hold: H,
     context: X,
+    classify: K,
 }
 
 /// State that all services of one layer share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) semaphore: Semaphore,
+    pub(super) adaptive: Adaptive,
     calls: Calls,
     pub(super) in_flight: Gauge,
     pub(super) waiting: Gauge,
@@ -56,37 +60,54 @@ impl BulkheadLayer {
         ];
         let shared = Shared {
             semaphore: Semaphore::new(config),
+            adaptive: Adaptive::new(scope.gauge("mainstay_bulkhead_limit")),
             in_flight: scope.gauge("mainstay_bulkhead_in_flight"),
             waiting: scope.gauge("mainstay_bulkhead_waiting"),
             wait_time: scope.histogram("mainstay_bulkhead_wait_seconds"),
             calls: Calls::new(scope, &kinds),
         };
+        shared.adaptive.publish(&shared.semaphore);
         Ok(Self {
             shared: ShardedArc::new(shared),
             hold: UntilResponse,
             context: Ambient,
+            classify: ByError,
         })
     }
 }
 
-impl<H, X> BulkheadLayer<H, X> {
+impl<H, X, K> BulkheadLayer<H, X, K> {
     /// Sets how long a call keeps its permit after the response.
     #[must_use]
-    pub fn hold<I>(self, hold: I) -> BulkheadLayer<I, X> {
+    pub fn hold<I>(self, hold: I) -> BulkheadLayer<I, X, K> {
         BulkheadLayer {
             shared: self.shared,
             hold,
             context: self.context,
+            classify: self.classify,
         }
     }
 
     /// Sets the context from which the layer reads deadlines.
     #[must_use]
-    pub fn context<Y>(self, context: Y) -> BulkheadLayer<H, Y> {
+    pub fn context<Y>(self, context: Y) -> BulkheadLayer<H, Y, K> {
         BulkheadLayer {
             shared: self.shared,
             hold: self.hold,
             context,
+            classify: self.classify,
+        }
+    }
+
+    /// Sets the classifier of an [adaptive](BulkheadConfig::adaptive) limit, such as
+    /// `http::ByStatus`. By default every response is a success, and only timeouts are overloads.
+    #[must_use]
+    pub fn classify<N>(self, classify: N) -> BulkheadLayer<H, X, N> {
+        BulkheadLayer {
+            shared: self.shared,
+            hold: self.hold,
+            context: self.context,
+            classify,
         }
     }
 
@@ -99,12 +120,17 @@ impl<H, X> BulkheadLayer<H, X> {
     }
 }
 
-impl<S, H: Clone, X: Clone> Layer<S> for BulkheadLayer<H, X> {
-    type Service = Bulkhead<S, H, X>;
+impl<S, H: Clone, X: Clone, K: Clone> Layer<S> for BulkheadLayer<H, X, K> {
+    type Service = Bulkhead<S, H, X, K>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        let shared = self.shared.clone();
-        Bulkhead::new(inner, shared, self.hold.clone(), self.context.clone())
+        Bulkhead {
+            inner,
+            shared: self.shared.clone(),
+            hold: self.hold.clone(),
+            context: self.context.clone(),
+            classify: self.classify.clone(),
+        }
     }
 }
 
@@ -126,9 +152,9 @@ impl BulkheadHandle {
         self.snapshot().waiting
     }
 
-    /// Returns the maximum number of calls in flight.
+    /// Returns the maximum number of calls in flight: the setting, or the current adaptive limit.
     pub fn limit(&self) -> u32 {
-        self.snapshot().config.concurrency
+        self.snapshot().limit
     }
 
     /// Returns the current settings.
@@ -155,6 +181,7 @@ impl BulkheadHandle {
             .validate()?;
         let semaphore = &self.shared.semaphore;
         semaphore.reconfigure(|config| config.concurrency = concurrency);
+        self.shared.adaptive.publish(semaphore);
         let scope = self.shared.calls.scope();
         event(scope, "resized", format_args!("concurrency {concurrency}"));
         Ok(())
@@ -174,6 +201,7 @@ impl BulkheadHandle {
         config.validate()?;
         let new = config.clone();
         self.shared.semaphore.reconfigure(|config| *config = new);
+        self.shared.adaptive.publish(&self.shared.semaphore);
         let scope = self.shared.calls.scope();
         event(scope, "reconfigured", format_args!("{config:?}"));
         Ok(())
@@ -190,6 +218,7 @@ impl BulkheadHandle {
 #[derive(Clone, Debug)]
 pub struct BulkheadSnapshot {
     pub(super) in_flight: u32,
+    pub(super) limit: u32,
     pub(super) waiting: u32,
     pub(super) config: BulkheadConfig,
 }
@@ -203,6 +232,11 @@ impl BulkheadSnapshot {
     /// Returns the number of calls that wait for a permit.
     pub fn waiting(&self) -> u32 {
         self.waiting
+    }
+
+    /// Returns the maximum number of calls in flight.
+    pub fn limit(&self) -> u32 {
+        self.limit
     }
 
     /// Returns the settings.

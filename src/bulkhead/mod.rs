@@ -86,6 +86,37 @@
 //!
 //! The cost of a wait does not depend on the number of waiting calls.
 //!
+//! # Adaptive limit
+//! With [`adaptive`](BulkheadConfig::adaptive), the bulkhead finds its limit itself:
+//!
+//! ```
+//! use mainstay::bulkhead::BulkheadConfig;
+//! use mainstay::stack::Stack;
+//!
+//! let limit = BulkheadConfig::default().adaptive(true).queue(50);
+//! let api = Stack::server("api").bulkhead(limit).build()?;
+//! # drop(api);
+//! # Ok::<(), mainstay::ConfigError>(())
+//! ```
+//!
+//! The limit starts at `concurrency`. After at least 50 calls and 250 ms, it can change by a factor
+//! of up to two from the number of calls in flight:
+//!
+//! - It falls if calls take more than 2.5 times as long as without a queue.
+//! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
+//!   a [classifier](BulkheadLayer::classify) for that.
+//! - Otherwise it grows, while more than half of it is used.
+//! - If fewer calls in flight are not faster, the service itself has become slower. The limit then
+//!   returns, and the new duration is normal. This test rejects some calls for a few seconds.
+//!
+//! Cancelled calls and other failures are not measured. A queue keeps short bursts from being
+//! rejected.
+//!
+//! **Put an adaptive limit where it sees most of the load,** which is usually the server. One of
+//! several clients cannot distinguish the load of the others from a slower service, so its limit
+//! grows until calls time out. Keep a fixed limit for long streams, because only the time until the
+//! response is measured.
+//!
 //! # Shedding
 //! Under a long overload the queue is always full, and every call waits long. Two settings reject
 //! some calls early instead, so that the others are fast. A call that is rejected has not run.
@@ -132,6 +163,8 @@
 //! | Setting | Default | Range |
 //! |---|---|---|
 //! | [`concurrency`](BulkheadConfig::concurrency) | 1000 | at least 1 |
+//! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
+//! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
 //! | [`queue`](BulkheadConfig::queue) | 0: reject immediately | any |
 //! | [`max_wait`](BulkheadConfig::max_wait) | 1 s | above zero; [`Duration::MAX`](std::time::Duration::MAX) means no limit, with FIFO and without priorities only |
 //! | [`order`](BulkheadConfig::order) | [`Order::Fifo`] | |
@@ -146,6 +179,7 @@
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="bulkhead"`; `outcome` is `error` only if the inner service returned an error |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that were not cancelled, including their wait |
 //! | `mainstay_bulkhead_in_flight` | gauge: calls that hold a permit, except those that still count as waiting |
+//! | `mainstay_bulkhead_limit` | gauge: the adaptive limit, or 0 if the limit is fixed |
 //! | `mainstay_bulkhead_waiting` | gauge: calls in the queue, and calls that were granted a permit but have not been polled since |
 //! | `mainstay_bulkhead_wait_seconds` | histogram: time in the queue until a permit or a rejection; only for calls that were queued |
 //!
@@ -164,8 +198,10 @@
 //! - outside the breaker and the attempt timeout, so that waiting for a permit does not count as a
 //!   failure of the service.
 
+mod adaptive;
 mod config;
 mod future;
+mod gradient;
 mod layer;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;

@@ -34,7 +34,14 @@ pub(super) struct Semaphore {
 #[derive(Debug)]
 struct State {
     config: BulkheadConfig,
+    adaptive_limit: Option<u32>,
     waiters: Waiters,
+}
+
+impl State {
+    fn limit(&self) -> u32 {
+        self.adaptive_limit.unwrap_or(self.config.limit())
+    }
 }
 
 /// A call that may have to wait.
@@ -66,6 +73,7 @@ impl Semaphore {
             gate: Gate::new(config.limit()),
             state: Lock::new(State {
                 config,
+                adaptive_limit: None,
                 waiters: Waiters::default(),
             }),
         }
@@ -84,7 +92,9 @@ impl Semaphore {
     #[cold]
     fn acquire_slow(&self, Arrival { now, priority }: Arrival) -> AcquireResult {
         let mut state = self.state.lock();
-        let State { config, waiters } = &mut *state;
+        let State {
+            config, waiters, ..
+        } = &mut *state;
         let level = config.level(priority);
         if waiters.waiting() >= config.queue_for(level) {
             return AcquireResult::Full {
@@ -136,8 +146,17 @@ impl Semaphore {
 
     /// Changes the settings. Waiting calls keep their places, even beyond a shorter queue.
     pub(super) fn reconfigure(&self, change: impl FnOnce(&mut BulkheadConfig)) {
+        self.change(|state| change(&mut state.config));
+    }
+
+    /// Sets the limit that applies instead of `concurrency`, or removes it.
+    pub(super) fn adapt(&self, limit: impl FnOnce(&BulkheadConfig) -> Option<u32>) {
+        self.change(|state| state.adaptive_limit = limit(&state.config));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state.lock();
-        change(&mut state.config);
+        change(&mut state);
         self.open_gate_if_queue_is_empty(&state);
         drop(state);
         self.grant_free_permits();
@@ -148,10 +167,15 @@ impl Semaphore {
         self.state.lock().config.enabled
     }
 
+    pub(super) fn in_flight(&self) -> u32 {
+        self.gate.in_flight()
+    }
+
     pub(super) fn snapshot(&self) -> BulkheadSnapshot {
         let state = self.state.lock();
         BulkheadSnapshot {
             in_flight: self.gate.in_flight(),
+            limit: state.adaptive_limit.unwrap_or(state.config.concurrency),
             waiting: state.waiters.waiting(),
             config: state.config.clone(),
         }
@@ -168,8 +192,10 @@ impl Semaphore {
     /// Grants permits until one goes to a call that must be woken. Returns its waker.
     fn grant(&self) -> Option<Waker> {
         let mut state = self.state.lock();
-        while state.waiters.waiting() > 0 && self.gate.enter_closed(state.config.limit()) {
-            let State { config, waiters } = &mut *state;
+        while state.waiters.waiting() > 0 && self.gate.enter_closed(state.limit()) {
+            let State {
+                config, waiters, ..
+            } = &mut *state;
             let waker = waiters.grant(config.newest_first(waiters.waiting()));
             self.open_gate_if_queue_is_empty(&state);
             if waker.is_some() {
@@ -181,7 +207,7 @@ impl Semaphore {
 
     fn open_gate_if_queue_is_empty(&self, state: &State) {
         if state.waiters.waiting() == 0 {
-            self.gate.open(state.config.limit());
+            self.gate.open(state.limit());
         }
     }
 }

@@ -4,6 +4,7 @@ use std::task::{Context, Poll, Waker};
 
 use tower::Service;
 
+use crate::classify::{ByError, Classify};
 use crate::context::{Ambient, CallContext, Deadline, enter_deadline};
 use crate::error::{Executed, Kind, StackError};
 use crate::ready::{CallIfReady, call_if_ready};
@@ -12,6 +13,7 @@ use crate::telemetry::{End, Tally};
 use crate::time;
 
 use super::ResponseFuture;
+use super::adaptive::Measurement;
 use super::future::WaitingCall;
 use super::layer::Shared;
 use super::policy::Wait;
@@ -23,25 +25,16 @@ use super::waiters::Ticket;
 ///
 /// A clone holds nothing: no permit, and no capacity of the inner service.
 #[derive(Clone, Debug)]
-pub struct Bulkhead<S, H = UntilResponse, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
+pub struct Bulkhead<S, H = UntilResponse, X = Ambient, K = ByError> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
 {
-    inner: S,
-    shared: ShardedArc<Shared>,
-    hold: H,
-    context: X,
+    pub(super) inner: S,
+    pub(super) shared: ShardedArc<Shared>,
+    pub(super) hold: H,
+    pub(super) context: X,
+    pub(super) classify: K,
 }
 
-impl<S, H, X> Bulkhead<S, H, X> {
-    #[inline]
-    pub(super) const fn new(inner: S, shared: ShardedArc<Shared>, hold: H, context: X) -> Self {
-        Self {
-            inner,
-            shared,
-            hold,
-            context,
-        }
-    }
-
+impl<S, H, X, K> Bulkhead<S, H, X, K> {
     /// Returns the inner service.
     pub const fn get_ref(&self) -> &S {
         &self.inner
@@ -58,16 +51,17 @@ impl<S, H, X> Bulkhead<S, H, X> {
     }
 }
 
-impl<S, Req, H, X> Service<Req> for Bulkhead<S, H, X>
+impl<S, Req, H, X, K> Service<Req> for Bulkhead<S, H, X, K>
 where
     S: Service<Req> + Clone,
     S::Error: StackError,
     H: Hold<S::Response> + Clone,
     X: CallContext<Req>,
+    K: Classify<S::Response, S::Error> + Clone,
 {
     type Response = H::Response;
     type Error = S::Error;
-    type Future = ResponseFuture<S, Req, H>;
+    type Future = ResponseFuture<S, Req, H, K>;
 
     /// Always ready. `call` polls the inner service once the call has its permit, so a call that
     /// may have to wait or may be rejected reserves nothing.
@@ -85,58 +79,64 @@ where
             && self.shared.semaphore.is_enabled()
         {
             let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
-            return ResponseFuture::ended(rejection.into(), self.hold.clone());
+            return ResponseFuture::ended(rejection.into(), self.rules());
         }
         let arrival = || Arrival {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
         };
-        match self.shared.semaphore.acquire(arrival) {
+        let (semaphore, adaptive) = (&self.shared.semaphore, &self.shared.adaptive);
+        match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
                 let permit = Permit::new(tally.hand_to(self.shared.hold()));
                 self.admit(request, deadline, permit)
             }
             AcquireResult::Queued(ticket, settings) => {
                 let held = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()));
+                adaptive.widen_if_stalled(semaphore);
                 let waiting = WaitingCall {
                     inner: self.inner.clone(),
                     request,
                     wait: Wait::for_permit(time::now(), deadline, settings),
                     held,
                 };
-                ResponseFuture::queued(waiting, self.hold.clone())
+                ResponseFuture::queued(waiting, self.rules())
             }
             AcquireResult::Full { retry_hint } => {
+                adaptive.widen_if_stalled(semaphore);
                 let rejection = tally.reject(Kind::BulkheadFull, Executed::No);
-                ResponseFuture::ended(
-                    rejection.with_retry_after(retry_hint).into(),
-                    self.hold.clone(),
-                )
+                ResponseFuture::ended(rejection.with_retry_after(retry_hint).into(), self.rules())
             }
         }
     }
 }
 
-impl<S: Clone, H: Clone, X> Bulkhead<S, H, X> {
+impl<S: Clone, H: Clone, X, K: Clone> Bulkhead<S, H, X, K> {
+    fn rules(&self) -> (H, K) {
+        (self.hold.clone(), self.classify.clone())
+    }
+
     /// Calls the inner service if it is ready now. Otherwise the response future waits for it.
     fn admit<Req>(
         &mut self,
         request: Req,
         deadline: Deadline,
         mut permit: Permit,
-    ) -> ResponseFuture<S, Req, H>
+    ) -> ResponseFuture<S, Req, H, K>
     where
         S: Service<Req>,
     {
-        let hold = self.hold.clone();
+        let (rules, measurement) = (self.rules(), permit.measure());
         // For inner layers that read the task's context. A call that waits runs with the same
         // context.
         let _entered = enter_deadline(deadline);
         match call_if_ready(&mut self.inner, request) {
-            CallIfReady::Called(inner) => ResponseFuture::running(inner, permit, hold),
+            CallIfReady::Called(inner) => {
+                ResponseFuture::running(inner, permit, measurement, rules)
+            }
             CallIfReady::Failed(error) => {
                 permit.tally.end(End::Error);
-                ResponseFuture::ended(error, hold)
+                ResponseFuture::ended(error, rules)
             }
             CallIfReady::NotReady(inner, request) => {
                 let is_on = self.shared.semaphore.is_enabled();
@@ -147,7 +147,7 @@ impl<S: Clone, H: Clone, X> Bulkhead<S, H, X> {
                     wait: Wait::for_inner(time::now(), deadline),
                     held: permit,
                 };
-                ResponseFuture::admitted(waiting, hold)
+                ResponseFuture::admitted(waiting, measurement, rules)
             }
         }
     }
@@ -166,6 +166,11 @@ impl Permit {
         let permit = Self { tally };
         permit.tally.in_flight.increment(1.0);
         permit
+    }
+
+    #[inline]
+    pub(super) fn measure(&self) -> Option<Measurement> {
+        Measurement::start(self.tally.shared())
     }
 }
 

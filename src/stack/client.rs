@@ -22,7 +22,7 @@ use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 
 use super::builder::valid;
-use super::rules::WithRulesOf;
+use super::rules::{WithClassifier, WithRulesOf};
 use super::{Part, StackBuilder};
 
 /// The layers of a client, the outermost first: outer layers, retry, middle layers, bulkhead,
@@ -60,7 +60,7 @@ pub type HttpClient<O = Outer, M = Middle> = Client<
     O,
     RetryLayer<ByStatus, SafeMethods, RequestContext>,
     M,
-    BulkheadLayer<UntilResponse, RequestContext>,
+    BulkheadLayer<UntilResponse, RequestContext, ByStatus>,
     BreakerLayer<ByStatus, RequestContext>,
     BodyTimeoutLayer,
     TimeoutLayer<Fixed, RequestContext>,
@@ -85,6 +85,7 @@ impl StackBuilder<HttpClient> {
     pub(super) fn http(name: Name) -> Self {
         let retry = valid(RetryLayer::http(name.clone(), RetryConfig::default()));
         let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()));
+        let bulkhead = bulkhead.classify(ByStatus);
         let breaker = valid(BreakerLayer::http(name.clone(), BreakerConfig::default()));
         let bodies = valid(BodyTimeoutLayer::new(
             name.clone(),
@@ -331,13 +332,16 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
 impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
     ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
 {
-    /// Sets which results are failures, for the retry and the breaker together.
+    /// Sets which results are failures, for all parts of the stack.
     pub fn classify<N: Clone>(
         self,
         classify: N,
-    ) -> ClientBuilder<O, RetryLayer<N, P, XR>, M, K, BreakerLayer<N, XC, H>, Y, T, I> {
-        let same = classify.clone();
-        self.map_retry(|retry| retry.classify(classify))
-            .map_breaker(|breaker| breaker.classify(same))
+    ) -> ClientBuilder<O, RetryLayer<N, P, XR>, M, K::Layer, BreakerLayer<N, XC, H>, Y, T, I>
+    where
+        K: WithClassifier<N>,
+    {
+        self.map_retry(|retry| retry.classify(classify.clone()))
+            .map_bulkhead(|bulkhead| bulkhead.with_classifier(classify.clone()))
+            .map_breaker(|breaker| breaker.classify(classify))
     }
 }

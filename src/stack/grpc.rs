@@ -27,7 +27,7 @@ pub type TonicClient = Client<
     Outer<Identity, ReplayBodyLayer, StatusLayer>,
     RetryLayer<ByCode, IdempotentMethods, RequestContext>,
     Middle,
-    BulkheadLayer<UntilBodyEnd, RequestContext>,
+    BulkheadLayer<UntilBodyEnd, RequestContext, ByCode>,
     BreakerLayer<ByCode, RequestContext, AtTrailers>,
     Identity,
     TimeoutLayer<Fixed, RequestContext>,
@@ -40,7 +40,7 @@ pub type GrpcServer = Server<
     TraceServerLayer,
     DeadlineServerLayer<CoverStream>,
     Identity,
-    BulkheadLayer<UntilBodyEnd, RequestContext>,
+    BulkheadLayer<UntilBodyEnd, RequestContext, ByCode>,
     TimeoutLayer<Fixed, RequestContext>,
     Identity,
     ErrorLayer,
@@ -76,6 +76,7 @@ impl Stack {
         let name = name.into();
         let retry = valid(RetryLayer::grpc(name.clone(), RetryConfig::default()));
         let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()));
+        let bulkhead = bulkhead.classify(ByCode::default());
         let breaker = valid(BreakerLayer::grpc(name.clone(), BreakerConfig::default()));
         let timeout = valid(TimeoutLayer::grpc(name.clone(), TimeoutConfig::default()));
         let config = DeadlineClientConfig::default();
@@ -110,6 +111,7 @@ impl Stack {
         let config = DeadlineServerConfig::default();
         let deadline = valid(DeadlineServerLayer::grpc(name.clone(), config));
         let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()));
+        let bulkhead = bulkhead.classify(ByCode::default());
         let timeout = valid(TimeoutLayer::grpc(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),

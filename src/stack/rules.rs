@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tower::layer::util::Identity;
 
+use crate::bulkhead::BulkheadLayer;
 use crate::hedge::HedgeLayer;
 use crate::retry::RetryLayer;
 use crate::throttle::ThrottleLayer;
@@ -43,5 +44,28 @@ impl<K: Clone, R, X> WithRulesOf<RetryLayer<K, R, X>> for ThrottleLayer {
 
     fn with_rules_of(self, retry: &RetryLayer<K, R, X>) -> Self::Layer {
         self.rng(retry.rng.clone()).classify(retry.classify.clone())
+    }
+}
+
+/// A part that takes the classifier `N`, or that is left out.
+pub trait WithClassifier<N> {
+    type Layer;
+
+    fn with_classifier(self, classify: N) -> Self::Layer;
+}
+
+impl<N> WithClassifier<N> for Identity {
+    type Layer = Self;
+
+    fn with_classifier(self, _classify: N) -> Self {
+        self
+    }
+}
+
+impl<H, X, K, N> WithClassifier<N> for BulkheadLayer<H, X, K> {
+    type Layer = BulkheadLayer<H, X, N>;
+
+    fn with_classifier(self, classify: N) -> Self::Layer {
+        self.classify(classify)
     }
 }

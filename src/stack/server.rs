@@ -6,7 +6,7 @@ use tower::layer::util::Identity;
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use crate::error::ErrorLayer;
-use crate::http::{CoverBody, RequestContext, RespondLayer};
+use crate::http::{ByStatus, CoverBody, RequestContext, RespondLayer};
 use crate::name::Name;
 use crate::rate::RateLayer;
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
@@ -46,7 +46,7 @@ pub type HttpServer = Server<
     TraceServerLayer,
     DeadlineServerLayer<CoverBody>,
     Identity,
-    BulkheadLayer<UntilResponse, RequestContext>,
+    BulkheadLayer<UntilResponse, RequestContext, ByStatus>,
     TimeoutLayer<Fixed, RequestContext>,
     Identity,
     ErrorLayer,
@@ -60,6 +60,7 @@ impl StackBuilder<HttpServer> {
             DeadlineServerConfig::default(),
         ));
         let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()));
+        let bulkhead = bulkhead.classify(ByStatus);
         let timeout = valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),

@@ -211,6 +211,11 @@ impl<T: Metered, R: Deref<Target = T>> Tally<T, R> {
         }
     }
 
+    /// Returns the reference through which this tally reaches the layer.
+    pub(crate) const fn shared(&self) -> &R {
+        &self.shared
+    }
+
     /// Converts to a tally that reaches the counters through `shared`. Admission only needs a
     /// borrow; an admitted call needs its own reference.
     #[inline]

@@ -1,5 +1,6 @@
 //! Tests the bulkhead through its public API.
 
+mod adaptive;
 mod costs;
 mod inner;
 mod kit;

@@ -6,12 +6,15 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::coordination::{LeaderConfig, TimingConfig};
 use mainstay::deadline::{DeadlineClientConfig, DeadlineConfig, DeadlineServerConfig};
+use mainstay::hedge::HedgeConfig;
 use mainstay::http::BodyTimeoutConfig;
 use mainstay::idempotency::{IdempotencyConfig, MemoryStoreConfig};
+use mainstay::quota::QuotaConfig;
 use mainstay::rate::RateConfig;
 use mainstay::retry::{
     ConcurrencyConfig, RetryConfig, ThrottleBudgetConfig, TokenConfig, WindowedConfig,
 };
+use mainstay::throttle::ThrottleConfig;
 use mainstay::timeout::TimeoutConfig;
 use mainstay::trace::TraceConfig;
 use serde::Serialize;
@@ -52,6 +55,9 @@ fn the_sample_has_every_setting_with_its_default() {
     sample.check::<ThrottleBudgetConfig>("throttle_budget");
     sample.check::<BreakerConfig>("breaker");
     sample.check::<RateConfig>("rate");
+    sample.check::<HedgeConfig>("hedge");
+    sample.check::<ThrottleConfig>("throttle");
+    sample.check::<QuotaConfig>("quota");
     sample.check::<BulkheadConfig>("bulkhead");
     sample.check::<BodyTimeoutConfig>("body_timeout");
     sample.check::<DeadlineConfig>("deadline");

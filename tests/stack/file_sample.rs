@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mainstay::deadline::DeadlineClientConfig;
+use mainstay::hedge::HedgeConfig;
+use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{RateConfig, RateLayer};
 use mainstay::stack::{Part, PartConfig, Registry, Stack, StackHandle};
+use mainstay::throttle::ThrottleConfig;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
@@ -27,6 +30,9 @@ fn stacks(registry: &Registry) -> Vec<StackHandle> {
     let payments = Stack::client("payments")
         .deadline(Duration::MAX)
         .send_deadline(DeadlineClientConfig::default())
+        .hedge(HedgeConfig::default())
+        .throttle(ThrottleConfig::default())
+        .quota(QuotaLayer::http("payments", QuotaConfig::default()).unwrap())
         .trace();
     let payments = payments.registry(registry).build().unwrap();
     let rate = RateLayer::http("orders", RateConfig::default()).unwrap();
@@ -123,6 +129,7 @@ fn schema_has_every_setting_with_its_default() {
     ]
     .into_iter()
     .chain(["deadline_server", "deadline_client"])
+    .chain(["hedge", "throttle", "quota"])
     .chain(["trace", "idempotency", "leader"])
     {
         let stack = stacks

@@ -1,15 +1,16 @@
-//! Compares rules for a limit that adapts to the service, in a model.
-//!
-//! The bulkhead has a fixed limit. This model shows which rule could find it.
+//! Runs the rule of the adaptive bulkhead in a model, beside the rules of other libraries.
 
+#[path = "../../../src/bulkhead/gradient.rs"]
+mod gradient;
 mod model;
 mod rules;
 
 use std::time::Duration;
 
 use crate::lab::ms;
+use gradient::{Gradient, Signal};
 use model::{Model, Run};
-use rules::{Failsafe, FrozenBaseline, Gradient2, Rule, Sample};
+use rules::{Failsafe, Gradient2, Ours, Rule};
 
 /// Ten workers need 10 ms for a call, so their capacity is 1000 calls a second. Half as many
 /// arrive.
@@ -25,7 +26,7 @@ const OVERLOADED: Model = Model {
 };
 
 fn run(model: Model, from: u32, to: u32) -> (Run, f64) {
-    let mut rule = FrozenBaseline::new();
+    let mut rule = Ours::new();
     let run = model.run(&mut rule, from, to);
     (run, rule.limit())
 }
@@ -38,11 +39,11 @@ fn latency_stays_low_at_twice_the_capacity() {
         ..HEALTHY
     };
     for (name, model) in [("from the start", OVERLOADED), ("later", later)] {
-        println!("overload {name}: answers a second, p50, p99, limit");
+        println!("overload {name}, healthy p99 {healthy:?}: answers a second, p50, p99, limit");
         let rules: [(_, Box<dyn Rule>); 3] = [
             ("Gradient2", Box::new(Gradient2::new())),
             ("failsafe-go", Box::new(Failsafe::new())),
-            ("frozen baseline", Box::new(FrozenBaseline::new())),
+            ("mainstay", Box::new(Ours::new())),
         ];
         for (rule_name, mut rule) in rules {
             let run = model.run(&mut *rule, 240, 300);
@@ -51,7 +52,7 @@ fn latency_stays_low_at_twice_the_capacity() {
                 "  {rule_name:16} {answers:5.0} {p50:?} {p99:?} {:.0}",
                 rule.limit()
             );
-            if rule_name == "frozen baseline" {
+            if rule_name == "mainstay" {
                 assert!(answers >= 900.0, "{answers}");
                 assert!(p99 <= 3 * healthy, "{p99:?}, healthy {healthy:?}");
             }
@@ -112,8 +113,9 @@ fn hanging_service_gets_the_smallest_limit_and_recovers() {
         },
         ..HEALTHY
     };
-    let (_, limit) = run(hangs, 0, 150);
-    assert!(limit <= FrozenBaseline::MIN, "{limit}");
+    let mut rule = Ours::with_min(4);
+    hangs.run(&mut rule, 0, 150);
+    assert!(rule.limit() <= 4.0, "{}", rule.limit());
     let answers = run(hangs, 180, 240).0.answers();
     assert!(answers >= 490.0, "{answers} of 500");
 }
@@ -130,55 +132,98 @@ fn wrong_baseline_is_corrected_at_the_smallest_limit() {
     assert!(answers >= 360.0, "{answers} of 400");
 }
 
-/// Records a window of calls that begin at `began`. Every second one is an overload.
-fn record(rule: &mut FrozenBaseline, began: Duration, overload: bool) {
-    for number in 0..=FrozenBaseline::ANSWERS {
-        let overload = overload && number % 2 == 0;
-        let latency = if overload { ms(1) } else { ms(10) };
-        let in_flight = 20;
-        let ended = began + latency;
-        rule.record(&Sample {
-            began,
-            ended,
-            in_flight,
-            overload,
-        });
+/// With two workers the durations vary so much that a lower limit can seem to have no effect.
+#[test]
+fn overload_of_a_small_service_does_not_become_the_baseline() {
+    let small = Model {
+        workers: 2,
+        rate: |second| if second < 60 { 100.0 } else { 400.0 },
+        ..HEALTHY
+    };
+    let healthy = run(small, 10, 60).0.latency(99);
+    assert!(run(small, 540, 600).0.latency(99) <= 3 * healthy);
+}
+
+#[test]
+fn slowly_rising_load_does_not_become_the_baseline() {
+    let rising = Model {
+        rate: |second| 500.0 + 4.0 * Duration::from_secs(second).as_secs_f64(),
+        ..HEALTHY
+    };
+    let healthy = run(HEALTHY, 10, 60).0.latency(99);
+    assert!(run(rising, 240, 300).0.latency(99) <= 2 * healthy);
+}
+
+#[test]
+fn slower_service_with_spare_capacity_gets_every_call_again() {
+    let slower = Model {
+        workers: 1000,
+        takes: |second| if second < 30 { ms(20) } else { ms(100) },
+        ..HEALTHY
+    };
+    assert_eq!(run(slower, 40, 100).0.rejected, 0);
+}
+
+/// Begins a window of calls in this second, with 20 in flight.
+fn begin(rule: &mut Gradient, second: u64) -> Vec<gradient::Sample> {
+    std::iter::from_fn(|| rule.begin(20, ms(1000 * second))).collect()
+}
+
+/// Records a window of calls. Two of three end with `signal`, and the others succeed.
+fn record(rule: &mut Gradient, second: u64, signal: Signal) {
+    for (number, sample) in begin(rule, second).into_iter().enumerate() {
+        let (signal, takes) = match (number % 3, signal) {
+            (0, _) | (_, Signal::Success) => (Signal::Success, 10),
+            _ => (signal, 1),
+        };
+        rule.end(sample, signal, ms(1000 * second + takes));
     }
 }
 
 #[test]
 fn call_from_before_a_decision_is_not_a_sample() {
-    let mut rule = FrozenBaseline::new();
-    record(&mut rule, ms(1000), false);
-    let limit = rule.limit();
-    assert!(limit > FrozenBaseline::START);
-    let (began, ended) = (ms(900), ms(9000));
+    let mut rule = Gradient::new(4, 200);
+    let old = rule.begin(20, ms(1000)).unwrap();
+    record(&mut rule, 1, Signal::Success);
     for _ in 0..1000 {
-        let in_flight = 20;
-        rule.record(&Sample {
-            began,
-            ended,
-            in_flight,
-            overload: true,
-        });
+        rule.end(old, Signal::Overload, ms(9000));
     }
-    assert!(rule.limit() >= limit);
+    record(&mut rule, 10, Signal::Success);
+    assert_eq!(rule.limit(), 200);
 }
 
 #[test]
 fn fast_rejections_of_the_service_lower_the_limit() {
-    let mut rule = FrozenBaseline::new();
-    record(&mut rule, ms(1000), false);
-    let before = rule.limit();
-    for second in 2..5 {
-        record(&mut rule, ms(1000 * second), true);
+    let mut rule = Gradient::new(4, 200);
+    record(&mut rule, 1, Signal::Success);
+    record(&mut rule, 2, Signal::Other);
+    assert_eq!(rule.limit(), 200);
+    for second in 3..50 {
+        record(&mut rule, second, Signal::Overload);
     }
-    assert!(rule.limit() < before);
-    for second in 5..15 {
-        record(&mut rule, ms(1000 * second), false);
+    assert_eq!(rule.limit(), 4);
+    for second in 50..60 {
+        record(&mut rule, second, Signal::Success);
     }
-    assert!(
-        rule.limit() > before,
-        "the baseline is still that of answers"
-    );
+    assert_eq!(rule.limit(), 40, "twice the calls in flight");
+}
+
+#[test]
+fn calls_that_never_end_do_not_stop_the_decisions() {
+    let mut rule = Gradient::new(4, 200);
+    assert_eq!(begin(&mut rule, 1).len(), 50);
+    record(&mut rule, 61, Signal::Overload);
+    assert!(rule.limit() < 20);
+}
+
+#[test]
+fn limit_stays_in_its_range() {
+    let mut rule = Gradient::new(8, 1);
+    assert_eq!(rule.limit(), 1);
+    rule.set_range(1, u32::MAX);
+    rule.widen();
+    assert_eq!(rule.limit(), u32::MAX);
+    record(&mut rule, 1, Signal::Overload);
+    rule.set_range(30, 50);
+    assert_eq!(rule.limit(), 30);
 }

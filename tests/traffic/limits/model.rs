@@ -105,6 +105,7 @@ impl Simulation<'_> {
         self.busy.pop();
         let Call { began, in_flight } = self.calls[number];
         let sample = Sample {
+            number,
             began,
             ended,
             in_flight,
@@ -125,6 +126,7 @@ impl Simulation<'_> {
         }
         let number = self.calls.len();
         let began = now;
+        self.rule.begin(in_flight, now);
         self.calls.push(Call { began, in_flight });
         if self.busy.len() < self.model.workers {
             self.work(number, now);

@@ -1,11 +1,14 @@
-//! Rules that find the limit from the durations of calls, written from their formulas.
+//! Rules that find the limit from the durations of calls: ours, and others from their formulas.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::gradient::{self, Gradient, Signal};
+
 /// A call that ended. Its times count from the start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
+    pub(crate) number: usize,
     pub(crate) began: Duration,
     pub(crate) ended: Duration,
     /// The number of calls in flight when the call began, including itself.
@@ -23,6 +26,7 @@ impl Sample {
 pub(crate) trait Rule {
     /// Returns the largest number of calls in flight.
     fn limit(&self) -> f64;
+    fn begin(&mut self, _in_flight: u32, _now: Duration) {}
     fn record(&mut self, sample: &Sample);
 }
 
@@ -70,85 +74,43 @@ impl Window {
     }
 }
 
-/// Compares the mean latency with a baseline that does not learn from overload.
-///
-/// # Invariants
-/// - I1: the limit decreases at most once in a window, and stays within its range.
-/// - I2: a call that began before the last decision is not a sample.
-/// - I3: the limit does not grow while less than half of it is used.
-/// - I4: while the limit binds, the baseline does not grow, except at the smallest limit.
-/// - I5: a call that met an overload has no latency. A fast rejection is not a fast answer.
-pub(crate) struct FrozenBaseline {
-    limit: f64,
-    /// In seconds.
-    baseline: Option<f64>,
-    window: Window,
+/// The rule of the bulkhead, with its default range.
+pub(crate) struct Ours {
+    gradient: Gradient,
+    /// By the number of the call.
+    samples: Vec<Option<gradient::Sample>>,
 }
 
-impl FrozenBaseline {
-    pub(crate) const START: f64 = 20.0;
-    pub(crate) const MIN: f64 = 4.0;
-    pub(crate) const MAX: f64 = 200.0;
-    pub(crate) const WINDOW: Duration = Duration::from_millis(500);
-    /// A window needs so many answers. With 20, the mean of slow calls varies so much that the
-    /// baseline sinks.
-    pub(crate) const ANSWERS: u32 = 50;
-    /// So many overloads are enough too. They are more than a tenth of the calls without enough
-    /// answers.
-    pub(crate) const OVERLOADS: u32 = 10;
-
+impl Ours {
     pub(crate) fn new() -> Self {
+        Self::with_min(8)
+    }
+
+    pub(crate) fn with_min(min: u32) -> Self {
         Self {
-            limit: Self::START,
-            baseline: None,
-            window: Window::default(),
+            gradient: Gradient::new(min, 1000),
+            samples: Vec::new(),
         }
-    }
-
-    /// Returns the change that the latency asks for: 1 for none, and less for a smaller limit.
-    fn gradient(&mut self, window: &Window) -> f64 {
-        let Some(mean) = window.mean() else {
-            return 1.0;
-        };
-        let binds = f64::from(window.most_in_flight) >= self.limit.floor();
-        let baseline = self.baseline.get_or_insert(mean);
-        if mean < *baseline || !binds || self.limit <= Self::MIN {
-            *baseline += 0.1 * (mean - *baseline);
-        }
-        (1.5 * *baseline / mean).clamp(0.5, 1.0)
-    }
-
-    fn decide(&mut self, window: &Window) {
-        let mut gradient = self.gradient(window);
-        if window.overloads > window.calls / 10 {
-            gradient = gradient.min(0.7);
-        }
-        let target = if gradient < 1.0 {
-            self.limit * gradient
-        } else if f64::from(window.most_in_flight) >= self.limit / 2.0 {
-            self.limit + self.limit.sqrt()
-        } else {
-            self.limit
-        };
-        let limit = self.limit + 0.2 * (target - self.limit);
-        self.limit = limit.clamp(Self::MIN, Self::MAX);
     }
 }
 
-impl Rule for FrozenBaseline {
+impl Rule for Ours {
     fn limit(&self) -> f64 {
-        self.limit
+        self.gradient.limit().into()
     }
 
-    fn record(&mut self, sample: &Sample) {
-        if sample.began < self.window.began {
-            return;
-        }
-        self.window.add(sample);
-        let window = &mut self.window;
-        let enough = window.answers() >= Self::ANSWERS || window.overloads >= Self::OVERLOADS;
-        if let Some(window) = window.take_if(enough, sample.ended, Self::WINDOW) {
-            self.decide(&window);
+    fn begin(&mut self, in_flight: u32, now: Duration) {
+        self.samples.push(self.gradient.begin(in_flight, now));
+    }
+
+    fn record(&mut self, call: &Sample) {
+        let signal = if call.overload {
+            Signal::Overload
+        } else {
+            Signal::Success
+        };
+        if let Some(sample) = self.samples[call.number] {
+            self.gradient.end(sample, signal, call.ended);
         }
     }
 }

@@ -1,0 +1,175 @@
+//! Measures the calls of an adaptive bulkhead, and passes its limit to the semaphore.
+
+use std::mem;
+use std::time::Duration;
+
+use crate::classify::Outcome;
+use crate::error::{Kind, Rejection};
+use crate::sync::{Lock, ShardedRef, Switch};
+use crate::telemetry::Gauge;
+use crate::time::{self, Instant};
+
+use super::BulkheadConfig;
+use super::gradient::{Gradient, Sample, Signal};
+use super::layer::Shared;
+use super::semaphore::Semaphore;
+
+/// The time for which response bodies may hold all permits before the limit is doubled. No call is
+/// measured then, so nothing else would raise it.
+const STALL: Duration = Duration::from_secs(1);
+
+/// The adaptive limit of a layer. Its lock is never held while that of the semaphore is taken.
+#[derive(Debug)]
+pub(super) struct Adaptive {
+    switch: Switch,
+    origin: Instant,
+    state: Lock<State>,
+    gauge: Gauge,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` while the limit is fixed.
+    gradient: Option<Gradient>,
+    /// The limit that the semaphore and the gauge have, or 0.
+    published: u32,
+    /// The number of calls that have a permit and no response yet.
+    running: u32,
+    last_progress: Duration,
+}
+
+impl Adaptive {
+    pub(super) fn new(gauge: Gauge) -> Self {
+        Self {
+            switch: Switch::new(false),
+            origin: time::now(),
+            state: Lock::default(),
+            gauge,
+        }
+    }
+
+    /// Applies the semaphore's settings, and gives it the current limit.
+    pub(super) fn publish(&self, semaphore: &Semaphore) {
+        let (mut old, mut new) = (0, 0);
+        semaphore.adapt(|config| {
+            let mut state = self.state.lock();
+            state.configure(config);
+            self.switch.turn(state.gradient.is_some());
+            new = state.limit().unwrap_or(0);
+            old = mem::replace(&mut state.published, new);
+            state.limit()
+        });
+        if new != old {
+            self.gauge.increment(f64::from(new) - f64::from(old));
+        }
+    }
+
+    /// Called when a call finds no free permit.
+    pub(super) fn widen_if_stalled(&self, semaphore: &Semaphore) {
+        if !self.switch.is_on() {
+            return;
+        }
+        self.update(semaphore, |state, now| {
+            if state.running == 0 && now.saturating_sub(state.last_progress) >= STALL {
+                state.last_progress = now;
+                state.gradient.iter_mut().for_each(Gradient::widen);
+            }
+        });
+    }
+
+    fn update<T>(
+        &self,
+        semaphore: &Semaphore,
+        change: impl FnOnce(&mut State, Duration) -> T,
+    ) -> T {
+        let now = time::now().saturating_duration_since(self.origin);
+        let mut state = self.state.lock();
+        let result = change(&mut state, now);
+        if state.limit().is_some_and(|limit| limit != state.published) {
+            drop(state);
+            self.publish(semaphore);
+        }
+        result
+    }
+}
+
+impl Drop for Adaptive {
+    fn drop(&mut self) {
+        let published = self.state.lock().published;
+        if published > 0 {
+            self.gauge.decrement(published.into());
+        }
+    }
+}
+
+impl State {
+    fn configure(&mut self, config: &BulkheadConfig) {
+        let (min, max) = (config.min_concurrency, config.concurrency);
+        match &mut self.gradient {
+            _ if !(config.enabled && config.adaptive) => self.gradient = None,
+            Some(gradient) => gradient.set_range(min, max),
+            None => self.gradient = Some(Gradient::new(min, max)),
+        }
+    }
+
+    fn limit(&self) -> Option<u32> {
+        self.gradient.as_ref().map(Gradient::limit)
+    }
+}
+
+/// A call from its permit to its response. It is recorded on drop.
+pub(super) struct Measurement {
+    shared: ShardedRef<Shared>,
+    sample: Option<Sample>,
+    signal: Signal,
+}
+
+impl Measurement {
+    /// Starts to measure a call, if the limit is adaptive.
+    #[inline]
+    pub(super) fn start(shared: &ShardedRef<Shared>) -> Option<Self> {
+        shared
+            .adaptive
+            .switch
+            .is_on()
+            .then(|| Self::new(shared.clone()))
+    }
+
+    fn new(shared: ShardedRef<Shared>) -> Self {
+        let in_flight = shared.semaphore.in_flight();
+        let sample = shared.adaptive.update(&shared.semaphore, |state, now| {
+            state.running = state.running.saturating_add(1);
+            state.gradient.as_mut()?.begin(in_flight, now)
+        });
+        Self {
+            shared,
+            sample,
+            signal: Signal::Other,
+        }
+    }
+
+    /// Ends the measurement with the result of the call.
+    pub(super) fn end(mut self, outcome: Outcome, rejection: Option<&Rejection>) {
+        self.signal = match outcome {
+            _ if rejection.map(Rejection::kind) == Some(Kind::Timeout) => Signal::Overload,
+            Outcome::Failure(failure) if failure.is_overload() && failure.is_counted() => {
+                Signal::Overload
+            }
+            Outcome::Failure(_) | Outcome::Ignored => Signal::Other,
+            Outcome::Success => Signal::Success,
+        };
+    }
+}
+
+impl Drop for Measurement {
+    fn drop(&mut self) {
+        let shared = &*self.shared;
+        shared.adaptive.update(&shared.semaphore, |state, now| {
+            state.running = state.running.saturating_sub(1);
+            state.last_progress = now;
+            if let (Some(gradient), Some(sample)) = (&mut state.gradient, self.sample) {
+                gradient.end(sample, self.signal, now);
+            }
+        });
+    }
+}
