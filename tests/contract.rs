@@ -14,6 +14,8 @@ mod counts;
 mod envelope;
 #[path = "contract/faults.rs"]
 mod faults;
+#[path = "contract/limits.rs"]
+mod limits;
 #[path = "contract/matrix.rs"]
 mod matrix;
 #[path = "contract/streamed.rs"]
@@ -43,7 +45,6 @@ use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, MemoryStore,
     MemoryStoreConfig,
 };
-use mainstay::rate::{Rate, RateKey, RateLayer};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::test_util::{Probe, Token};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
@@ -77,19 +78,6 @@ fn breaker() -> BreakerLayer {
 fn bulkhead(queue: u32) -> BulkheadLayer {
     let config = BulkheadConfig::default().concurrency(1).queue(queue);
     BulkheadLayer::new("contract", config).expect(VALID)
-}
-
-/// A million calls at once, so that no clause reaches the limit.
-fn rate_rows(matrix: &mut Matrix) {
-    for (name, key) in [("rate", None), ("rate, keys", Some(RateKey::of("tenant")))] {
-        let subject = Subject::new(name, |probe| {
-            let limits = [Rate::per_second(1_000_000), Rate::per_hour(1_000_000)];
-            let layer = RateLayer::new("contract", limits).expect(VALID);
-            let keyed = layer.key(move |_: &Token| key);
-            keyed.layer(error::layer().layer(probe))
-        });
-        matrix.row(&subject.metered("rate").readies_in_the_call());
-    }
 }
 
 fn deadline_server(config: DeadlineServerConfig) -> DeadlineServerLayer {
@@ -282,7 +270,7 @@ fn every_layer_keeps_the_contract() {
             .readies_in_the_call(),
         );
     }
-    rate_rows(&mut matrix);
+    limits::rows(&mut matrix);
     body_rows(&mut matrix);
     trace_rows(&mut matrix);
     idempotency_rows(&mut matrix);

@@ -16,6 +16,7 @@ use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
 };
+use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{Rate, RateConfig, RateLayer};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
@@ -47,6 +48,7 @@ fn layers() -> Result<Vec<(&'static str, Client)>, BoxError> {
     let breaker = BreakerConfig::default().min_calls(1).enabled(false);
     let bulkhead = BulkheadConfig::from(1).enabled(false);
     let rate = RateConfig::from(Rate::per_day(1)).enabled(false);
+    let quota = QuotaConfig::from(Rate::per_day(1)).enabled(false);
     let bodies = BodyTimeoutConfig::from(MS).total(MS).enabled(false);
     let server = DeadlineServerConfig::default().max(MS).enabled(false);
     let client = DeadlineClientConfig::default().max(6 * MS).enabled(false);
@@ -72,6 +74,10 @@ fn layers() -> Result<Vec<(&'static str, Client)>, BoxError> {
         (
             "rate",
             Client::new(RateLayer::http("off", rate)?.layer(failing())),
+        ),
+        (
+            "quota",
+            Client::new(QuotaLayer::http("off", quota)?.layer(failing())),
         ),
         (
             "body timeout",

@@ -88,6 +88,9 @@ where
                 Poll::Pending => ready!(self.as_mut().poll_hedge(cx)),
             };
             let mut this = self.as_mut().project();
+            if !ended.timed_out() {
+                this.guard.record_failure(ended.outcome);
+            }
             let is_final = is_final(ended.outcome);
             if this.first.is_some() || this.hedge.is_some() {
                 if !is_final {
@@ -132,15 +135,14 @@ where
         this.timer.set(Timer::unarmed());
         *this.plan = None;
         // Quick failures would shorten the delay.
-        let timed_out = ended.rejection().map(Rejection::kind) == Some(Kind::Timeout);
-        let counts = timed_out || ended.outcome == Outcome::Success;
+        let counts = ended.timed_out() || ended.outcome == Outcome::Success;
         this.guard.record(this.began.take().filter(|_| counts));
         this.guard.settle_first(ended.outcome);
         Poll::Ready(ended)
     }
 
-    /// Sends the hedge when it is due, and polls it. Without a hedge, this is pending, and the first
-    /// attempt wakes the task.
+    /// Sends the hedge when it is due, and polls it. Without a hedge, this is pending, and the
+    /// first attempt wakes the task.
     fn poll_hedge(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -192,6 +194,10 @@ impl<T, E: StackError> Ended<T, E> {
 
     fn rejection(&self) -> Option<&Rejection> {
         self.result.as_ref().err()?.rejection()
+    }
+
+    fn timed_out(&self) -> bool {
+        self.rejection().map(Rejection::kind) == Some(Kind::Timeout)
     }
 
     fn outranks(&self, other: &Self) -> bool {

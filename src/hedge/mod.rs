@@ -54,10 +54,14 @@
 //!   [safe to run twice at once](crate::replay::Replay::is_safe_in_parallel),
 //! - it is the first attempt of an outer retry layer, or there is no such layer,
 //! - a call of the median duration would end before the deadline,
-//! - at most 5 % of the calls are then hedged; unused hedges are saved, up to 30, and
+//! - at most 5 % of the calls are then hedged; unused hedges are saved, up to 30,
+//! - no attempt has met an overload, such as a 429 or a 503, for the time of a window, and
 //! - the [budget](HedgeLayer::budget) allows it.
 //!
 //! Otherwise the first attempt continues alone. The layer never rejects a call.
+//!
+//! Each transient failure other than a timeout uses up one hedge. If 5 % of the attempts fail,
+//! almost the whole budget is left for retries.
 //!
 //! # Results
 //! | An attempt ends with | While the other one runs | Otherwise |
@@ -84,11 +88,11 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total` | as for every layer, with `layer="hedge"` |
-//! | `mainstay_hedges_total` | by `outcome`: `won` if the hedge succeeded first, otherwise `lost`; `denied` if the share or the budget was used up |
+//! | `mainstay_hedges_total` | by `outcome`: `won` if the hedge succeeded first, otherwise `lost`; `denied` if the share or the budget was used up, or after an overload |
 //!
 //! # In a stack
-//! Place it directly inside the retry layer, so that bulkhead, breaker and timeout see each attempt.
-//! `Stack` gives it the classifier, the replay rule and the budget of the retry layer.
+//! Place it directly inside the retry layer, so that bulkhead, breaker and timeout see each
+//! attempt. `Stack` gives it the classifier, the replay rule and the budget of the retry layer.
 
 mod config;
 mod future;

@@ -5,6 +5,7 @@
 //! - I2: no call is hedged before the minimum number of durations is known.
 //! - I3: a transient failure does not end a call while its other attempt runs.
 //! - I4: if one attempt may have run, the result does not claim that the request did not run.
+//! - I5: a service that fails or is overloaded gets fewer hedges, or none.
 
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ pub(super) struct Policy {
     window_began: Instant,
     timing: Option<Timing>,
     credit: u32,
+    last_overload: Option<Instant>,
 }
 
 /// The times that follow from the recent durations.
@@ -50,6 +52,7 @@ impl Policy {
             window_began: now,
             timing: None,
             credit: 0,
+            last_overload: None,
         }
     }
 
@@ -73,12 +76,23 @@ impl Policy {
         self.timing
     }
 
-    /// Pays for a hedge. Returns false if there is too little credit.
+    /// Pays for a hedge. Returns false if there is too little credit, or after a recent overload.
     #[must_use]
-    pub(super) fn withdraw(&mut self) -> bool {
-        let rest = self.credit.checked_sub(PRICE);
-        self.credit = rest.unwrap_or(self.credit);
-        rest.is_some()
+    pub(super) fn withdraw(&mut self, now: Instant) -> bool {
+        let is_over = |overload| now.saturating_duration_since(overload) >= self.config.window;
+        let is_allowed = self.credit >= PRICE && self.last_overload.is_none_or(is_over);
+        if is_allowed {
+            self.credit = self.credit.saturating_sub(PRICE);
+        }
+        is_allowed
+    }
+
+    /// Records a failed attempt. It costs a hedge, because its retry needs the shared budget more.
+    pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
+        self.credit = self.credit.saturating_sub(PRICE);
+        if failure.is_overload() {
+            self.last_overload = Some(now);
+        }
     }
 
     /// Records the duration of a first attempt.

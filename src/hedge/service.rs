@@ -152,10 +152,18 @@ impl<S> HedgeGuard<S> {
         }
     }
 
+    /// Records the outcome of an attempt, if it is a failure that a retry may follow.
+    pub(super) fn record_failure(&self, outcome: Outcome) {
+        if let Some(failure) = outcome.failure().filter(|failure| failure.is_transient()) {
+            let now = time::now();
+            self.tally.layer.policy.lock().fail(failure, now);
+        }
+    }
+
     /// Asks the layer's own limit and the budget for a hedge. Returns true if both allow it.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
-        if self.tally.layer.policy.lock().withdraw() {
+        if self.tally.layer.policy.lock().withdraw(now) {
             self.receipt = self.tally.budget.withdraw(now, None);
         }
         if self.receipt.is_none() {

@@ -24,7 +24,8 @@ struct Reported {
     balance: Balance,
     received: Instant,
     reset: Duration,
-    /// The number of the newest call that has brought a report.
+    /// The number of the newest call when the report arrived. Only later calls are sure to bring a
+    /// later report.
     newest_call: u64,
 }
 
@@ -126,6 +127,7 @@ impl Meter {
         &mut self,
         allowance: Option<Allowance>,
         charge: Charge,
+        newest_call: u64,
         clients: u32,
         now: Instant,
     ) {
@@ -137,14 +139,13 @@ impl Meter {
             balance: Balance::reported(allowance, clients, now),
             received: now,
             reset: allowance.reset,
-            newest_call: charge.number,
+            newest_call,
         };
         new.balance.add(-self.in_flight);
         // Responses overtake each other. Either of the two reports can be the later one, and that
         // one includes this call. So the lower one applies.
-        if let Some(mut old) = self.reported.filter(|old| old.newest_call > charge.number) {
+        if let Some(mut old) = self.reported.filter(|old| old.newest_call >= charge.number) {
             old.balance.add(self.dimension.cost(charge.estimate));
-            new.newest_call = old.newest_call;
             if old.balance.units <= new.balance.units {
                 new = old;
             }

@@ -97,7 +97,7 @@ impl Policy {
     ) -> Decision {
         self.advance(now);
         let next = self.longest(now, |meter| meter.wait(estimate));
-        if next.is_zero() || !self.config.enabled {
+        if next.is_zero() {
             self.leave_queue(estimate);
             return self.pass(estimate);
         }
@@ -136,7 +136,7 @@ impl Policy {
         self.correct(charge.estimate, used, now);
         for (meter, allowance) in self.meters.iter_mut().zip(report.allowances) {
             meter.end(charge.estimate);
-            meter.report(allowance, charge, self.config.clients, now);
+            meter.report(allowance, charge, self.calls, self.config.clients, now);
         }
         if let Some(wait) = report.exceeded.filter(|wait| *wait > self.paused_for(now)) {
             self.pause = Some((now, wait));
@@ -178,8 +178,12 @@ impl Policy {
             .take_if(|(start, wait)| now.saturating_duration_since(*start) >= max_age.min(*wait));
     }
 
-    /// Returns the longest of the pause and the waits of all dimensions.
+    /// Returns the longest of the pause and the waits of all dimensions, or zero if the layer is
+    /// off.
     fn longest(&self, now: Instant, wait: impl Fn(&Meter) -> Duration) -> Duration {
+        if !self.config.enabled {
+            return Duration::ZERO;
+        }
         let waits = self.meters.iter().map(wait);
         waits.fold(self.paused_for(now), Duration::max)
     }

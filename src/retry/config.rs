@@ -107,6 +107,13 @@ impl Default for RetryConfig {
     }
 }
 
+/// The default settings with this number of [`attempts`](RetryConfig::attempts).
+impl From<u32> for RetryConfig {
+    fn from(attempts: u32) -> Self {
+        Self::default().attempts(attempts)
+    }
+}
+
 impl RetryConfig {
     /// The maximum number of attempts, including the first. 1 disables retries. Default: 3. Range:
     /// at least 1.

@@ -46,6 +46,7 @@
 mod check;
 mod events;
 mod health;
+mod limits;
 mod optional;
 mod overview;
 mod page;

@@ -14,6 +14,7 @@ use crate::stack::Part;
 use crate::time::Instant;
 use crate::trace::TraceHandle;
 
+use super::limits::ClientLimit;
 use super::optional::{Executions, Leadership, executions, leadership};
 use super::text::Age;
 
@@ -34,6 +35,7 @@ pub(super) enum Figures {
     Breaker(Circuit),
     Bulkhead(Permits),
     Retry(Retries),
+    Limit(ClientLimit),
     Idempotency(Executions),
     Leader(Leadership),
     Trace(Switch),
@@ -95,6 +97,7 @@ impl Figures {
             Self::Breaker(_) => Some("circuit"),
             Self::Bulkhead(_) => Some("in flight"),
             Self::Retry(_) => Some("retries"),
+            Self::Limit(limit) => Some(limit.label()),
             Self::Idempotency(_) => Some("requests"),
             Self::Leader(_) => Some("leader"),
             Self::Trace(_) => Some("trace"),
@@ -108,7 +111,9 @@ impl Figures {
             Self::Breaker(circuit) => circuit.calls > 0,
             Self::Bulkhead(permits) => permits.in_flight > 0,
             Self::Idempotency(executions) => executions.has_calls(),
-            Self::Retry(_) | Self::Leader(_) | Self::Trace(_) | Self::None {} => false,
+            Self::Retry(_) | Self::Limit(_) | Self::Leader(_) | Self::Trace(_) | Self::None {} => {
+                false
+            }
         }
     }
 }
@@ -117,6 +122,7 @@ impl Figures {
     fn of_optional(part: &Part) -> Self {
         let executions = executions(part).map(Self::Idempotency);
         let figures = executions.or_else(|| leadership(part).map(Self::Leader));
+        let figures = figures.or_else(|| ClientLimit::of(part).map(Self::Limit));
         figures.unwrap_or(Self::None {})
     }
 }
@@ -127,6 +133,7 @@ impl fmt::Display for Figures {
             Self::Breaker(circuit) => circuit.fmt(f),
             Self::Bulkhead(permits) => permits.fmt(f),
             Self::Retry(retries) => retries.fmt(f),
+            Self::Limit(limit) => limit.fmt(f),
             Self::Idempotency(executions) => executions.fmt(f),
             Self::Leader(leadership) => leadership.fmt(f),
             Self::Trace(trace) => trace.fmt(f),
@@ -176,6 +183,9 @@ pub(super) fn is_degraded(part: &Part) -> bool {
     match part {
         Part::Breaker(breaker) => !breaker.state().admits(),
         Part::Bulkhead(bulkhead) => Permits::new(bulkhead).is_full(),
+        Part::Throttle(_) | Part::Quota(_) => {
+            ClientLimit::of(part).is_some_and(|limit| limit.is_limiting())
+        }
         _ => executions(part).is_some_and(|executions| executions.is_full),
     }
 }
@@ -225,7 +235,7 @@ impl Permits {
         let snapshot = bulkhead.snapshot();
         Self {
             in_flight: snapshot.in_flight(),
-            limit: bulkhead.limit(),
+            limit: snapshot.limit(),
             waiting: snapshot.waiting(),
             is_enabled: snapshot.config().enabled,
         }

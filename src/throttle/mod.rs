@@ -5,6 +5,7 @@
 //! Do **not** use it
 //!
 //! - for a service that is down: a `breaker` stops those calls, and resumes them sooner.
+//! - for a service that rejects most calls at any load: fewer calls then mean fewer responses.
 //! - to keep within a known rate limit: a `quota` does that without rejections by the service.
 //!
 //! ```

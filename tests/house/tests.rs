@@ -156,7 +156,7 @@ fn file_names_module_roots_and_sizes_are_checked() {
     with("tests/long.rs", &"\n".repeat(400), &[]);
 
     let empty = faults(&Tree::default());
-    assert_eq!(empty.len(), 9, "patterns without a `mod.rs`: {empty:?}");
+    assert_eq!(empty.len(), 12, "patterns without a `mod.rs`: {empty:?}");
 }
 
 #[test]

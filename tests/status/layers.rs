@@ -4,11 +4,14 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::coordination::{
     FencingToken, LeaderConfig, LeaderLayer, ManualSeat, NodeId, Timing, TimingConfig, TokioClock,
 };
+use mainstay::hedge::HedgeConfig;
 use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
 };
-use mainstay::stack::Registry;
+use mainstay::quota::{QuotaLayer, Rate};
+use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
+use mainstay::throttle::ThrottleConfig;
 use mainstay::trace::{TraceConfig, TraceServerLayer};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
@@ -105,5 +108,31 @@ async fn bulkhead_that_is_off_is_not_degraded() -> Result<(), BoxError> {
         assert_eq!(state["stacks"][0]["parts"][0]["degraded"], enabled);
     }
     call.abort();
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn hedge_throttle_and_quota_show_their_state() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let stack = Stack::plain_client("model")
+        .hedge(HedgeConfig::default().min_calls(1))
+        .throttle(ThrottleConfig::default())
+        .quota(QuotaLayer::new("model", Rate::per_day(1))?);
+    let stack = stack.registry(&registry).own_error().build()?;
+    let model = service_fn(async |()| Ok::<_, BoxError>(()));
+    stack.service(model).oneshot(()).await?;
+    let server = Server::nested(&Health::new(&registry)).await;
+    let page = server.read("/status").await.1;
+    for row in [
+        "<dd>after 1 ms<",
+        "<dd>rejects 0 %<",
+        "<dd>0 requests left, 0 waiting; next call in ",
+    ] {
+        assert!(page.contains(row), "{row} is not in {page}");
+    }
+    let state = server.json("/status/state.json").await;
+    let quota = &state["stacks"][0]["parts"][6];
+    assert_eq!(quota["remaining"]["requests"], 0);
+    assert_eq!(quota["degraded"], true);
     Ok(())
 }

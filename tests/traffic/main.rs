@@ -6,6 +6,7 @@
 
 mod lab;
 mod limits;
+mod optional;
 
 use std::fmt::Write as _;
 
@@ -68,9 +69,9 @@ fn table(situations: &[Situation], runs: &[Vec<Report>]) -> String {
     table
 }
 
-/// Compares a client that has only a timeout with another stack, in the situations that `picks`
+/// Compares the first stack with each of the others, in the situations that `picks`
 /// selects by their number.
-fn compare(stacks: &[Stack; 2], picks: impl Fn(usize) -> bool) {
+fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
     let only = std::env::var("MAINSTAY_TRAFFIC").ok();
     let situations: Vec<_> = lab::all()
         .into_iter()
@@ -85,12 +86,11 @@ fn compare(stacks: &[Stack; 2], picks: impl Fn(usize) -> bool) {
     let mut table = table(&situations, &runs);
     let mut faults = 0;
     for (situation, reports) in situations.iter().zip(&runs) {
-        let [bare, ours] = &reports[..] else {
-            unreachable!("two stacks ran")
-        };
-        for rule in broken_rules(situation, bare, ours) {
-            faults += 1;
-            writeln!(table, "{}: {rule}", situation.name).unwrap();
+        for (stack, ours) in reports.iter().enumerate().skip(1) {
+            for rule in broken_rules(situation, &reports[0], ours) {
+                faults += 1;
+                writeln!(table, "{}, stack {stack}: {rule}", situation.name).unwrap();
+            }
         }
     }
     println!("{table}");

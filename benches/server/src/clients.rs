@@ -13,9 +13,12 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::hedge::{HedgeConfig, HedgeLayer};
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
+use mainstay::quota::{QuotaLayer, Rate};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{PerKeyLayer, Stack};
+use mainstay::throttle::{ThrottleConfig, ThrottleLayer};
 use mainstay::timeout::TimeoutLayer;
 use tokio::task::JoinHandle;
 use tower::{Layer, Service, ServiceBuilder, ServiceExt};
@@ -82,6 +85,21 @@ pub fn all() -> Vec<(&'static str, MakeClient)> {
             behind(with().layer(body).layer(error.clone())),
         ),
         ("timeout", behind(with().layer(timeout).layer(error))),
+    ]
+}
+
+/// The layers that `Stack::client` has only on request.
+pub fn optional() -> Vec<(&'static str, MakeClient)> {
+    // Hedges are planned but never due, because the server expects a fixed number of requests.
+    let late = HedgeConfig::default().min_delay(Duration::from_secs(10));
+    let hedge = HedgeLayer::http("payments", late).expect("valid");
+    let throttle = ThrottleLayer::http("payments", ThrottleConfig::default()).expect("valid");
+    let quota = QuotaLayer::http("payments", Rate::per_second(u32::MAX)).expect("valid");
+    let error = mainstay::error::layer;
+    vec![
+        ("hedge", behind((hedge, error()))),
+        ("throttle", behind((throttle, error()))),
+        ("quota", behind((quota, error()))),
     ]
 }
 

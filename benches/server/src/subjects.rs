@@ -11,7 +11,7 @@ use http::StatusCode;
 use http::header::HOST;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::DeadlineServerLayer;
-use mainstay::http::{CoverBody, RespondLayer};
+use mainstay::http::{ByStatus, CoverBody, RespondLayer};
 use mainstay::rate::{Rate, RateKey, RateLayer};
 use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
@@ -42,6 +42,19 @@ pub fn servers() -> Vec<Subject> {
         layer.attach(false).cover(cover)
     };
     let bulkhead = || BulkheadLayer::http("api", BulkheadConfig::default()).expect("valid");
+    let limited = |config| {
+        let bulkhead = BulkheadLayer::http("api", config).expect("valid");
+        app().layer(
+            with()
+                .layer(bulkhead.classify(ByStatus))
+                .layer(mainstay::error::layer()),
+        )
+    };
+    // The minimum is above the size of a batch, so that a busy machine causes no rejection.
+    let adaptive = BulkheadConfig::default()
+        .adaptive(true)
+        .min_concurrency(100);
+    let shedding = BulkheadConfig::default().queue(100).by_priority(true);
     let rate = || RateLayer::http("api", Rate::per_second(u32::MAX)).expect("valid");
     let client = |request: &Request| request.headers().get(HOST).map(RateKey::of);
     let timeout = || TimeoutLayer::http("api", LIMIT).expect("valid");
@@ -100,6 +113,8 @@ pub fn servers() -> Vec<Subject> {
             "bulkhead",
             app().layer(with().layer(bulkhead()).layer(error())),
         ),
+        ("adaptive bulkhead", limited(adaptive)),
+        ("bulkhead that sheds", limited(shedding)),
         (
             "rate limit",
             app().layer(with().layer(rate()).layer(error())),
@@ -127,7 +142,8 @@ pub fn clients() -> Vec<Subject> {
         server: app(),
         client,
     };
-    clients::all().into_iter().map(subject).collect()
+    let all = clients::all().into_iter().chain(clients::optional());
+    all.map(subject).collect()
 }
 
 /// A handler that is ready at once, and one that is pending once.

@@ -35,7 +35,7 @@ impl Chain {
 }
 
 impl Situation {
-    pub(super) const fn new(name: &'static str, clients: u32, rate: f64) -> Self {
+    pub(crate) const fn new(name: &'static str, clients: u32, rate: f64) -> Self {
         Self {
             name,
             callers: Callers {
@@ -52,42 +52,42 @@ impl Situation {
         }
     }
 
-    pub(super) const fn service(mut self, service: fn(&ReceivedRequest<'_>) -> Reply) -> Self {
+    pub(crate) const fn service(mut self, service: fn(&ReceivedRequest<'_>) -> Reply) -> Self {
         self.service = service;
         self
     }
 
-    pub(super) const fn calls(mut self, call: fn(usize, f64) -> Call) -> Self {
+    pub(crate) const fn calls(mut self, call: fn(usize, f64) -> Call) -> Self {
         self.callers.call = call;
         self
     }
 
-    pub(super) const fn seconds(mut self, seconds: u32) -> Self {
+    pub(crate) const fn seconds(mut self, seconds: u32) -> Self {
         self.callers.seconds = seconds;
         self
     }
 
-    pub(super) const fn workers(mut self, workers: usize) -> Self {
+    pub(crate) const fn workers(mut self, workers: usize) -> Self {
         self.workers = workers;
         self
     }
 
-    pub(super) const fn arrive(mut self, arrive: Arrivals) -> Self {
+    pub(crate) const fn arrive(mut self, arrive: Arrivals) -> Self {
         self.callers.arrive = arrive;
         self
     }
 
-    pub(super) const fn through(mut self, gateways: u32) -> Self {
+    pub(crate) const fn through(mut self, gateways: u32) -> Self {
         self.chain = Chain(gateways);
         self
     }
 
-    pub(super) const fn outage_ends(mut self, second: u32) -> Self {
+    pub(crate) const fn outage_ends(mut self, second: u32) -> Self {
         self.outage_ends = Some(second);
         self
     }
 
-    pub(super) const fn protects(mut self, calls: &'static str) -> Self {
+    pub(crate) const fn protects(mut self, calls: &'static str) -> Self {
         self.protects = Some(calls);
         self
     }

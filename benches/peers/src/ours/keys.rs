@@ -7,7 +7,8 @@ use tower::{Layer, Service, ServiceExt};
 
 use super::subject::idempotency::{
     ByMessageId, Claim, Claimed, DoneOnly, Fenced, Fingerprint, IdempotencyConfig,
-    IdempotencyLayer, MemoryStore, MemoryStoreConfig, OnLapse, Owner, Store, StoreKey, Stored,
+    IdempotencyLayer, MemoryStore, MemoryStoreConfig, OnLeaseExpired, Owner, Store, StoreKey,
+    Stored,
 };
 use crate::peers::stores::{KEYS, Keys, key};
 use crate::subject::{BatchResult, Call, Inner, Outcome, Subject, Worker, now, subject};
@@ -87,7 +88,7 @@ fn claim(number: u64, owner: u128) -> Claim {
         owner: Owner::from_number(owner),
         lease: Duration::from_secs(30),
         retention: Duration::from_secs(86_400),
-        on_lapse: OnLapse::Indeterminate,
+        on_lapse: OnLeaseExpired::Indeterminate,
     }
 }
 

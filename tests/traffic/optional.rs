@@ -1,0 +1,126 @@
+//! Compares the recommended client with and without each of its optional parts.
+
+use mainstay::Rng;
+use mainstay::bulkhead::BulkheadConfig;
+use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer};
+use mainstay::hedge::HedgeConfig;
+use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
+use mainstay::stack::{PartConfig, PerKeyLayer};
+use mainstay::throttle::ThrottleConfig;
+use tower::{Layer, ServiceExt};
+
+use crate::lab::stacks::{RECOMMENDED, Stack};
+use crate::lab::{self, Remote, Reply, Report, Request, Situation, ms};
+use crate::{LATER_RECOVERY, compare, table};
+
+macro_rules! with {
+    ($part:expr) => {
+        Stack {
+            client: |remote, rng| client(remote, rng, $part.into()),
+            ..RECOMMENDED
+        }
+    };
+}
+
+const HEDGE: Stack = with!(HedgeConfig::default());
+const THROTTLE: Stack = with!(ThrottleConfig::default());
+const QUOTA: Stack = with!(QuotaConfig::default());
+const ADAPTIVE: Stack = with!(BulkheadConfig::default().adaptive(true));
+
+/// Builds the recommended client, and turns on one optional part. A quota belongs to an account, so
+/// with a quota each tenant has its own stack.
+fn client(remote: Remote, rng: Rng, part: PartConfig) -> Remote {
+    let is_per_tenant = matches!(part, PartConfig::Quota(_));
+    let make = move |name| {
+        let quota = QuotaLayer::http("peer", QuotaConfig::default().enabled(false))?;
+        let stack = mainstay::stack::Stack::client(name)
+            .timeout(ms(1000))
+            .hedge(HedgeConfig::default().enabled(false))
+            .throttle(ThrottleConfig::default().enabled(false))
+            .quota(quota)
+            .map_retry(|retry| retry.rng(rng.clone()))
+            .map_breaker(|breaker| breaker.rng(rng.clone()))
+            .without_body_timeout()
+            .own_error()
+            .build()?;
+        stack.handle().reconfigure([part.clone()])?;
+        Ok(stack)
+    };
+    let tenant = |request: &Request| format!("{:?}", request.headers()["x-tenant"]);
+    let stacks = PerKeyLayer::new("peer", tenant, if is_per_tenant { 100 } else { 0 }, make);
+    let deadline = DeadlineClientLayer::new("peer", DeadlineClientConfig::default());
+    let transport = deadline.unwrap().layer(remote);
+    stacks.unwrap().layer(transport).boxed_clone()
+}
+
+/// Prints and returns the reports of a situation, without and with a part.
+fn without_and_with(situation: Situation, stack: Stack) -> [Report; 2] {
+    let reports = [RECOMMENDED, stack].map(|stack| lab::run(&situation, stack));
+    println!("{}", table(&[situation], &[reports.to_vec()]));
+    reports
+}
+
+#[test]
+fn optional_parts_are_never_worse_than_without_them() {
+    compare(&[RECOMMENDED, HEDGE, THROTTLE, QUOTA, ADAPTIVE], |_| true);
+}
+
+#[test]
+fn hedge_halves_p99_for_at_most_five_percent_more_load() {
+    let tail = Situation::new("5 % of requests are slow", 1, 200.0)
+        .service(|request| Reply::ok().takes(ms(if request.sample < 0.05 { 200 } else { 10 })));
+    let [without, with] = without_and_with(tail, HEDGE);
+    assert!(2 * with.latency(99) <= without.latency(99));
+    assert!(with.load() <= 1.05 * without.load());
+}
+
+#[test]
+fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
+    let flood = Situation::new("sheds what is above 40 a second, offered 200", 4, 200.0);
+    let flood = flood.service(|request| match request.in_second {
+        ..40 => Reply::ok(),
+        _ => Reply::status(503).takes(ms(1)),
+    });
+    let [without, with] = without_and_with(flood, THROTTLE);
+    assert!(with.answered() >= without.answered() - 1.0);
+    assert!((0.35..0.45).contains(&with.load()));
+}
+
+#[test]
+fn throttle_ends_soon_after_a_long_overload() {
+    let long = Situation::new("sheds 85 % for a minute", 4, 80.0).seconds(90);
+    let long = long
+        .outage_ends(60)
+        .service(|request| match (request.at, request.sample) {
+            (..60.0, ..0.85) => Reply::status(503),
+            _ => Reply::ok(),
+        });
+    let [_, with] = without_and_with(long, THROTTLE);
+    assert!(with.recovery() <= Some(LATER_RECOVERY));
+}
+
+#[test]
+fn quota_uses_a_known_limit_without_excess_requests() {
+    let limited = Situation::new("known limit of 100 a second, offered 150", 1, 150.0);
+    let limited = limited.service(|request| match request.in_second {
+        ..100 => Reply::ok(),
+        _ => Reply::status(429).retry_after(1).takes(ms(1)),
+    });
+    let quota = with!(QuotaConfig::from(Rate::per_second(98).burst(2)).max_wait(ms(1000)));
+    let [without, with] = without_and_with(limited, quota);
+    assert_eq!(with.requests, with.answered);
+    assert!(with.answered() >= 0.95 * without.answered());
+}
+
+#[test]
+fn adaptive_limit_keeps_p99_low_at_twice_the_capacity() {
+    let server = |name, rate| {
+        Situation::new(name, 1, rate)
+            .workers(10)
+            .service(|_| Reply::ok().takes(ms(50)))
+    };
+    let [healthy, _] = without_and_with(server("half of the capacity", 100.0), ADAPTIVE);
+    let [_, with] = without_and_with(server("twice the capacity", 400.0), ADAPTIVE);
+    assert!(with.latency(99) <= 3 * healthy.latency(99));
+    assert!(with.answered() >= 0.9 * 50.0);
+}
