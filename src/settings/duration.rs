@@ -48,8 +48,12 @@ impl<'de> Visitor<'de> for Text {
         if normal == NEVER {
             return Ok(Duration::MAX);
         }
-        humantime::parse_duration(&normal)
-            .map_err(|_| E::invalid_value(Unexpected::Str(text), &self))
+        // The parser panics if the fractions of a second carry the sum past `Duration::MAX`.
+        let parsed = std::panic::catch_unwind(|| humantime::parse_duration(&normal).ok());
+        parsed
+            .ok()
+            .flatten()
+            .ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
     }
 
     /// `{ secs = 1, nanos = 0 }`, serde's form of a `Duration`.

@@ -47,6 +47,11 @@ fn durations_are_read_as_people_write_them() {
 }
 
 #[test]
+fn sum_beyond_the_longest_duration_is_an_error() {
+    assert!(wait(json!("18446744073709551615s 1000ms")).is_err());
+}
+
+#[test]
 fn months_and_minutes_are_not_guessed() {
     for form in ["5M", "5 M", "1H30M"] {
         let error = wait(json!(form)).unwrap_err();
