@@ -100,6 +100,11 @@ impl<B: Clone> Replay<http::Request<B>> for IdempotentMethods {
         self.contains(request.uri().path())
     }
 
+    /// A call with an idempotency key is not hedged, because the hedge would be a duplicate.
+    fn is_safe_in_parallel(&self, request: &http::Request<B>) -> bool {
+        self.is_safe(request) && !request.headers().contains_key("idempotency-key")
+    }
+
     fn is_intact(&self, copy: &http::Request<B>) -> bool {
         SafeMethods::default().is_intact(copy)
     }
@@ -112,6 +117,18 @@ mod tests {
     fn is_safe(methods: &IdempotentMethods, uri: &str) -> bool {
         let request = http::Request::post(uri).body(()).unwrap();
         methods.is_safe(&request)
+    }
+
+    #[test]
+    fn only_a_listed_method_without_a_key_is_hedged() {
+        let methods = IdempotentMethods::new(["/shop.Stock/Count"]).unwrap();
+        let is_hedged = |path, header| {
+            let request = http::Request::post(path).header(header, "7");
+            methods.is_safe_in_parallel(&request.body(()).unwrap())
+        };
+        assert!(is_hedged("/shop.Stock/Count", "tenant"));
+        assert!(!is_hedged("/shop.Stock/Count", "idempotency-key"));
+        assert!(!is_hedged("/shop.Stock/Take", "tenant"));
     }
 
     #[test]
