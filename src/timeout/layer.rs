@@ -24,10 +24,11 @@ pub struct TimeoutLayer<L = Fixed, X = Ambient> {
 
 /// The state that the services of one layer share.
 #[derive(Debug)]
+#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 pub(super) struct Shared {
-    calls: Calls,
-    pub(super) pending: Gauge,
     settings: Settings<TimeoutConfig>,
+    pub(super) pending: Gauge,
+    calls: Calls,
 }
 
 impl Metered for Shared {
