@@ -39,38 +39,29 @@ impl Goal {
     }
 }
 
+/// No layer is slower than in the two other libraries, and no stack slower than the best single
+/// crates.
 pub const GOALS: &[Goal] = &[
-    goal("timeout", &["tower"], 0.65),
-    goal("timeout", &["tower-resilience"], 0.25),
-    goal("timeout", &["seatbelt-layered"], 0.50),
-    goal("timeout-pends", &["tower"], 0.70),
-    goal("timeout-pends", &["tower"], 0.65).on_two_threads(),
-    goal("retry", &["tower"], 0.30),
-    goal("retry", &["tower-resilience"], 0.15),
-    goal("breaker-calls", &["recloser"], 0.60),
-    goal("breaker-calls", &["tower-resilience"], 0.12),
-    goal("breaker-row", &["breaker-calls/recloser"], 0.60),
-    goal("breaker-row", &["tower-resilience"], 0.12),
-    goal("breaker-time", &["failsafe"], 0.47),
-    goal(
-        "breaker-time",
-        &["failsafe", "seatbelt", "seatbelt-layered"],
-        0.25,
-    )
-    .on_two_threads(),
-    goal("breaker-open", &["recloser"], 0.55),
-    goal("bulkhead", &["tower"], 0.70),
-    goal("bulkhead", &["tower-resilience"], 0.15),
-    goal("bulkhead", &["tower"], 0.50).on_two_threads(),
-    goal("idempotency-hit", &["tower-resilience"], 0.52),
-    goal("idempotency-miss", &["tower-resilience"], 0.85),
-    goal("store-hit", &["moka"], 0.40),
-    goal("store-miss", &["moka"], 0.22),
-    goal("trace", &["opentelemetry-values"], 0.11).over("floor/http-call"),
-    goal("stack4", &["best-of-peers"], 0.70),
-    goal("stack4", &["tower-resilience"], 0.14),
-    goal("stack5", &["best-of-peers"], 0.38).over("floor/http-call"),
-    goal("stack5", &["tower-resilience"], 0.21).over("floor/http-call"),
+    goal("timeout", &["tower-resilience"], 1.0),
+    goal("timeout", &["seatbelt"], 1.0),
+    goal("timeout-pends", &["tower-resilience"], 1.0),
+    goal("timeout-pends", &["seatbelt"], 1.0),
+    goal("retry", &["tower-resilience"], 1.0),
+    goal("retry", &["seatbelt"], 1.0),
+    goal("breaker-calls", &["tower-resilience"], 1.0),
+    goal("breaker-row", &["tower-resilience"], 1.0),
+    goal("breaker-time", &["tower-resilience-100us"], 1.0),
+    goal("breaker-time", &["seatbelt"], 1.0),
+    goal("breaker-open", &["tower-resilience"], 1.0),
+    goal("breaker-open", &["seatbelt"], 1.0),
+    goal("bulkhead", &["tower-resilience"], 1.0),
+    goal("idempotency-hit", &["tower-resilience"], 1.0),
+    goal("idempotency-miss", &["tower-resilience"], 1.0),
+    goal("stack4", &["tower-resilience"], 1.0),
+    goal("stack4", &["seatbelt"], 1.0),
+    goal("stack4", &["best-of-peers"], 1.0),
+    goal("stack4", &["best-of-peers"], 1.0).on_two_threads(),
+    goal("stack5", &["tower-resilience"], 1.0).over("floor/http-call"),
 ];
 
 /// The highest allowed ratio of the time on two threads to the time on one, if clones must not

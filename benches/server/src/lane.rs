@@ -21,7 +21,7 @@ use crate::clients::{Call, Transport};
 use crate::subjects::Subject;
 
 /// Number of requests in flight, each on its own connection.
-const CALLS: u32 = 32;
+pub const CALLS: u32 = 32;
 
 /// The cost of one request: of the server and of the client.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +47,11 @@ pub fn time(turn: &mut dyn FnMut()) -> f64 {
 /// Counts allocations.
 pub fn allocations(turn: &mut dyn FnMut()) -> f64 {
     allocation_counter::measure(turn).count_total as f64
+}
+
+/// Counts allocated bytes.
+pub fn bytes(turn: &mut dyn FnMut()) -> f64 {
+    allocation_counter::measure(turn).bytes_total as f64
 }
 
 /// Runs a turn that a profiler collects, by the name of this function.

@@ -1,10 +1,11 @@
 //! What the layers cost in a real server and a real client.
 //!
-//! `cargo run --release` measures for a minute and a half, and writes the tables into
-//! `docs/benchmarks.md`. With `--show` it only prints them. With `--profile client 1`, a profiler
-//! can collect the second row of the client's table.
+//! `cargo run --release` measures for a few minutes, and writes the tables into
+//! `docs/benchmarks.md`. With `--show` it only prints them, without instructions. With `--profile
+//! client 1`, a profiler can collect the second row of the client's table.
 
 mod clients;
+mod instructions;
 mod lane;
 mod page;
 #[path = "../../instructions/recorder.rs"]
@@ -35,8 +36,12 @@ fn main() {
         _ => panic!("usage: cargo run --release [-- --show [seconds]]"),
     };
     let each = Duration::from_secs_f64(seconds / 4.0);
-    let servers = page::measure(&subjects::servers(), each);
-    let clients = page::measure(&subjects::clients(), each);
+    let mut servers = page::measure(&subjects::servers(), each);
+    let mut clients = page::measure(&subjects::clients(), each);
+    if writes {
+        page::add_instructions(&mut servers, "server");
+        page::add_instructions(&mut clients, "client");
+    }
     let text = page::tables(&servers, &clients);
     println!("{text}");
     if writes {

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::lane::Cost;
-use crate::rounds;
+use crate::lane::{self, Cost};
 use crate::subjects::Subject;
+use crate::{instructions, rounds};
 
 const BEGIN: &str = "<!-- measured by benches/server from here on -->\n";
 const END: &str = "<!-- measured by benches/server down to here -->\n";
@@ -17,10 +17,13 @@ pub struct Row {
     name: &'static str,
     times: [Cost; 4],
     allocations: Cost,
+    bytes: Cost,
+    instructions: Option<f64>,
 }
 
 pub fn measure(subjects: &[Subject], each: Duration) -> Vec<Row> {
-    let allocations = rounds::count_allocations(subjects);
+    let allocations = rounds::count(subjects, lane::allocations);
+    let bytes = rounds::count(subjects, lane::bytes);
     let one = rounds::times(subjects, 1, each);
     let two = rounds::times(subjects, 2, each);
     let mut rows = Vec::new();
@@ -30,9 +33,17 @@ pub fn measure(subjects: &[Subject], each: Duration) -> Vec<Row> {
             name: subject.name,
             times: [a, b, c, d],
             allocations: allocations[index],
+            bytes: bytes[index],
+            instructions: None,
         });
     }
     rows
+}
+
+pub fn add_instructions(rows: &mut [Row], side: &str) {
+    for (index, row) in rows.iter_mut().enumerate() {
+        row.instructions = instructions::count(side, index);
+    }
 }
 
 pub fn tables(servers: &[Row], clients: &[Row]) -> String {
@@ -46,8 +57,8 @@ pub fn tables(servers: &[Row], clients: &[Row]) -> String {
 fn table(text: &mut String, title: &str, rows: &[Row], part: fn(&Cost) -> f64) {
     let _ = writeln!(
         text,
-        "| {title} | ready | pending | 2 threads, ready | 2 threads, pending | allocations |\n\
-         |---|--:|--:|--:|--:|--:|"
+        "| {title} | ready | pending | 2 threads, ready | 2 threads, pending | allocations | bytes | instructions |\n\
+         |---|--:|--:|--:|--:|--:|--:|--:|"
     );
     let bare = &rows[0];
     for row in rows {
@@ -57,8 +68,20 @@ fn table(text: &mut String, title: &str, rows: &[Row], part: fn(&Cost) -> f64) {
             let more = (time / bare - 1.0) * 100.0;
             let _ = write!(text, " {time:.1} µs, {more:+.0} % |");
         }
-        let more = part(&row.allocations) - part(&bare.allocations);
-        let _ = writeln!(text, " {:.0}, {more:+.0} |", part(&row.allocations));
+        let counts = |row: &Row| {
+            [
+                Some(part(&row.allocations)),
+                Some(part(&row.bytes)),
+                row.instructions,
+            ]
+        };
+        for (count, bare) in counts(row).into_iter().zip(counts(bare)) {
+            let _ = match count.zip(bare) {
+                Some((count, bare)) => write!(text, " {count:.0}, {:+.0} |", count - bare),
+                None => write!(text, " — |"),
+            };
+        }
+        text.push('\n');
     }
 }
 

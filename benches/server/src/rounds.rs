@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::lane::{Cost, Lane, Meter, Runtimes, allocations, time, unmeasured};
+use crate::lane::{CALLS, Cost, Lane, Meter, Runtimes, time, unmeasured};
 use crate::subjects::Subject;
 
 /// The handlers: one is ready at once, one is pending once.
 pub const PATHS: [&str; 2] = ["/ready", "/pending"];
+/// The number of requests that a profiler sees.
+pub const PROFILED: u32 = 1920;
 /// Batches that a subject has before the next has its turn.
 const BLOCK: usize = 12;
 /// Batches at the start of a block that are not counted, because the caches hold another subject.
@@ -66,21 +68,21 @@ pub fn times(subjects: &[Subject], threads: usize, duration: Duration) -> Vec<[C
         .collect()
 }
 
-/// Returns the allocations of a request for each subject, with the handler that is ready.
-pub fn count_allocations(subjects: &[Subject]) -> Vec<Cost> {
+/// Returns the count of `meter` for a request of each subject, with the handler that is ready.
+pub fn count(subjects: &[Subject], meter: Meter) -> Vec<Cost> {
     let (runtimes, lanes) = open(subjects);
     let count = |lane| {
         // The metrics of layers that were idle register again, which allocates.
         runtimes.batch(lane, PATHS[0], [unmeasured; 2]);
-        runtimes.batch(lane, PATHS[0], [allocations; 2])
+        runtimes.batch(lane, PATHS[0], [meter; 2])
     };
     lanes.iter().map(count).collect()
 }
 
-/// Sends 1920 requests to the handler that is ready, for a profiler.
+/// Sends requests to the handler that is ready, for a profiler.
 pub fn profile(subject: &Subject, meters: [Meter; 2]) {
     let (runtimes, lanes) = open(std::slice::from_ref(subject));
-    for lane in lanes.iter().cycle().take(60) {
+    for lane in lanes.iter().cycle().take((PROFILED / CALLS) as usize) {
         runtimes.batch(lane, PATHS[0], meters);
     }
 }
