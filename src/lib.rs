@@ -168,6 +168,11 @@ struct Readme;
 #[doc = include_str!("../docs/clients.md")]
 struct Clients;
 
+/// The same for the page on limits.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/limits.md")]
+struct Limits;
+
 /// The same for the page on health checks.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/status.md")]
