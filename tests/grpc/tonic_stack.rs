@@ -1,6 +1,7 @@
 //! Stacks around tonic's client and server, over one in-process connection.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -10,8 +11,12 @@ use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer, State};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::{Deadline, DeadlineClientConfig, DeadlineClientLayer};
 use mainstay::grpc::{IdempotentMethods, RespondLayer};
+use mainstay::hedge::HedgeConfig;
 use mainstay::http::{ReplayBody, ReplayBodyLayer};
+use mainstay::quota::{QuotaLayer, Rate};
 use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::Stack;
+use mainstay::throttle::ThrottleConfig;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Ratio, error};
 use tokio::time::Instant;
@@ -227,4 +232,33 @@ async fn server_rejections_reach_client_as_statuses() {
     drop(stream);
     tokio::time::sleep(SECOND).await;
     assert_eq!(client.unary(GET, Bytes::new()).await.unwrap(), "here");
+}
+
+#[tokio::test(start_paused = true)]
+async fn built_client_hedges_a_call_and_keeps_its_quota() {
+    let requests = AtomicU32::new(0);
+    let channel = serve(Kit::new(move |_, request| {
+        let hangs = requests.fetch_add(1, Ordering::Relaxed) == 100;
+        async move {
+            if hangs {
+                std::future::pending::<()>().await;
+            }
+            Ok(one(request.into_inner()))
+        }
+    }));
+    let stack = Stack::tonic_client("kit", IdempotentMethods::new([GET]).unwrap())
+        .hedge(HedgeConfig::default())
+        .throttle(ThrottleConfig::default().count_rate_limits(true))
+        .quota(QuotaLayer::grpc("kit", Rate::per_day(102)).unwrap())
+        .bulkhead(BulkheadConfig::default().adaptive(true));
+    let mut client = KitClient::new(stack.build().unwrap().service(channel));
+    let start = Instant::now();
+    let calls = tokio::spawn(async move {
+        for _ in 0..101 {
+            assert_eq!(client.unary(GET, "echo".into()).await.unwrap(), "echo");
+        }
+        client.unary(GET, Bytes::new()).await.unwrap_err()
+    });
+    assert_eq!(calls.await.unwrap().code(), Code::Unavailable);
+    assert!(start.elapsed() < SECOND);
 }
