@@ -150,3 +150,16 @@ fn schema_has_every_setting_with_its_default() {
     }
     assert!(parts.is_empty(), "unknown parts: {parts:?}");
 }
+
+#[test]
+fn wrong_limit_in_a_list_is_reported_at_its_line() {
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let _stacks = stacks(&registry);
+    let limits = "[\n{ count = 5, period = '1s' },\n{ count = 0, period = '1m' },\n]";
+    for setting in ["payments.quota.tokens", "orders.rate.limits"] {
+        let file = folder.write(format!("{setting} = {limits}"));
+        let error = registry.load(file).unwrap_err().to_string();
+        let expected = format!(":3:11: {setting}.count is 0, but must be at least 1");
+        assert!(error.ends_with(&expected), "{error}");
+    }
+}

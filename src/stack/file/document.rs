@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue, Deserializer, Error, ValueDeserializer};
 
 use crate::error::ConfigError;
 use crate::error::config::present_name as present;
+use crate::frequency::Rate;
 use crate::stack::{PartConfig, Preset};
 
 use super::SettingsError;
@@ -136,8 +137,9 @@ fn path<'t>(table: &'t DeTable<'_>, span: &Range<usize>) -> Option<Vec<&'t str>>
     let contains = |outer: Range<usize>| outer.start <= span.start && span.end <= outer.end;
     for (key, value) in table {
         // The place of a table can be its header alone, without its keys.
-        let inner_table = value.get_ref().as_table();
-        let inner = inner_table.and_then(|table| path(table, span));
+        let items = value.get_ref().as_array().into_iter().flatten();
+        let mut values = items.chain([value]);
+        let inner = values.find_map(|value| path(value.get_ref().as_table()?, span));
         if inner.is_some() || contains(key.span()) || contains(value.span()) {
             let mut path = vec![&**key.get_ref()];
             path.extend(inner.unwrap_or_default());
@@ -147,14 +149,23 @@ fn path<'t>(table: &'t DeTable<'_>, span: &Range<usize>) -> Option<Vec<&'t str>>
     None
 }
 
-/// Returns the value of a setting, which may be in an inner table.
+/// Returns the value of a setting, which may be in an inner table or in a list of limits.
 fn find<'t, 'a>(table: &'t DeTable<'a>, name: &str) -> Option<&'t Value<'a>> {
     table.iter().find_map(|(key, value)| {
         if present(key.get_ref()) == present(name) {
             return Some(value);
         }
-        find(value.get_ref().as_table()?, name)
+        let inner = match value.get_ref().as_array() {
+            Some(limits) => limits.iter().find(|limit| is_wrong_limit(limit, name))?,
+            None => value,
+        };
+        find(inner.get_ref().as_table()?, name)
     })
+}
+
+fn is_wrong_limit(limit: &Value<'_>, field: &str) -> bool {
+    let rate = Rate::deserialize(ValueDeserializer::from(limit.clone()));
+    rate.is_ok_and(|rate| rate.validate().is_err_and(|error| error.field() == field))
 }
 
 /// Returns settings as TOML: one table with the name of the part.
