@@ -24,7 +24,7 @@ const WINDOW: Duration = Duration::from_millis(250);
 const CALLS: u32 = 50;
 /// A window with fewer results changes nothing.
 const MIN_RESULTS: u32 = 10;
-/// The longest wait for the calls of a window, some of which may never end.
+/// The longest wait for the calls of a window. Some calls never end.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The limit, and the measurements from which it follows. Times count from any fixed instant.
