@@ -26,12 +26,11 @@ pub struct BulkheadLayer<H = UntilResponse, X = Ambient, K = ByError> {
 
 /// State that all services of one layer share.
 #[derive(Debug)]
-#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 pub(super) struct Shared {
-    pub(super) in_flight: Gauge,
-    calls: Calls,
     pub(super) semaphore: Semaphore,
     pub(super) adaptive: Adaptive,
+    calls: Calls,
+    pub(super) in_flight: Gauge,
     pub(super) waiting: Gauge,
     pub(super) wait_time: Histogram,
 }

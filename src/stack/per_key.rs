@@ -99,11 +99,10 @@ struct Family<L> {
 }
 
 /// The stack of one key.
-#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 struct Instance<L> {
+    layer: StackLayer<L>,
     /// One for each inner service.
     services: Lock<Vec<Built>>,
-    layer: StackLayer<L>,
 }
 
 /// The service of one key around one inner service.

@@ -72,7 +72,6 @@ fn own<P>(shards: &[P; SHARDS_MAX]) -> &P {
 /// [`ShardedRef`] is left.
 pub(crate) struct ShardedArc<T>(Arc<ShardedCounts<T>>);
 
-#[repr(C)]
 struct ShardedCounts<T> {
     value: Arc<T>,
     /// Filled like the shards of [`Sharded`].
@@ -80,18 +79,12 @@ struct ShardedCounts<T> {
 }
 
 /// An owned reference to the value of a [`ShardedArc`], held for one call.
-pub(crate) struct ShardedRef<T>(Arc<Spaced<T>>);
-
-/// With the two counts of its `Arc` it has 128 bytes, so the counts of two shards never share a
-/// cache line. [`Padded`] would put the pointer into another line than its count.
-#[repr(C)]
-struct Spaced<T>(Arc<T>, [u8; 104]);
+pub(crate) struct ShardedRef<T>(Arc<Padded<Arc<T>>>);
 
 impl<T> ShardedArc<T> {
     pub(crate) fn new(value: T) -> Self {
         let value = Arc::new(value);
-        let (shards, _) =
-            fill_shards(|| ShardedRef(Arc::new(Spaced(Arc::clone(&value), [0; 104]))));
+        let (shards, _) = fill_shards(|| ShardedRef(Arc::new(Padded(Arc::clone(&value)))));
         Self(Arc::new(ShardedCounts { value, shards }))
     }
 

@@ -79,16 +79,15 @@ impl Durations {
 
 /// The call counters of one layer.
 #[derive(Debug)]
-#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 pub(crate) struct Calls {
-    ok: Counter,
-    /// Only if the layer's [name](crate::Name::timed) asks for it.
-    durations: Option<Durations>,
     scope: Scope,
+    ok: Counter,
     error: Counter,
     rejected: Counter,
     cancelled: Counter,
     rejections: Vec<(Kind, Counter)>,
+    /// Only if the layer's [name](crate::Name::timed) asks for it.
+    durations: Option<Durations>,
 }
 
 impl Calls {

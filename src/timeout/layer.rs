@@ -24,11 +24,10 @@ pub struct TimeoutLayer<L = Fixed, X = Ambient> {
 
 /// The state that the services of one layer share.
 #[derive(Debug)]
-#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 pub(super) struct Shared {
-    settings: Settings<TimeoutConfig>,
-    pub(super) pending: Gauge,
     calls: Calls,
+    pub(super) pending: Gauge,
+    settings: Settings<TimeoutConfig>,
 }
 
 impl Metered for Shared {

@@ -10,10 +10,9 @@ use super::policy::LimitKind;
 ///
 /// Each call is counted once: when its body ends, or when the call fails without a response.
 #[derive(Debug)]
-#[repr(C)] // The fields of a healthy call are first: docs/decisions/healthy-calls.md.
 pub(crate) struct Bodies {
-    open: Gauge,
     calls: Calls,
+    open: Gauge,
     first: Counter,
     idle: Counter,
     total: Counter,
