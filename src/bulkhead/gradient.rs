@@ -3,11 +3,15 @@
 //! The calls that begin in a short time are a window. Once nine in ten have ended, their mean
 //! duration is compared with the baseline: the duration of calls that did not queue.
 //!
+//! If fewer calls in flight are not faster, the service has become slower, or other clients keep
+//! its queue full. One client cannot see which. So the duration is only excused, until it grows.
+//! All clients see that growth and lower their limits together, which empties a shared queue.
+//!
 //! # Invariants
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
 //! - I3: the limit does not grow while less than half of it is used.
-//! - I4: the baseline grows only if fewer calls in flight were not faster, or at the minimum.
+//! - I4: the baseline grows only after [`LASTING`] consecutive windows above the tolerance.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
 //!
 //! This file uses nothing of the crate, so that `tests/traffic/limits` can run it in a model.
@@ -17,11 +21,17 @@ use std::time::Duration;
 
 /// The limit is steady when calls take this multiple of the baseline.
 const TOLERANCE: f64 = 2.5;
+/// Two durations differ if one is more than this multiple of the other.
+const MARGIN: f64 = 1.1;
+/// The number of slow windows after which the service itself must have become slower.
+const LASTING: u32 = 150;
 /// Shorter calls count with this duration, because they vary with the scheduler.
 const FAST: Duration = Duration::from_millis(1);
 /// A window takes calls for at least this time, and until it has this number.
 const WINDOW: Duration = Duration::from_millis(250);
 const CALLS: u32 = 50;
+/// This number of calls at the start of a window is early.
+const EARLY: u32 = 10;
 /// A window with fewer results changes nothing.
 const MIN_RESULTS: u32 = 10;
 /// The longest wait for the calls of a window. Some calls never end.
@@ -33,8 +43,12 @@ pub(super) struct Gradient {
     min: f64,
     max: f64,
     limit: f64,
-    /// In seconds.
+    /// In seconds, as all durations that are an `f64`.
     baseline: Option<f64>,
+    /// A duration above the tolerance that a lower limit did not shorten.
+    excused: Option<f64>,
+    /// The number of consecutive slow windows, and the shortest of their durations.
+    slow_run: Option<(u32, f64)>,
     /// The state before the limit began to fall.
     trial: Option<Trial>,
     window: Window,
@@ -45,6 +59,7 @@ pub(super) struct Gradient {
 pub(super) struct Sample {
     window: u32,
     began: Duration,
+    is_early: bool,
 }
 
 /// The end of a call.
@@ -79,6 +94,8 @@ struct Window {
     /// The sums of the durations of the successes, and of their square roots.
     sum_seconds: f64,
     sum_roots: f64,
+    early_successes: u32,
+    sum_early_seconds: f64,
 }
 
 impl Gradient {
@@ -89,6 +106,8 @@ impl Gradient {
             max: max.into(),
             limit: max.into(),
             baseline: None,
+            excused: None,
+            slow_run: None,
             trial: None,
             window: Window::default(),
         }
@@ -133,6 +152,7 @@ impl Gradient {
         Some(Sample {
             window: window.number,
             began: now,
+            is_early: window.calls <= EARLY,
         })
     }
 
@@ -149,6 +169,10 @@ impl Gradient {
                 window.successes = window.successes.saturating_add(1);
                 window.sum_seconds += seconds;
                 window.sum_roots += seconds.sqrt();
+                if sample.is_early {
+                    window.early_successes = window.early_successes.saturating_add(1);
+                    window.sum_early_seconds += seconds;
+                }
             }
             Signal::Overload => window.overloads = window.overloads.saturating_add(1),
             Signal::Other => {}
@@ -185,31 +209,40 @@ impl Gradient {
         }
     }
 
-    /// Updates the baseline, and returns the factor for the limit that the durations ask for.
+    /// Returns the factor for the limit that the durations ask for.
     fn factor_by_latency(&mut self, window: &Window) -> f64 {
         let Some([low, latency, high]) = window.latency() else {
             return 1.0;
         };
+        // If the queue already grew during the first window, only its early calls are normal.
+        self.baseline = self
+            .baseline
+            .or(window.early_latency().filter(|early| low > 1.5 * early));
+        let tolerated = TOLERANCE * self.update_baseline(high);
+        let is_slow = low > tolerated;
         let in_flight = window.sum_in_flight / f64::from(window.calls);
-        let mut baseline = self.baseline.unwrap_or(high);
-        let is_slow = low > TOLERANCE * baseline;
+        let outgrown = self.excused.take_if(|excused| low > MARGIN * *excused);
+        if let Some(excused) = outgrown.filter(|_| is_slow) {
+            self.trial = Some(Trial {
+                limit: self.limit * excused / low,
+                in_flight,
+                latency: excused,
+            });
+            return 0.5;
+        }
         let ended = self
             .trial
-            .take_if(|trial| in_flight <= trial.in_flight / 2.0);
-        if is_slow && in_flight <= self.min {
-            // The limit cannot fall further, so this duration must be tolerated.
-            baseline = high / TOLERANCE;
-        } else if let Some(trial) = ended.filter(|trial| is_slow && latency >= 0.8 * trial.latency)
-        {
-            // Half as many calls were not faster, so the service itself has become slower.
-            baseline = latency;
+            .take_if(|trial| in_flight <= 0.65 * trial.in_flight);
+        if let Some(trial) = ended.filter(|trial| latency >= 0.8 * trial.latency) {
+            // A third fewer calls were not faster.
+            self.excused = Some(high);
             self.set_limit(trial.limit);
-        } else if high < baseline {
-            baseline += 0.1 * (high - baseline);
+        } else if is_slow && in_flight <= self.min {
+            self.excused.get_or_insert(high);
         }
-        self.baseline = Some(baseline);
-        let tolerated = TOLERANCE * baseline;
-        if low > tolerated {
+        // An old excuse must not cover the next overload.
+        self.excused = self.excused.map(|excused| approach(excused, high));
+        if is_slow && self.excused.is_none() {
             let limit = self.limit;
             self.trial.get_or_insert(Trial {
                 limit,
@@ -218,16 +251,35 @@ impl Gradient {
             });
             return tolerated / low;
         }
-        if high <= tolerated {
+        if high <= tolerated || self.excused.is_some() {
             self.trial = None;
         }
         // Without the last term, a service that is just at the tolerance would keep a low limit.
         (tolerated / latency).max(1.0) + 0.5 / in_flight.sqrt()
     }
 
+    /// Records the duration of a window, and returns the new baseline.
+    fn update_baseline(&mut self, latency: f64) -> f64 {
+        let mut baseline = approach(self.baseline.unwrap_or(latency), latency);
+        let (windows, shortest) = self.slow_run.unwrap_or((0, latency));
+        let is_slow = latency > MARGIN * TOLERANCE * baseline;
+        self.slow_run = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
+        if let Some((_, shortest)) = self.slow_run.take_if(|(windows, _)| *windows >= LASTING) {
+            // Even the shortest duration may include a queue, so it gets a smaller tolerance.
+            baseline = 0.6 * shortest;
+            self.excused = None;
+        }
+        *self.baseline.insert(baseline)
+    }
+
     fn set_limit(&mut self, limit: f64) {
         self.limit = limit.clamp(self.min, self.max);
     }
+}
+
+/// Moves a duration a tenth of the way to a shorter one.
+fn approach(old: f64, new: f64) -> f64 {
+    old + 0.1 * (new - old).min(0.0)
 }
 
 impl Window {
@@ -236,6 +288,11 @@ impl Window {
             self.calls.saturating_sub(self.ended) <= self.calls / 10
                 || now.saturating_sub(closed) >= MAX_WAIT
         })
+    }
+
+    /// Returns the mean duration of the early calls in seconds, if all of them have succeeded.
+    fn early_latency(&self) -> Option<f64> {
+        (self.early_successes == EARLY).then(|| self.sum_early_seconds / f64::from(EARLY))
     }
 
     /// Returns the mean duration of the successes in seconds, between the ends of its 95 %

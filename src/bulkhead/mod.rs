@@ -106,16 +106,18 @@
 //! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
 //!   a [classifier](BulkheadLayer::classify) for that.
 //! - Otherwise it grows, while more than half of it is used.
-//! - If fewer calls in flight are not faster, the service itself has become slower. The limit then
-//!   returns, and the new duration is normal. This test rejects some calls for a few seconds.
+//! - If fewer calls in flight are not faster, the limit returns. This test rejects some calls for a
+//!   few seconds, and repeats whenever calls become slower still.
+//! - If calls stay slow through 150 decisions, the new duration is normal.
 //!
 //! Cancelled calls and other failures are not measured. A queue keeps short bursts from being
 //! rejected.
 //!
-//! **Put an adaptive limit where it sees most of the load,** which is usually the server. One of
-//! several clients cannot distinguish the load of the others from a slower service, so its limit
-//! grows until calls time out. Keep a fixed limit for long streams, because only the time until the
-//! response is measured.
+//! Several clients of one service can each have an adaptive limit. Keep the sum of their
+//! `min_concurrency` near the capacity of the service, or below it. A limit in the server keeps a
+//! shorter queue, because it sees the whole load.
+//!
+//! Keep a fixed limit for long streams, because only the time until the response is measured.
 //!
 //! # Shedding
 //! Under a long overload the queue is always full, and every call waits long. Two settings reject

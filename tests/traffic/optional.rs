@@ -113,6 +113,20 @@ fn quota_uses_a_known_limit_without_excess_requests() {
 }
 
 #[test]
+fn adaptive_limits_of_four_clients_keep_p99_low() {
+    let server = |name, rate| {
+        Situation::new(name, 4, rate)
+            .seconds(180)
+            .workers(10)
+            .service(|_| Reply::ok().takes(ms(50)))
+    };
+    let healthy = lab::run(&server("half of the capacity", 100.0), ADAPTIVE);
+    let [_, with] = without_and_with(server("four clients, twice the capacity", 400.0), ADAPTIVE);
+    assert!(with.latency(99) <= 3 * healthy.latency(99));
+    assert!(with.answered() >= 0.9 * 50.0);
+}
+
+#[test]
 fn adaptive_limit_keeps_p99_low_at_twice_the_capacity() {
     let server = |name, rate| {
         Situation::new(name, 1, rate)

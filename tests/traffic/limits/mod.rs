@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::lab::ms;
 use gradient::{Gradient, Signal};
 use model::{Model, Run};
-use rules::{Failsafe, Gradient2, Ours, Rule};
+use rules::{Clients, Failsafe, Gradient2, Ours, Rule};
 
 /// Ten workers need 10 ms for a call, so their capacity is 1000 calls a second. Half as many
 /// arrive.
@@ -57,6 +57,44 @@ fn latency_stays_low_at_twice_the_capacity() {
                 assert!(p99 <= 3 * healthy, "{p99:?}, healthy {healthy:?}");
             }
         }
+    }
+}
+
+/// Each client sees that its own lower limit does not shorten the queue.
+#[test]
+fn latency_stays_low_with_several_clients() {
+    let shared = Model {
+        workers: 100,
+        takes: |_| ms(50),
+        rate: |second| if second < 60 { 1000.0 } else { 4000.0 },
+    };
+    let healthy = run(shared, 10, 60).0.latency(99);
+    for clients in [2, 4, 16] {
+        let run = shared.run(&mut Clients::new(clients), 540, 600);
+        let (answers, p99) = (run.answers(), run.latency(99));
+        println!(
+            "{clients} clients: {answers:.0} answers a second, p99 {p99:?}, healthy {healthy:?}"
+        );
+        assert!(answers >= 1800.0 && p99 <= 3 * healthy);
+    }
+}
+
+#[test]
+fn capacity_of_a_much_slower_service_is_used_in_the_end() {
+    let changes: [fn(u64) -> Duration; 3] = [
+        |second| ms(if second < 30 { 30 } else { 100 }),
+        |second| ms(if second < 30 { 12 } else { 100 }),
+        |second| ms((12 + second).min(100)),
+    ];
+    for takes in changes {
+        let slower = Model {
+            workers: 50,
+            takes,
+            rate: |_| 900.0,
+        };
+        let [early, late] = [90, 300].map(|from| run(slower, from, from + 60).0.answers());
+        println!("{early:.0}, then {late:.0} of 500");
+        assert!(early >= 350.0 && late >= 450.0);
     }
 }
 

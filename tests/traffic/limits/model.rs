@@ -121,7 +121,7 @@ impl Simulation<'_> {
     /// Returns false if the limit rejects the call.
     fn begin_call(&mut self, now: Duration) -> bool {
         let in_flight = u32::try_from(self.busy.len() + self.queue.len()).unwrap() + 1;
-        if f64::from(in_flight) > self.rule.limit() {
+        if !self.rule.admits(in_flight) {
             return false;
         }
         let number = self.calls.len();

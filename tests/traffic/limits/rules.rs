@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use mainstay::Rng;
+
 use super::gradient::{self, Gradient, Signal};
 
 /// A call that ended. Its times count from the start.
@@ -26,6 +28,10 @@ impl Sample {
 pub(crate) trait Rule {
     /// Returns the largest number of calls in flight.
     fn limit(&self) -> f64;
+    /// Returns true if a call may begin. `in_flight` includes it.
+    fn admits(&mut self, in_flight: u32) -> bool {
+        f64::from(in_flight) <= self.limit()
+    }
     fn begin(&mut self, _in_flight: u32, _now: Duration) {}
     fn record(&mut self, sample: &Sample);
 }
@@ -112,6 +118,53 @@ impl Rule for Ours {
         if let Some(sample) = self.samples[call.number] {
             self.gradient.end(sample, signal, call.ended);
         }
+    }
+}
+
+/// Several clients with our rule. Each sees only its own calls.
+pub(crate) struct Clients {
+    /// The rule of each client, and its calls in flight.
+    each: Vec<(Ours, u32)>,
+    /// For each call, its client and its number there.
+    calls: Vec<(usize, usize)>,
+    caller: usize,
+    rng: Rng,
+}
+
+impl Clients {
+    pub(crate) fn new(clients: usize) -> Self {
+        Self {
+            each: (0..clients).map(|_| (Ours::new(), 0)).collect(),
+            calls: Vec::new(),
+            caller: 0,
+            rng: Rng::seeded(1),
+        }
+    }
+}
+
+impl Rule for Clients {
+    fn limit(&self) -> f64 {
+        self.each.iter().map(|(rule, _)| rule.limit()).sum()
+    }
+
+    fn admits(&mut self, _: u32) -> bool {
+        self.caller = usize::try_from(self.rng.bits() >> 32).unwrap() % self.each.len();
+        let (rule, in_flight) = &mut self.each[self.caller];
+        rule.admits(*in_flight + 1)
+    }
+
+    fn begin(&mut self, _: u32, now: Duration) {
+        let (rule, in_flight) = &mut self.each[self.caller];
+        self.calls.push((self.caller, rule.samples.len()));
+        *in_flight += 1;
+        rule.begin(*in_flight, now);
+    }
+
+    fn record(&mut self, call: &Sample) {
+        let (client, number) = self.calls[call.number];
+        let (rule, in_flight) = &mut self.each[client];
+        *in_flight -= 1;
+        rule.record(&Sample { number, ..*call });
     }
 }
 
