@@ -41,12 +41,16 @@ impl Metered for Shared {
 
 impl Shared {
     /// Returns true if a call may pass.
-    pub(super) fn admit(&self, rng: &Rng) -> bool {
+    pub(super) fn draw(&self, rng: &Rng) -> bool {
         if !self.may_reject.is_on() {
             return true;
         }
         let (draw, now) = (rng.fraction(), time::now());
-        self.policy.lock().admit(draw, now)
+        draw >= self.policy.lock().probability(now)
+    }
+
+    pub(super) fn record_rejection(&self) {
+        self.policy.lock().record_rejection();
     }
 
     /// Records the end of a call that passed.
@@ -123,6 +127,7 @@ impl<S, K: Clone> Layer<S> for ThrottleLayer<K> {
             shared: self.shared.clone(),
             rng: self.rng.clone(),
             classify: self.classify.clone(),
+            passes: None,
         }
     }
 }

@@ -78,14 +78,9 @@ impl Policy {
         share.clamp(0.0, self.config.max_rejected.as_f64()) * 0.5_f64.powi(self.halvings.into())
     }
 
-    /// Returns true if a call may pass. `draw` is a random number from 0 to 1.
-    #[must_use]
-    pub(super) fn admit(&mut self, draw: f64, now: Instant) -> bool {
-        let passes = draw >= self.probability(now);
-        if !passes {
-            self.buckets[0].rejected += 1.0;
-        }
-        passes
+    /// Records a call that the throttle has rejected.
+    pub(super) const fn record_rejection(&mut self) {
+        self.buckets[0].rejected += 1.0;
     }
 
     /// Records the end of a call that passed.

@@ -17,14 +17,17 @@ use super::layer::Shared;
 /// Rejects a share of the calls to an overloaded service; created by
 /// [`ThrottleLayer`](super::ThrottleLayer).
 ///
-/// It is ready if the inner service is. A rejection releases the capacity that this has reserved.
-#[derive(Clone, Debug)]
-pub struct Throttle<S, K = ByError> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
+/// `poll_ready` decides about the next call, so a rejection neither waits for the inner service nor
+/// reserves its capacity.
+#[derive(Debug)]
+pub struct Throttle<S, K = ByError> /* needs S::Error: StackError (add error::layer() innermost) */
 {
     pub(super) inner: S,
     pub(super) shared: ShardedArc<Shared>,
     pub(super) rng: Rng,
     pub(super) classify: K,
+    /// Whether the next call passes, once `poll_ready` has decided it.
+    pub(super) passes: Option<bool>,
 }
 
 impl<S, K> Throttle<S, K> {
@@ -44,9 +47,21 @@ impl<S, K> Throttle<S, K> {
     }
 }
 
+impl<S: Clone, K: Clone> Clone for Throttle<S, K> {
+    fn clone(&self) -> Self {
+        Self {
+            inner: self.inner.clone(),
+            shared: self.shared.clone(),
+            rng: self.rng.clone(),
+            classify: self.classify.clone(),
+            passes: None,
+        }
+    }
+}
+
 impl<S, Req, K> Service<Req> for Throttle<S, K>
 where
-    S: Service<Req> + Clone,
+    S: Service<Req>,
     S::Error: StackError,
     K: Classify<S::Response, S::Error> + Clone,
 {
@@ -55,16 +70,21 @@ where
     type Future = ResponseFuture<S::Future, K>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(cx)
+        let draw = || self.shared.draw(&self.rng);
+        if *self.passes.get_or_insert_with(draw) {
+            self.inner.poll_ready(cx)
+        } else {
+            Poll::Ready(Ok(()))
+        }
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
         let tally = Tally::by(self.shared.hold());
-        let inner = if self.shared.admit(&self.rng) {
+        let draw = || self.shared.draw(&self.rng);
+        let inner = if self.passes.take().unwrap_or_else(draw) {
             Some(self.inner.call(request))
         } else {
-            // Drops the ready instance, and its reservation with it.
-            self.inner = self.inner.clone();
+            self.shared.record_rejection();
             None
         };
         ResponseFuture {

@@ -142,6 +142,22 @@ async fn rejection_releases_the_capacity_of_the_inner_service() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rejection_does_not_wait_for_the_inner_service() {
+    let layer = ThrottleLayer::http("peer", config()).unwrap();
+    let (layer, peer) = (layer.rng(Rng::seeded(1)), Peer::default());
+    let client = layer.layer(peer.service());
+    for _ in 0..200 {
+        peer.then(1, 503, "");
+        drop(get(&client).await);
+    }
+    let full = layer.layer(ConcurrencyLimit::new(peer.service(), 0));
+    let calls = join_all((0..100).map(|_| timeout(MS, get(&full)))).await;
+    // The others were polled twice, and the second poll must not draw again.
+    let rejected = calls.into_iter().flatten().map(rejection).count();
+    assert!((80..97).contains(&rejected), "{rejected}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn stack_passes_on_a_classifier_that_is_set_later() {
     let by = |_: Result<&Response, &BoxError>| Outcome::Failure(Failure::overload());
     let stack = Stack::plain_client("peer").throttle(config()).classify(by);
