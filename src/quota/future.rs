@@ -12,6 +12,7 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::End;
 use crate::time;
 use crate::timer::Timer;
+use crate::transport;
 
 use super::reservation::Reservation;
 use super::{CountTokens, ReadQuota};
@@ -63,17 +64,12 @@ impl<S: Service<Req>, Req> State<S, Req> {
             timer: None,
         })))
     }
-
-    pub(super) const fn running(inner: S::Future, mut reservation: Reservation) -> Self {
-        reservation.set_sent(true);
-        Self::Running(inner, reservation)
-    }
 }
 
 impl<S, Req, U, R> Future for ResponseFuture<S, Req, U, R>
 where
     S: Service<Req>,
-    S::Error: StackError,
+    S::Error: StackError + 'static,
     U: CountTokens<S::Response>,
     R: ReadQuota<S::Response>,
 {
@@ -103,10 +99,7 @@ where
                             let read = || (this.usage.count(response), this.reports.read(response));
                             reservation.settle(read);
                         }
-                        Err(error) => {
-                            let executed = error.rejection().map(Rejection::executed);
-                            reservation.set_sent(executed != Some(Executed::No));
-                        }
+                        Err(error) => reservation.set_sent(may_have_run(error)),
                     }
                     break result;
                 }
@@ -142,13 +135,21 @@ impl<S: Service<Req, Error: StackError>, Req> WaitingCall<S, Req> {
 
     /// Calls the instance that was made ready.
     fn send(mut self) -> State<S, Req> {
-        let Awaits::Service(reservation) = self.awaits else {
+        let Awaits::Service(mut reservation) = self.awaits else {
             unreachable!("a call is ready only after it has paid")
         };
         // The future may be polled outside the scope in which it was created.
         let _deadline = enter_deadline(self.deadline);
-        State::running(self.inner.call(self.request), reservation)
+        reservation.set_sent(true);
+        State::Running(self.inner.call(self.request), reservation)
     }
+}
+
+/// Returns false if the error proves that the request did not reach the service.
+fn may_have_run(error: &(impl StackError + 'static)) -> bool {
+    let of_client = || Some(transport::stack::of_error(error).failure()?.was_executed());
+    let of_layer = error.rejection().map(Rejection::executed);
+    of_layer.or_else(of_client) != Some(Executed::No)
 }
 
 impl<S: Service<Req>, Req, U, R> fmt::Debug for ResponseFuture<S, Req, U, R> {

@@ -66,7 +66,7 @@
 //! | has a response | a request, and its [usage](QuotaLayer::usage) or else its estimate |
 //! | gets a 429 | a request |
 //! | fails or is dropped after it was sent | a request and its estimate |
-//! | is rejected by a layer or dropped before it was sent | nothing |
+//! | is rejected by a layer, gets no connection, or is dropped before it was sent | nothing |
 //!
 //! # Waiting
 //! Calls wait in order. A refund shortens their wait, and a report can lengthen it. A call is

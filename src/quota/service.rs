@@ -80,8 +80,12 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
     where
         S: Service<Req> + Clone,
     {
-        match call_if_ready(&mut self.inner, request) {
-            CallIfReady::Called(inner) => State::running(inner, reservation),
+        // A service that panics may already have sent the request.
+        reservation.set_sent(true);
+        let called = call_if_ready(&mut self.inner, request);
+        reservation.set_sent(matches!(called, CallIfReady::Called(_)));
+        match called {
+            CallIfReady::Called(inner) => State::Running(inner, reservation),
             CallIfReady::Failed(error) => {
                 reservation.tally.end(End::Error);
                 State::Ended(Some(error))
@@ -96,7 +100,7 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
 impl<S, Req, E, U, R, X> Service<Req> for Quota<S, E, U, R, X>
 where
     S: Service<Req> + Clone,
-    S::Error: StackError,
+    S::Error: StackError + 'static,
     E: CountTokens<Req>,
     U: CountTokens<S::Response> + Clone,
     R: ReadQuota<S::Response> + Clone,

@@ -1,5 +1,7 @@
 //! The limits of a quota's settings: estimates, refunds and waits.
 
+use std::future::Ready;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -189,6 +191,35 @@ async fn only_a_call_that_was_sent_is_paid() {
     breaker.handle().force_open();
     get(&client).await.unwrap_err();
     assert_eq!(remaining(), Some(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_connection_costs_nothing() {
+    for (kind, left) in [
+        (ErrorKind::ConnectionRefused, 5),
+        (ErrorKind::ConnectionReset, 4),
+    ] {
+        let quota = QuotaLayer::new("peer", Rate::per_day(5)).unwrap();
+        let fails = service_fn(async |()| Err::<(), _>(io::Error::from(kind)));
+        let client = (&quota, error::layer()).layer(fails);
+        client.oneshot(()).await.unwrap_err();
+        let snapshot = quota.handle().snapshot();
+        assert_eq!(snapshot.remaining(Dimension::Requests), Some(left));
+    }
+}
+
+/// The first call passes at once, and the second one after a wait.
+#[tokio::test(start_paused = true)]
+async fn call_that_panics_is_paid() {
+    let quota = QuotaLayer::new("peer", Rate::per_second(1)).unwrap();
+    let panics = service_fn(|()| -> Ready<Result<(), BoxError>> { panic!("after sending") });
+    for _ in 0..2 {
+        tokio::spawn(quota.layer(panics).oneshot(()))
+            .await
+            .unwrap_err();
+        let snapshot = quota.handle().snapshot();
+        assert_eq!(snapshot.remaining(Dimension::Requests), Some(0));
+    }
 }
 
 #[tokio::test(start_paused = true)]
