@@ -48,12 +48,7 @@ impl<'de> Visitor<'de> for Text {
         if normal == NEVER {
             return Ok(Duration::MAX);
         }
-        // The parser panics if the fractions of a second carry the sum past `Duration::MAX`.
-        let parsed = std::panic::catch_unwind(|| humantime::parse_duration(&normal).ok());
-        parsed
-            .ok()
-            .flatten()
-            .ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
+        parse(&normal).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
     }
 
     /// `{ secs = 1, nanos = 0 }`, serde's form of a `Duration`.
@@ -65,6 +60,19 @@ impl<'de> Visitor<'de> for Text {
     fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Duration, A::Error> {
         Duration::deserialize(SeqAccessDeserializer::new(list))
     }
+}
+
+/// Checks the sum of the terms first, because the parser can panic if that is too long.
+fn parse(text: &str) -> Option<Duration> {
+    let (mut rest, mut sum) = (text, Duration::ZERO);
+    while !rest.is_empty() {
+        let unit = rest.trim_start_matches(|letter: char| !letter.is_alphabetic());
+        let next = unit.trim_start_matches(char::is_alphabetic);
+        let term = rest.get(..rest.len().checked_sub(next.len())?)?;
+        let term = humantime::parse_duration(term).ok()?;
+        (rest, sum) = (next, sum.checked_add(term)?);
+    }
+    humantime::parse_duration(text).ok()
 }
 
 /// A duration without a fixed default. It is absent from the file unless it is set.

@@ -48,7 +48,9 @@ fn durations_are_read_as_people_write_them() {
 
 #[test]
 fn sum_beyond_the_longest_duration_is_an_error() {
-    assert!(wait(json!("18446744073709551615s 1000ms")).is_err());
+    for more in [" 1000ms", "500ms500ms", " 0.5s 500000µs", " 1s"] {
+        assert!(wait(json!(format!("{}s{more}", u64::MAX))).is_err());
+    }
 }
 
 #[test]
