@@ -1,7 +1,5 @@
 //! The stacks of clients.
 
-#![expect(clippy::type_complexity, reason = "the types list all layers")]
-
 use tower::Layer;
 use tower::layer::util::Identity;
 
@@ -158,6 +156,7 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
 /// The layers outside of the retry.
 impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
     /// Limits the whole call, with all its attempts and waits.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,
@@ -172,6 +171,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
 
     /// Records streamed request bodies, so that a retry can send them again. The transport then
     /// gets requests with a [`ReplayBody`](crate::http::ReplayBody).
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, M, K, C, Y, T, I> {
         let replay = ReplayBodyLayer::new();
         self.map(|Client(((a, d, _), r, m, k, c, y, t, i))| {
@@ -184,6 +184,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
 impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
     /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
     /// uses the classifier, the replay rule and the budget of the retry layer.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn hedge(
         self,
         config: impl Into<HedgeConfig>,
@@ -199,6 +200,7 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     ///
     /// A gRPC client must set [`ThrottleConfig::count_rate_limits`], because gRPC has one code for
     /// overload and for rate limits.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn throttle(
         self,
         config: impl Into<ThrottleConfig>,
@@ -212,6 +214,7 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
 
     /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
     /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn quota<E, U, P, X>(
         self,
         quota: QuotaLayer<E, U, P, X>,
@@ -232,6 +235,7 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
 impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
     /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
     /// off.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
         let builder = self.without("trace").with(trace.handle());
@@ -242,6 +246,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
 
     /// Sends the time that is left with each attempt, so that the callee stops when its caller
     /// does.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn send_deadline(
         self,
         config: impl Into<DeadlineClientConfig>,
@@ -259,6 +264,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
 
     /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
     /// [`BoxError`](tower::BoxError).
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn own_error(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
         self.map(|Client((o, r, m, k, c, y, t, (tr, d, _)))| {
             Client((o, r, m, k, c, y, t, (tr, d, Identity::new())))
@@ -333,6 +339,7 @@ impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
     ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
 {
     /// Sets which results are failures, for all parts of the stack.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn classify<N: Clone>(
         self,
         classify: N,

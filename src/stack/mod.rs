@@ -2,7 +2,7 @@
 //!
 //! Use it for every client and every server, unless you need layers of your own between those of
 //! this crate: then use the layers with a `ServiceBuilder`, in the order of `docs/clients.md` and
-//! `docs/servers.md`. Both ways give the same types and the same speed.
+//! `docs/servers.md`. Both ways give the same behaviour and the same speed.
 //!
 //! ```
 //! use mainstay::stack::Stack;
