@@ -103,6 +103,17 @@ impl<T> Settings<T> {
     pub(crate) fn set(&self, settings: T) {
         self.0.store(Arc::new(settings));
     }
+
+    /// Uses the memory of `other` if both are equal. Later changes of either stay separate.
+    pub(crate) fn share(&self, other: &Self)
+    where
+        T: PartialEq,
+    {
+        let (own, other) = (self.get(), other.0.load_full());
+        if *own == other {
+            self.0.compare_and_swap(&own, other);
+        }
+    }
 }
 
 /// Whether a layer is on. Reading it takes no locked operation, unlike [`Settings`].

@@ -217,6 +217,10 @@ impl BreakerHandle {
         self.circuit.reconfigure(config.into())
     }
 
+    pub(crate) fn preload(&self) {
+        self.circuit.preload().reports.calls.preload();
+    }
+
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let upgrade = self.circuit.downgrade();

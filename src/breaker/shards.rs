@@ -33,7 +33,7 @@ pub(super) struct Shards {
 #[derive(Debug)]
 struct Shard {
     phase: Phase,
-    config: Arc<BreakerConfig>,
+    config: BreakerConfig,
     window: ShardWindow,
     in_flight: InFlight,
     /// The number of successful calls, and their total duration in nanoseconds.
@@ -53,10 +53,9 @@ enum ShardWindow {
 impl Shards {
     pub(super) fn new(config: &BreakerConfig, phase: Phase, now: Instant) -> Self {
         let window = ShardWindow::new(config.used_window());
-        let config = Arc::new(config.clone());
         let shard = || Shard {
             phase,
-            config: Arc::clone(&config),
+            config: config.clone(),
             window: window.clone(),
             in_flight: InFlight::default(),
             successes: (0, 0),
@@ -225,9 +224,8 @@ impl Shards {
     /// Replaces the settings. The window is cleared if its own settings changed.
     pub(super) fn set_config(&self, config: &BreakerConfig) {
         let window = ShardWindow::new(config.used_window());
-        let config = Arc::new(config.clone());
         for shard in &mut self.lock_all() {
-            let old = std::mem::replace(&mut shard.config, Arc::clone(&config));
+            let old = std::mem::replace(&mut shard.config, config.clone());
             if old.used_window() != config.used_window() {
                 shard.window = window.clone();
             }

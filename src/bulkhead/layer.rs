@@ -207,6 +207,11 @@ impl BulkheadHandle {
         Ok(())
     }
 
+    pub(crate) fn preload(&self) {
+        self.shared.preload().calls.preload();
+        std::hint::black_box(self.in_flight());
+    }
+
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let upgrade = self.shared.downgrade();

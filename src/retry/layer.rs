@@ -51,11 +51,11 @@ impl<S> Metered for Shared<S> {
 
 impl<S> Shared<S> {
     pub(super) fn settings(&self) -> &Settings<RetryConfig> {
-        &self.handle.settings
+        self.handle.settings()
     }
 
     pub(super) fn counters(&self) -> &RetryCounters {
-        &self.handle.counters
+        &self.handle.state.counters
     }
 }
 
@@ -74,11 +74,12 @@ impl RetryLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<RetryConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
+        let state = Arc::new(LayerState {
+            settings: Settings::new(config),
+            counters: RetryCounters::new(Scope::new("retry", name.into())),
+        });
         Ok(Self {
-            handle: RetryHandle {
-                counters: Arc::new(RetryCounters::new(Scope::new("retry", name.into()))),
-                settings: Arc::new(Settings::new(config)),
-            },
+            handle: RetryHandle { state },
             budget: Arc::new(WindowedBudget::default()),
             rng: Rng::thread(),
             classify: ByError,
@@ -173,19 +174,24 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
 /// Reads the counters and changes the settings of a [`RetryLayer`] at runtime.
 #[derive(Clone, Debug)]
 pub struct RetryHandle {
-    counters: Arc<RetryCounters>,
-    settings: Arc<Settings<RetryConfig>>,
+    state: Arc<LayerState>,
+}
+
+#[derive(Debug)]
+struct LayerState {
+    settings: Settings<RetryConfig>,
+    counters: RetryCounters,
 }
 
 impl RetryHandle {
     /// Returns the current counters.
     pub fn snapshot(&self) -> RetrySnapshot {
-        self.counters.snapshot()
+        self.state.counters.snapshot()
     }
 
     /// Returns the current settings.
     pub fn config(&self) -> RetryConfig {
-        (**self.settings.get()).clone()
+        (**self.settings().get()).clone()
     }
 
     /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`. The other
@@ -196,21 +202,21 @@ impl RetryHandle {
     pub fn reconfigure(&self, config: impl Into<RetryConfig>) -> Result<(), ConfigError> {
         let config = config.into();
         config.validate()?;
-        self.settings.set(config);
+        self.settings().set(config);
         Ok(())
+    }
+
+    pub(crate) fn settings(&self) -> &Settings<RetryConfig> {
+        &self.state.settings
+    }
+
+    pub(crate) fn preload(&self) {
+        self.state.counters.calls().preload();
     }
 
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let (counters, settings) = (
-            Arc::downgrade(&self.counters),
-            Arc::downgrade(&self.settings),
-        );
-        move || {
-            Some(Self {
-                counters: counters.upgrade()?,
-                settings: settings.upgrade()?,
-            })
-        }
+        let state = Arc::downgrade(&self.state);
+        move || state.upgrade().map(|state| Self { state })
     }
 }

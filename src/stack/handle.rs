@@ -104,6 +104,7 @@ impl StackHandle {
         // Last: a key that is added now has copied the settings above.
         for (_, stack) in self.keys() {
             stack.apply(configs);
+            stack.share_settings(self);
         }
     }
 
@@ -116,9 +117,15 @@ impl StackHandle {
             self.apply(&copied);
             let current = settings();
             if current == copied {
-                return;
+                return self.share_settings(from);
             }
             copied = current;
+        }
+    }
+
+    fn share_settings(&self, other: &Self) {
+        for (part, other) in self.parts.iter().zip(&other.parts) {
+            part.share_settings(other);
         }
     }
 

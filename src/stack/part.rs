@@ -155,6 +155,27 @@ impl<T: Store> From<IdempotencyHandle<T>> for Part {
 }
 
 impl Part {
+    /// Loads the state of a healthy call into the processor's cache.
+    pub(super) fn preload(&self) {
+        match self {
+            Self::Timeout(timeout) => timeout.preload(),
+            Self::Retry(retry) => retry.preload(),
+            Self::Breaker(breaker) => breaker.preload(),
+            Self::Bulkhead(bulkhead) => bulkhead.preload(),
+            _ => {}
+        }
+    }
+
+    /// Keeps one copy of the settings that each call reads, if those of `other` are equal.
+    pub(super) fn share_settings(&self, other: &Self) {
+        match (self, other) {
+            (Self::Timeout(a), Self::Timeout(b)) => a.settings().share(b.settings()),
+            (Self::Retry(a), Self::Retry(b)) => a.settings().share(b.settings()),
+            (Self::BodyTimeout(a), Self::BodyTimeout(b)) => a.settings().share(b.settings()),
+            _ => {}
+        }
+    }
+
     /// Checks settings of this kind whose range depends on the layer.
     pub(super) fn check(&self, config: &PartConfig) -> Result<(), ConfigError> {
         match (self, config) {

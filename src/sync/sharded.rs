@@ -1,6 +1,7 @@
 //! Values and reference counts that are sharded by thread.
 
 use std::fmt;
+use std::hint::black_box;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -92,6 +93,13 @@ impl<T> ShardedArc<T> {
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + use<T> {
         let counts = Arc::downgrade(&self.0);
         move || counts.upgrade().map(Self)
+    }
+
+    /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
+    pub(crate) fn preload(&self) -> &T {
+        let shard = own(&self.0.shards);
+        black_box((Arc::strong_count(&shard.0), &**shard));
+        self
     }
 
     /// Returns an owned reference that uses the count of the current thread.

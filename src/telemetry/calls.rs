@@ -1,5 +1,6 @@
 //! Counts each call once, by outcome.
 
+use std::hint::black_box;
 use std::num::NonZeroU64;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -79,15 +80,16 @@ impl Durations {
 
 /// The call counters of one layer.
 #[derive(Debug)]
+#[repr(C)] // Keeps the fields of a healthy call together, for `preload`.
 pub(crate) struct Calls {
-    scope: Scope,
+    /// Only if the layer's [name](crate::Name::timed) asks for it.
+    durations: Option<Durations>,
     ok: Counter,
+    scope: Scope,
     error: Counter,
     rejected: Counter,
     cancelled: Counter,
     rejections: Vec<(Kind, Counter)>,
-    /// Only if the layer's [name](crate::Name::timed) asks for it.
-    durations: Option<Durations>,
 }
 
 impl Calls {
@@ -116,6 +118,11 @@ impl Calls {
 
     pub(crate) fn scope(&self) -> &Scope {
         &self.scope
+    }
+
+    /// Loads the fields of a healthy call into the processor's cache.
+    pub(crate) fn preload(&self) {
+        black_box(self.durations.is_some());
     }
 
     /// Makes a rejection with this layer's name.

@@ -144,6 +144,14 @@ impl TimeoutHandle {
         Ok(())
     }
 
+    pub(crate) fn settings(&self) -> &Settings<TimeoutConfig> {
+        &self.shared.settings
+    }
+
+    pub(crate) fn preload(&self) {
+        self.shared.preload().calls.preload();
+    }
+
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let upgrade = self.shared.downgrade();

@@ -112,6 +112,24 @@ async fn new_settings_reach_known_and_new_keys() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_settings_of_one_key_leave_others_alone() -> Result<(), BoxError> {
+    let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
+    let client = partners.layer(tower::service_fn(async |_: Request<String>| {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        Ok::<_, Infallible>(Response::new(String::new()))
+    }));
+    let succeeds = async |host| client.clone().oneshot(to(host)).await.is_ok();
+    assert!(succeeds("strict.example").await);
+    let (_, strict) = partners.handle().keys().remove(0);
+    assert!(succeeds("old.example").await);
+    strict.reconfigure([TimeoutConfig::from(Duration::from_secs(1)).into()])?;
+    partners.handle().reconfigure([])?;
+    assert!(!succeeds("strict.example").await);
+    assert!(succeeds("old.example").await && succeeds("new.example").await);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_transport_is_reached_and_dropped_with_its_service() -> Result<(), BoxError> {
     let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
     let alive = Arc::new(());

@@ -93,6 +93,10 @@ impl BodyTimeoutHandle {
         Ok(())
     }
 
+    pub(crate) fn settings(&self) -> &Settings<BodyTimeoutConfig> {
+        &self.settings
+    }
+
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let settings = Arc::downgrade(&self.settings);
