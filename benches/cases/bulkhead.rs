@@ -11,6 +11,11 @@ pub(crate) fn mainstay(inner: impl Inner) -> impl Case {
     )
 }
 
+pub(crate) fn mainstay_adaptive(inner: impl Inner) -> impl Case {
+    let config = BulkheadConfig::default().adaptive(true);
+    super::layer(BulkheadLayer::new("bench", config), inner)
+}
+
 pub(crate) fn tower(inner: impl Inner) -> impl Case {
     ::tower::limit::ConcurrencyLimit::new(inner, 1000)
 }

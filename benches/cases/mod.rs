@@ -12,6 +12,7 @@ pub(crate) mod bulkhead;
 pub(crate) mod error;
 pub(crate) mod idempotency;
 pub(crate) mod leader;
+pub(crate) mod limits;
 pub(crate) mod rate;
 pub(crate) mod retry;
 pub(crate) mod stack;
@@ -27,8 +28,9 @@ macro_rules! all {
             timeout { mainstay, tower }
             retry { mainstay, tower, tower_backoff }
             breaker { mainstay_time_window, mainstay_count_window, mainstay_consecutive, mainstay_open }
-            bulkhead { mainstay, tower }
+            bulkhead { mainstay, mainstay_adaptive, tower }
             rate { mainstay, mainstay_keyed }
+            limits { mainstay_hedge, mainstay_throttle, mainstay_quota }
             idempotency { mainstay_hit, mainstay_miss }
             stack { mainstay, tower }
             leader { mainstay_leads, mainstay_follows, mainstay_fencing }
