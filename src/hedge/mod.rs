@@ -55,7 +55,7 @@
 //! - it is the first attempt of an outer retry layer, or there is no such layer,
 //! - a call of the median duration would end before the deadline,
 //! - at most 5 % of the calls are then hedged; unused hedges are saved, up to 30,
-//! - no attempt has met an overload, such as a 429 or a 503, for the time of a window, and
+//! - no attempt has met an overload (503) for one window, or a rate limit (429) for ten, and
 //! - the [budget](HedgeLayer::budget) allows it.
 //!
 //! Otherwise the first attempt continues alone. The layer never rejects a call.

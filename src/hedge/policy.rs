@@ -23,6 +23,9 @@ const PRICE: u32 = Ratio::ONE.millionths();
 const MAX_CREDIT: u32 = 30 * PRICE;
 /// The number of calls after which the delay is computed again.
 const REFRESH: u32 = 100;
+/// The number of windows without hedges after a rate limit. An overload ends, but a client that is
+/// near its limit stays there.
+const RATE_LIMIT_WINDOWS: u32 = 10;
 
 /// The durations of recent calls, and the credit for hedges.
 #[derive(Debug)]
@@ -33,6 +36,7 @@ pub(super) struct Policy {
     timing: Option<Timing>,
     credit: u32,
     last_overload: Option<Instant>,
+    last_rate_limit: Option<Instant>,
 }
 
 /// The times that follow from the recent durations.
@@ -53,6 +57,7 @@ impl Policy {
             timing: None,
             credit: 0,
             last_overload: None,
+            last_rate_limit: None,
         }
     }
 
@@ -79,8 +84,13 @@ impl Policy {
     /// Pays for a hedge. Returns false if there is too little credit, or after a recent overload.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
-        let is_over = |overload| now.saturating_duration_since(overload) >= self.config.window;
-        let is_allowed = self.credit >= PRICE && self.last_overload.is_none_or(is_over);
+        let is_over = |last: Option<Instant>, windows| {
+            let pause = self.config.window.saturating_mul(windows);
+            last.is_none_or(|last| now.saturating_duration_since(last) >= pause)
+        };
+        let is_allowed = self.credit >= PRICE
+            && is_over(self.last_overload, 1)
+            && is_over(self.last_rate_limit, RATE_LIMIT_WINDOWS);
         if is_allowed {
             self.credit = self.credit.saturating_sub(PRICE);
         }
@@ -90,8 +100,10 @@ impl Policy {
     /// Records a failed attempt. It costs a hedge, because its retry needs the shared budget more.
     pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
         self.credit = self.credit.saturating_sub(PRICE);
-        if failure.is_overload() {
+        if failure.is_overload() && failure.is_counted() {
             self.last_overload = Some(now);
+        } else if failure.is_overload() {
+            self.last_rate_limit = Some(now);
         }
     }
 

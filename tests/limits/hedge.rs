@@ -131,13 +131,17 @@ async fn slightly_too_many_slow_calls_do_not_become_the_delay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overload_stops_hedges_for_a_window() {
-    let (peer, client, _) = warm(&metrics()).await;
-    peer.then(1, 429, "").then(500, 200, "").then(500, 200, "");
-    get(&client).await.unwrap();
-    assert_eq!(timed(get(&client)).await.1, 500);
-    sleep(15 * SECOND).await;
-    assert_eq!(timed(get(&client)).await.1, 21);
+async fn overload_stops_hedges_and_a_rate_limit_for_longer() {
+    for (status, pause) in [(503, 15), (429, 150)] {
+        let (peer, client, _) = warm(&metrics()).await;
+        peer.then(1, status, "");
+        get(&client).await.unwrap();
+        for (wait, takes) in [(0, 500), (pause - 1, 500), (0, 21)] {
+            sleep(wait * SECOND).await;
+            peer.then(500, 200, "");
+            assert_eq!(timed(get(&client)).await.1, takes);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -75,6 +75,14 @@ fn hedge_halves_p99_for_at_most_five_percent_more_load() {
 }
 
 #[test]
+fn hedge_keeps_p99_near_a_rate_limit() {
+    let name = "rate limit of 100 a second, offered 90";
+    let near = lab::all().into_iter().find(|each| each.name == name);
+    let [without, with] = without_and_with(near.unwrap(), HEDGE);
+    assert!(10 * with.latency(99) <= 11 * without.latency(99));
+}
+
+#[test]
 fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
     let flood = Situation::new("sheds what is above 40 a second, offered 200", 4, 200.0);
     let flood = flood.service(|request| match request.in_second {
