@@ -277,6 +277,11 @@ impl Circuit {
         self.shards.phase().mode.state()
     }
 
+    pub(super) fn preload(&self) {
+        self.reports.calls.preload();
+        self.shards.preload();
+    }
+
     pub(super) fn replace_rng(&self, rng: Rng) {
         *self.rng.lock() = rng;
     }

@@ -218,7 +218,7 @@ impl BreakerHandle {
     }
 
     pub(crate) fn preload(&self) {
-        self.circuit.preload().reports.calls.preload();
+        self.circuit.preload().preload();
     }
 
     /// Returns a function that returns this handle while the layer is in use.

@@ -67,6 +67,10 @@ impl Shards {
         }
     }
 
+    pub(super) fn preload(&self) {
+        std::hint::black_box((self.origin, self.by_thread.mine()));
+    }
+
     pub(super) fn phase(&self) -> Phase {
         self.by_thread.mine().lock().phase
     }

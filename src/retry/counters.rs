@@ -14,7 +14,7 @@ use crate::time::Instant;
 pub(super) struct RetryCounters {
     calls: Calls,
     attempts: ExportedCounter,
-    stops: [ExportedCounter; Stop::ALL.len()],
+    stops: Box<[ExportedCounter; Stop::ALL.len()]>,
     exhaustion: Lock<BudgetExhaustion>,
 }
 
@@ -69,7 +69,7 @@ impl RetryCounters {
             |stop: Stop| scope.counter_by("mainstay_retry_stops_total", "reason", stop.label());
         Self {
             attempts: ExportedCounter::new(scope.counter("mainstay_retry_attempts_total")),
-            stops: Stop::ALL.map(|stop| ExportedCounter::new(stops(stop))),
+            stops: Box::new(Stop::ALL.map(|stop| ExportedCounter::new(stops(stop)))),
             exhaustion: Lock::default(),
             calls: Calls::new(scope, &[Kind::DeadlineExceeded, Kind::NotReady]),
         }

@@ -92,7 +92,8 @@ where
         reason = "without inlining, the future of all inner layers is copied once more"
     )]
     fn call(&mut self, mut request: Req) -> Self::Future {
-        let config = self.shared.settings().get();
+        // This state belongs to the service, so a stack cannot preload it through the handle.
+        let config = self.shared.preload().settings().get();
         let (attempts, nested, max_elapsed) = (config.attempts, config.nested, config.max_elapsed);
         let is_enabled = config.enabled;
         drop(config);

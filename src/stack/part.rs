@@ -162,6 +162,7 @@ impl Part {
             Self::Retry(retry) => retry.preload(),
             Self::Breaker(breaker) => breaker.preload(),
             Self::Bulkhead(bulkhead) => bulkhead.preload(),
+            Self::BodyTimeout(body) => body.preload(),
             _ => {}
         }
     }

@@ -207,10 +207,10 @@ impl<L> Instance<L> {
         S: Clone,
         L: Layer<S, Service: Clone + Send + 'static>,
     {
-        let mut services = self.services.lock();
-        // The cache misses of all layers overlap here, instead of following each other. With 10,000
-        // keys this saves 0.4 µs of a call in `benches/server`.
+        // The cache misses of all layers overlap here, instead of following each other. The gain is
+        // in `docs/decisions/healthy-calls.md`.
         self.layer.handle().parts().iter().for_each(Part::preload);
+        let mut services = self.services.lock();
         let known = services
             .iter()
             .find(|built| built.inner.as_ptr() == Arc::as_ptr(&inner.id));

@@ -78,13 +78,18 @@ impl Durations {
     }
 }
 
-/// The call counters of one layer.
+/// The call counters of one layer. It is small, so that a healthy call reads few cache lines.
 #[derive(Debug)]
-#[repr(C)] // Keeps the fields of a healthy call together, for `preload`.
 pub(crate) struct Calls {
-    /// Only if the layer's [name](crate::Name::timed) asks for it.
-    durations: Option<Durations>,
     ok: Counter,
+    /// Only if the layer's [name](crate::Name::timed) asks for it.
+    durations: Option<Box<Durations>>,
+    others: Box<OtherEnds>,
+}
+
+/// The counters of the calls that do not succeed.
+#[derive(Debug)]
+struct OtherEnds {
     scope: Scope,
     error: Counter,
     rejected: Counter,
@@ -102,22 +107,25 @@ impl Calls {
                 scope.counter_by("mainstay_rejections_total", "kind", kind.label()),
             )
         };
+        let durations = scope.name.is_timed().then(|| Durations {
+            histogram: scope.histogram("mainstay_call_duration_seconds"),
+            origin: time::now(),
+        });
         Self {
             ok: calls("ok"),
-            error: calls("error"),
-            rejected: calls("rejected"),
-            cancelled: calls("cancelled"),
-            rejections: kinds.iter().map(rejections).collect(),
-            durations: scope.name.is_timed().then(|| Durations {
-                histogram: scope.histogram("mainstay_call_duration_seconds"),
-                origin: time::now(),
+            durations: durations.map(Box::new),
+            others: Box::new(OtherEnds {
+                error: calls("error"),
+                rejected: calls("rejected"),
+                cancelled: calls("cancelled"),
+                rejections: kinds.iter().map(rejections).collect(),
+                scope,
             }),
-            scope,
         }
     }
 
     pub(crate) fn scope(&self) -> &Scope {
-        &self.scope
+        &self.others.scope
     }
 
     /// Loads the fields of a healthy call into the processor's cache.
@@ -127,7 +135,7 @@ impl Calls {
 
     /// Makes a rejection with this layer's name.
     pub(crate) fn rejection(&self, kind: Kind, executed: Executed) -> Rejection {
-        Rejection::new(kind, executed, self.scope.name())
+        Rejection::new(kind, executed, self.others.scope.name())
     }
 
     /// Starts to measure a call, if the layer measures any.
@@ -158,7 +166,7 @@ impl Calls {
 
     #[inline]
     fn measured(&self, end: End) -> Option<&Durations> {
-        self.durations.as_ref().filter(|_| end.has_duration())
+        self.durations.as_deref().filter(|_| end.has_duration())
     }
 
     #[inline]
@@ -173,13 +181,13 @@ impl Calls {
     fn count_other(&self, end: End) {
         match end {
             End::Ok => self.ok.increment(1),
-            End::Error => self.error.increment(1),
-            End::Cancelled => self.cancelled.increment(1),
+            End::Error => self.others.error.increment(1),
+            End::Cancelled => self.others.cancelled.increment(1),
             End::Rejected(kind) => {
-                rejected(&self.scope, kind);
-                self.rejected.increment(1);
-                if let Some((_, counter)) = self.rejections.iter().find(|(known, _)| *known == kind)
-                {
+                rejected(&self.others.scope, kind);
+                self.others.rejected.increment(1);
+                let mut rejections = self.others.rejections.iter();
+                if let Some((_, counter)) = rejections.find(|(known, _)| *known == kind) {
                     counter.increment(1);
                 }
             }

@@ -97,6 +97,10 @@ impl BodyTimeoutHandle {
         &self.settings
     }
 
+    pub(crate) fn preload(&self) {
+        std::hint::black_box(Arc::strong_count(&self.settings));
+    }
+
     /// Returns a function that returns this handle while the layer is in use.
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let settings = Arc::downgrade(&self.settings);
