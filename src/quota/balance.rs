@@ -6,6 +6,7 @@ use crate::frequency::Rate;
 use crate::time::Instant;
 
 use super::Allowance;
+use super::rounding::ROUNDED;
 
 /// A rounding error below this number of units does not cause a wait.
 const EPSILON: f64 = 1e-6;
@@ -27,8 +28,12 @@ enum Refill {
         capacity: f64,
         per_second: f64,
     },
-    /// An unknown number of units returns after this time. One call then passes to find it out.
-    After(Duration),
+    /// An unknown number of units returns after `reset`. One call in each `interval` then passes to
+    /// find it out.
+    After {
+        reset: Duration,
+        interval: Duration,
+    },
 }
 
 impl Balance {
@@ -46,8 +51,14 @@ impl Balance {
         }
     }
 
-    /// Creates the balance of one of `clients` processes that share a reported limit.
-    pub(super) fn reported(allowance: Allowance, clients: u32, now: Instant) -> Self {
+    /// Creates the balance of one of `clients` processes that share a reported limit. `second` is
+    /// the true length of a reset of one second.
+    pub(super) fn reported(
+        allowance: Allowance,
+        clients: u32,
+        second: Duration,
+        now: Instant,
+    ) -> Self {
         let share = |units: u32| f64::from(units) / f64::from(clients);
         let Allowance {
             remaining,
@@ -59,7 +70,14 @@ impl Balance {
                 capacity: share(limit),
                 per_second: (share(limit) - share(remaining)) / reset.as_secs_f64(),
             },
-            _ => Refill::After(reset),
+            _ if reset == ROUNDED => Refill::After {
+                reset: second,
+                interval: second,
+            },
+            _ => Refill::After {
+                reset,
+                interval: PROBE_INTERVAL,
+            },
         };
         Self {
             units: share(remaining),
@@ -74,7 +92,7 @@ impl Balance {
         self.updated = self.updated.max(now);
         match self.refill {
             Refill::Continuous { per_second, .. } => self.add(per_second * elapsed.as_secs_f64()),
-            Refill::After(reset) => self.refill = Refill::After(reset.saturating_sub(elapsed)),
+            Refill::After { ref mut reset, .. } => *reset = reset.saturating_sub(elapsed),
         }
     }
 
@@ -89,15 +107,21 @@ impl Balance {
             Refill::Continuous { per_second, .. } => {
                 Duration::try_from_secs_f64(missing / per_second).unwrap_or(Duration::MAX)
             }
-            Refill::After(reset) => reset,
+            Refill::After { reset, .. } => reset,
         }
     }
 
-    pub(super) fn pay(&mut self, cost: f64) {
-        if matches!(self.refill, Refill::After(_)) && self.units < cost.max(1.0) {
-            self.refill = Refill::After(PROBE_INTERVAL);
-        }
+    /// Pays for a call. Returns true if it is the probe of a reset.
+    pub(super) fn pay(&mut self, cost: f64) -> bool {
+        let is_used_up = self.units < cost.max(1.0);
         self.units -= cost;
+        match &mut self.refill {
+            Refill::After { reset, interval } if is_used_up => {
+                *reset = *interval;
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Adds units, or removes them if the number is negative.
@@ -108,7 +132,7 @@ impl Balance {
     pub(super) const fn capacity(&self) -> f64 {
         match self.refill {
             Refill::Continuous { capacity, .. } => capacity,
-            Refill::After(_) => f64::INFINITY,
+            Refill::After { .. } => f64::INFINITY,
         }
     }
 }

@@ -88,7 +88,7 @@ impl QuotaConfig {
         self
     }
 
-    /// The longest wait for quota. A call that would wait longer, or past its
+    /// The longest wait for quota. A call that would wait longer, or too close to its
     /// [`Deadline`](crate::Deadline), is rejected at once. Default: 30 s. Zero means that no call
     /// waits, and [`Duration::MAX`] means no limit.
     pub const fn max_wait(mut self, max_wait: Duration) -> Self {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::balance::Balance;
-use super::{Allowance, Dimension, QuotaConfig, Tokens};
+use super::rounding::Rounding;
+use super::{Dimension, QuotaConfig, QuotaReport, Tokens};
 
 /// The state of one dimension.
 #[derive(Debug)]
@@ -14,6 +15,7 @@ pub(super) struct Meter {
     /// The limits of the settings, each with its period.
     configured: Vec<(Duration, Balance)>,
     reported: Option<Reported>,
+    rounding: Rounding,
     queued: f64,
     in_flight: f64,
 }
@@ -35,14 +37,20 @@ pub(super) struct Charge {
     pub(super) estimate: Tokens,
     /// Calls are numbered in the order in which they pay.
     pub(super) number: u64,
+    pub(super) paid: Instant,
+    /// The length of the pause during which the call passed.
+    pub(super) probes_pause: Option<Duration>,
+    /// True if the call passed a used-up limit after its reset.
+    pub(super) probes_reset: bool,
 }
 
 impl Meter {
-    pub(super) const fn new(dimension: Dimension) -> Self {
+    pub(super) fn new(dimension: Dimension) -> Self {
         Self {
             dimension,
             configured: Vec::new(),
             reported: None,
+            rounding: Rounding::default(),
             queued: 0.0,
             in_flight: 0.0,
         }
@@ -97,10 +105,15 @@ impl Meter {
         self.queued -= self.dimension.cost(estimate);
     }
 
-    pub(super) fn pay(&mut self, estimate: Tokens) {
+    /// Pays for a call. Returns true if it is the probe of a reset.
+    pub(super) fn pay(&mut self, estimate: Tokens) -> bool {
         let cost = self.dimension.cost(estimate);
         self.in_flight += cost;
-        self.balances().for_each(|balance| balance.pay(cost));
+        let mut is_probe = false;
+        for balance in self.balances() {
+            is_probe |= balance.pay(cost);
+        }
+        is_probe
     }
 
     /// Ends a call that was not sent.
@@ -125,18 +138,21 @@ impl Meter {
     /// Applies the report in the response of a call that has ended.
     pub(super) fn report(
         &mut self,
-        allowance: Option<Allowance>,
+        report: &QuotaReport,
         charge: Charge,
         newest_call: u64,
         clients: u32,
         now: Instant,
     ) {
-        let Some(allowance) = allowance else {
+        let Some(&Some(allowance)) = report.allowances.get(self.dimension as usize) else {
             self.reported.take_if(|old| old.age(now) >= old.reset);
             return;
         };
+        let is_rejected = report.exceeded.is_some();
+        self.rounding
+            .record(allowance, is_rejected, charge, newest_call);
         let mut new = Reported {
-            balance: Balance::reported(allowance, clients, now),
+            balance: Balance::reported(allowance, clients, self.rounding.second(), now),
             received: now,
             reset: allowance.reset,
             newest_call,

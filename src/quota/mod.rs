@@ -73,12 +73,27 @@
 //! rejected as soon as its wait is known to be too long. A call that is larger than a limit passes
 //! when that limit is full.
 //!
+//! A wait ends early enough for the call to run before its deadline, judged by the durations of
+//! recent calls. These exclude streamed bodies: for a stream, set a shorter `max_wait`.
+//!
 //! A future that is kept but no longer polled keeps its place, and blocks the calls behind it.
+//!
+//! # Waits that are too long
+//! Many services round a wait of milliseconds up to one second, or always ask for the same wait.
+//!
+//! - **`Retry-After`.** If it is 1 s, or if a call that has waited for it gets another 429, up to
+//!   two calls pass early. If the service accepts one, waits up to that length hold no other calls
+//!   for `max_report_age`. The retry of a rejected call still waits.
+//! - **A reset of 1 s.** The layer shortens its wait while it finds the limit at least half full
+//!   afterwards. A used-up window of exactly one second costs about one 429 a minute.
+//!
+//! To prevent all early calls, set the limits yourself, and [`reports`](QuotaLayer::reports) to
+//! [`Unreported`].
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
-//! | [`QuotaExhausted`](crate::Kind::QuotaExhausted) | `No` | the call would wait longer than `max_wait` or past its deadline, or the queue is full | the time until it could pass |
+//! | [`QuotaExhausted`](crate::Kind::QuotaExhausted) | `No` | the call would wait longer than `max_wait` or too close to its deadline, or the queue is full | the time until it could pass |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | |
 //!
 //! A retry layer does not retry these, so the used-up quota of a day costs no further requests.
@@ -110,10 +125,13 @@ mod config;
 mod cost;
 mod future;
 mod layer;
+mod margin;
 mod meter;
+mod pause;
 mod policy;
 mod report;
 mod reservation;
+mod rounding;
 mod service;
 
 pub use crate::frequency::Rate;

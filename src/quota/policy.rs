@@ -6,12 +6,15 @@
 //! - I3: a rejection carries the whole wait, however long it is.
 //! - I4: a call that is larger than a limit passes when that limit is full.
 //! - I5: a report stops calls for at most `max_report_age`.
+//! - I6: a wait leaves a call time to run before its deadline.
 
 use std::time::Duration;
 
 use crate::time::Instant;
 
+use super::margin::Margin;
 use super::meter::{Charge, Meter};
+use super::pause::Pause;
 use super::{Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Tokens};
 
 /// The state of a quota.
@@ -20,8 +23,8 @@ pub(super) struct Policy {
     config: QuotaConfig,
     /// In the order of [`Dimension::ALL`].
     meters: [Meter; 4],
-    /// The start and the length of a wait that the service has asked for.
-    pause: Option<(Instant, Duration)>,
+    pause: Pause,
+    margin: Margin,
     waiting: u32,
     calls: u64,
 }
@@ -46,7 +49,8 @@ impl Policy {
         Self {
             config,
             meters,
-            pause: None,
+            pause: Pause::default(),
+            margin: Margin::default(),
             waiting: 0,
             calls: 0,
         }
@@ -74,12 +78,12 @@ impl Policy {
         now: Instant,
     ) -> Decision {
         self.advance(now);
-        let next = self.longest(now, |meter| meter.wait(estimate));
+        let next = self.longest(self.pause.next_call(now), |meter| meter.wait(estimate));
         if next.is_zero() && !self.has_waiters() {
-            return self.pass(estimate);
+            return self.pass(estimate, now);
         }
-        let least = self.longest(now, |meter| meter.least_wait(estimate, false));
-        let patience = time_left.min(self.config.max_wait);
+        let least = self.least_wait(estimate, false, now);
+        let patience = self.margin.patience(time_left).min(self.config.max_wait);
         if least > patience || patience.is_zero() || self.waiting >= self.config.queue {
             return Decision::Reject(least.max(next));
         }
@@ -96,14 +100,14 @@ impl Policy {
         now: Instant,
     ) -> Decision {
         self.advance(now);
-        let next = self.longest(now, |meter| meter.wait(estimate));
+        let next = self.longest(self.pause.next_call(now), |meter| meter.wait(estimate));
         if next.is_zero() {
             self.leave_queue(estimate);
-            return self.pass(estimate);
+            return self.pass(estimate, now);
         }
-        let least = self.longest(now, |meter| meter.least_wait(estimate, true));
+        let least = self.least_wait(estimate, true, now);
         if least > patience || patience.is_zero() {
-            return Decision::Reject(next);
+            return Decision::Reject(least.max(next));
         }
         Decision::Wait(next.min(patience))
     }
@@ -119,7 +123,10 @@ impl Policy {
     }
 
     /// Ends a call that was sent and has no response. Its estimate stays paid.
-    pub(super) fn abandon(&mut self, charge: Charge) {
+    pub(super) fn abandon(&mut self, charge: Charge, now: Instant) {
+        // The call needed more time than it had. Doubling lets a short margin grow.
+        let elapsed = now.saturating_duration_since(charge.paid);
+        self.margin.record(elapsed.saturating_mul(2));
         self.each(|meter| meter.end(charge.estimate));
     }
 
@@ -134,12 +141,16 @@ impl Policy {
         let unused = report.exceeded.map(|_| Tokens::default());
         let used = used.or(unused).unwrap_or(charge.estimate);
         self.correct(charge.estimate, used, now);
-        for (meter, allowance) in self.meters.iter_mut().zip(report.allowances) {
+        for meter in &mut self.meters {
             meter.end(charge.estimate);
-            meter.report(allowance, charge, self.calls, self.config.clients, now);
+            meter.report(report, charge, self.calls, self.config.clients, now);
         }
-        if let Some(wait) = report.exceeded.filter(|wait| *wait > self.paused_for(now)) {
-            self.pause = Some((now, wait));
+        if let Some(wait) = report.exceeded {
+            self.pause.reject(charge, wait, now);
+        } else {
+            self.pause.accept(charge, now);
+            let elapsed = now.saturating_duration_since(charge.paid);
+            self.margin.record(elapsed);
         }
     }
 
@@ -154,44 +165,49 @@ impl Policy {
         QuotaSnapshot {
             remaining: self.meters.each_mut().map(Meter::remaining),
             waiting: self.waiting,
-            wait: self.longest(now, |meter| meter.least_wait(Tokens::default(), false)),
+            wait: self.least_wait(Tokens::default(), false, now),
         }
     }
 
     /// Returns true if a new quota would allow no more than this one.
     pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
         self.advance(now);
-        self.pause.is_none() && self.meters.iter().all(|meter| meter.is_at_rest(now))
+        self.pause.remaining(now).is_zero() && self.meters.iter().all(|meter| meter.is_at_rest(now))
     }
 
-    fn pass(&mut self, estimate: Tokens) -> Decision {
-        self.each(|meter| meter.pay(estimate));
+    fn pass(&mut self, estimate: Tokens, now: Instant) -> Decision {
+        let mut probes_reset = false;
+        self.each(|meter| probes_reset |= meter.pay(estimate));
         self.calls = self.calls.saturating_add(1);
-        let number = self.calls;
-        Decision::Pass(Charge { estimate, number })
+        Decision::Pass(Charge {
+            estimate,
+            number: self.calls,
+            paid: now,
+            probes_pause: self.pause.pass(),
+            probes_reset,
+        })
     }
 
     fn advance(&mut self, now: Instant) {
         let max_age = self.config.max_report_age;
         self.each(|meter| meter.advance(max_age, now));
-        self.pause
-            .take_if(|(start, wait)| now.saturating_duration_since(*start) >= max_age.min(*wait));
+        let last_waiting = self.calls.saturating_add(self.waiting.into());
+        self.pause.advance(last_waiting, max_age, now);
+    }
+
+    fn least_wait(&self, estimate: Tokens, is_first: bool, now: Instant) -> Duration {
+        let pause = self.pause.remaining(now);
+        self.longest(pause, |meter| meter.least_wait(estimate, is_first))
     }
 
     /// Returns the longest of the pause and the waits of all dimensions, or zero if the layer is
     /// off.
-    fn longest(&self, now: Instant, wait: impl Fn(&Meter) -> Duration) -> Duration {
+    fn longest(&self, pause: Duration, wait: impl Fn(&Meter) -> Duration) -> Duration {
         if !self.config.enabled {
             return Duration::ZERO;
         }
         let waits = self.meters.iter().map(wait);
-        waits.fold(self.paused_for(now), Duration::max)
-    }
-
-    fn paused_for(&self, now: Instant) -> Duration {
-        self.pause.map_or(Duration::ZERO, |(start, wait)| {
-            wait.saturating_sub(now.saturating_duration_since(start))
-        })
+        waits.fold(pause, Duration::max)
     }
 
     fn each(&mut self, change: impl FnMut(&mut Meter)) {

@@ -112,7 +112,10 @@ impl Drop for Reservation {
                 self.tally.waiting.decrement(1.0);
             }
             Stage::Paid(charge) => self.tally.change(|policy| policy.refund(charge)),
-            Stage::Sent(charge) => self.tally.change(|policy| policy.abandon(charge)),
+            Stage::Sent(charge) => {
+                let now = time::now();
+                self.tally.change(|policy| policy.abandon(charge, now));
+            }
         }
     }
 }

@@ -61,6 +61,9 @@ impl RateConfig {
     /// How long a request may wait for its turn. A request that would wait longer, or past its
     /// [`Deadline`](crate::Deadline), is rejected at once. Default: zero. [`Duration::MAX`] means
     /// no limit.
+    ///
+    /// Keep it well below the callers' deadlines. During a backlog, every request waits this long
+    /// before it runs.
     pub const fn max_wait(mut self, max_wait: Duration) -> Self {
         self.max_wait = max_wait;
         self

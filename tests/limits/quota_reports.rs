@@ -80,6 +80,46 @@ async fn short_pushback_holds_all_callers() {
     }
 }
 
+/// Returns a quota without retries, after a 429 with these headers.
+async fn paused(headers: &str) -> (Peer, Client) {
+    let quota = QuotaLayer::http("peer", QuotaConfig::default()).unwrap();
+    let peer = Peer::default();
+    let client = Client::new(quota.layer(peer.then(0, 429, headers).service()));
+    get(&client).await.unwrap();
+    (peer, client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn true_pause_of_one_second_costs_two_probes() {
+    let (peer, client) = paused("retry-after: 1").await;
+    peer.then(0, 429, "retry-after: 1")
+        .then(0, 429, "retry-after: 1");
+    assert_eq!(together(&client, 4).await, [63, 250, 1010, 1010]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_half_of_a_pause_has_no_probe() {
+    let (_, client) = paused("retry-after: 1").await;
+    sleep(SECOND / 2).await;
+    assert_eq!(together(&client, 1).await, [510]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepted_probe_ends_equal_pauses_for_a_time() {
+    let (peer, client) = paused("retry-after: 16").await;
+    let after_429 = async |headers| {
+        peer.then(0, 429, headers);
+        get(&client).await.unwrap();
+        together(&client, 2).await
+    };
+    // The first pause has held the call that gets this 429.
+    assert_eq!(after_429("retry-after: 16").await, [1010, 1020]);
+    assert_eq!(after_429("retry-after: 16").await, [10; 2]);
+    assert_eq!(after_429("retry-after: 17").await, [17_010; 2]);
+    sleep(900 * SECOND).await;
+    assert_eq!(after_429("retry-after: 16").await, [16_010; 2]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn call_waits_only_for_the_dimension_that_is_used_up() {
     let (peer, client, _) = stack();
@@ -150,9 +190,9 @@ async fn classifier_stops_retries_for_an_empty_account() {
     assert_eq!(peer.requests(), 1);
 }
 
-#[tokio::test(start_paused = true)]
-async fn client_of_our_rate_limit_gets_no_429() {
-    let limit = RateLayer::http("api", Rate::per_second(10)).unwrap();
+/// Returns a quota in front of a rate limit of this crate, after its first report.
+async fn client_of(rate: Rate) -> Client {
+    let limit = RateLayer::http("api", rate).unwrap();
     let handler = Peer::default()
         .service()
         .map_response(|head| head.map(|()| Bytes::new()));
@@ -161,11 +201,41 @@ async fn client_of_our_rate_limit_gets_no_429() {
     let quota = QuotaLayer::http("api", QuotaConfig::default()).unwrap();
     let client = quota.layer(server.map_err(BoxError::from));
     get(&client).await.unwrap();
+    Client::new(client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_of_our_rate_limit_gets_no_429() {
+    let client = client_of(Rate::per_second(10)).await;
     for (status, millis) in join_all((0..200).map(|_| timed(get(&client)))).await {
         assert!(
             status == 200 && millis < 22_000,
             "{status} after {millis} ms"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_uses_our_rate_limit_whatever_its_burst() {
+    for (rate, burst) in [
+        (2, 2),
+        (2, 60),
+        (5, 5),
+        (20, 5),
+        (100, 10),
+        (100, 50),
+        (100, 100),
+    ] {
+        let client = client_of(Rate::per_second(rate).burst(burst)).await;
+        let worker = async || {
+            for _ in 0..10 * rate {
+                assert_eq!(get(&client).await?, 200, "{rate}, {burst}");
+            }
+            Ok::<_, BoxError>(())
+        };
+        for ((), millis) in join_all((0..6).map(|_| timed(worker()))).await {
+            assert!(millis < 66_000, "{rate}, {burst}: {millis} ms");
+        }
     }
 }
 

@@ -10,8 +10,8 @@ use mainstay::throttle::ThrottleConfig;
 use tower::{Layer, ServiceExt};
 
 use crate::lab::stacks::{RECOMMENDED, Stack};
-use crate::lab::{self, Remote, Reply, Report, Request, Situation, ms};
-use crate::{LATER_RECOVERY, compare, table};
+use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Situation, ms};
+use crate::{FEWER_ANSWERS, LATER_RECOVERY, compare, table};
 
 macro_rules! with {
     ($part:expr) => {
@@ -75,11 +75,13 @@ fn hedge_halves_p99_for_at_most_five_percent_more_load() {
 }
 
 #[test]
-fn hedge_keeps_p99_near_a_rate_limit() {
+fn hedge_and_quota_keep_p99_near_a_rate_limit() {
     let name = "rate limit of 100 a second, offered 90";
     let near = lab::all().into_iter().find(|each| each.name == name);
-    let [without, with] = without_and_with(near.unwrap(), HEDGE);
-    assert!(10 * with.latency(99) <= 11 * without.latency(99));
+    for stack in [HEDGE, QUOTA] {
+        let [without, with] = without_and_with(near.unwrap(), stack);
+        assert!(10 * with.latency(99) <= 11 * without.latency(99));
+    }
 }
 
 #[test]
@@ -118,6 +120,73 @@ fn quota_uses_a_known_limit_without_excess_requests() {
     let [without, with] = without_and_with(limited, quota);
     assert_eq!(with.requests, with.answered);
     assert!(with.answered() >= 0.95 * without.answered());
+}
+
+/// Responds as a token bucket that gets 100 tokens a second, and holds at most `burst`.
+const fn bucket(request: &ReceivedRequest<'_>, burst: u32, takes: u64) -> Reply {
+    if request.in_bucket < burst {
+        Reply::ok().takes(ms(takes))
+    } else {
+        Reply::status(429).retry_after(1).takes(ms(1))
+    }
+}
+
+/// Responds as a bucket of 10, and reports the tokens that remain.
+const fn reported_bucket(request: &ReceivedRequest<'_>, takes: u64) -> Reply {
+    bucket(request, 10, takes).remaining(9_u32.saturating_sub(request.in_bucket))
+}
+
+#[track_caller]
+fn assert_keeps_answers(situation: Situation, stack: Stack) {
+    let [without, with] = without_and_with(situation, stack);
+    assert!(with.answered() >= without.answered() - FEWER_ANSWERS);
+}
+
+#[test]
+fn quota_leaves_calls_time_to_run_after_a_backlog() {
+    let slow = Situation::new("known limit, offered 150, calls of 200 ms", 1, 150.0);
+    let slow = slow.service(|request| bucket(request, 100, 200));
+    assert_keeps_answers(slow, with!(QuotaConfig::from(Rate::per_second(100))));
+}
+
+#[test]
+fn quota_keeps_the_answers_of_a_small_bucket() {
+    for small in [
+        Situation::new("bucket of 10, offered 90", 1, 90.0),
+        Situation::new("bucket of 10, offered 90 by four clients", 4, 90.0),
+        Situation::new("bucket of 10, offered 150", 1, 150.0),
+    ] {
+        assert_keeps_answers(small.service(|request| bucket(request, 10, 20)), QUOTA);
+        assert_keeps_answers(small.service(|request| reported_bucket(request, 20)), QUOTA);
+    }
+}
+
+#[test]
+fn quota_soon_learns_that_waits_are_too_long() {
+    for situation in [
+        Situation::new("bucket of 10, always asks for 2 s", 1, 90.0)
+            .service(|request| bucket(request, 10, 20).retry_after(2)),
+        Situation::new("reported bucket of 10, calls of 200 ms", 1, 90.0)
+            .service(|request| reported_bucket(request, 200)),
+    ] {
+        let [_, with] = without_and_with(situation.outage_ends(0), QUOTA);
+        assert!(with.recovery() <= Some(15));
+    }
+}
+
+#[test]
+fn quota_rarely_tests_a_fixed_window_of_one_second() {
+    let fixed = Situation::new("reported window of 10 a second, offered 15", 1, 15.0);
+    let fixed = fixed
+        .seconds(1200)
+        .service(|request| match request.in_second {
+            used @ ..10 => Reply::ok().remaining(9 - used),
+            _ => Reply::status(429).retry_after(1).remaining(0),
+        });
+    let [without, with] = without_and_with(fixed, QUOTA);
+    assert!(with.answered() >= 0.9 * without.answered());
+    // The difference also includes the calls that ran past their deadline.
+    assert!(200 * (with.requests - with.answered) <= with.requests);
 }
 
 #[test]

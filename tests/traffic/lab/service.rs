@@ -12,6 +12,9 @@ use tower::{BoxError, ServiceExt, service_fn};
 
 use super::{Remote, Request, Response, Situation, ms, random};
 
+/// The time in which the service's bucket gets one token.
+const TOKEN: Duration = ms(10);
+
 /// A request as received by the service.
 pub(crate) struct ReceivedRequest<'a> {
     /// Seconds since the start.
@@ -23,6 +26,8 @@ pub(crate) struct ReceivedRequest<'a> {
     /// The number of earlier requests in this second: all, and those of the same tenant.
     pub(crate) in_second: u32,
     pub(crate) of_tenant: u32,
+    /// The tokens that are missing from a bucket that gets 100 a second. Each 200 takes one.
+    pub(crate) in_bucket: u32,
 }
 
 /// The response of the service to one request.
@@ -30,6 +35,7 @@ pub(crate) struct ReceivedRequest<'a> {
 pub(crate) struct Reply {
     act: Act,
     retry_after: Option<u32>,
+    remaining: Option<u32>,
     takes: Duration,
 }
 
@@ -46,6 +52,7 @@ impl Reply {
         Self {
             act: Act::Respond(status),
             retry_after: None,
+            remaining: None,
             takes: ms(20),
         }
     }
@@ -75,6 +82,12 @@ impl Reply {
         self
     }
 
+    /// Reports the requests that remain of a limit, with a reset that is rounded up to 1 s.
+    pub(crate) const fn remaining(mut self, requests: u32) -> Self {
+        self.remaining = Some(requests);
+        self
+    }
+
     pub(crate) const fn takes(mut self, mean: Duration) -> Self {
         self.takes = mean;
         self
@@ -100,6 +113,7 @@ struct Received {
     second: u64,
     in_second: u32,
     of_tenant: HashMap<u32, u32>,
+    bucket_full_at: Duration,
 }
 
 impl Service {
@@ -137,6 +151,9 @@ impl Service {
             Act::Refuse => Err(io::Error::from(io::ErrorKind::ConnectionRefused).into()),
             Act::Hang => std::future::pending().await,
             Act::Respond(status) => {
+                if status == 200 {
+                    self.take_token();
+                }
                 let takes = random::exponential(&shared.rng, answer.takes);
                 let _worker = shared.workers.acquire().await?;
                 sleep(takes).await;
@@ -144,9 +161,17 @@ impl Service {
                 if let Some(seconds) = answer.retry_after {
                     response = response.header("retry-after", seconds);
                 }
+                if let Some(requests) = answer.remaining {
+                    response = response.header("ratelimit", format!("all;r={requests};t=1"));
+                }
                 Ok(response.body(bytes::Bytes::new())?)
             }
         }
+    }
+
+    fn take_token(&self) {
+        let mut seen = self.shared.seen.lock().expect("no panic");
+        seen.bucket_full_at = seen.bucket_full_at.max(self.shared.began.elapsed()) + TOKEN;
     }
 
     fn received<'a>(&self, request: &'a Request) -> ReceivedRequest<'a> {
@@ -168,6 +193,7 @@ impl Service {
         let in_second = seen.in_second;
         seen.in_second += 1;
         seen.requests += 1;
+        let missing = seen.bucket_full_at.saturating_sub(at).as_nanos() / TOKEN.as_nanos();
         ReceivedRequest {
             at: at.as_secs_f64(),
             path: request.uri().path(),
@@ -175,6 +201,7 @@ impl Service {
             sample: random::uniform(&self.shared.rng),
             in_second,
             of_tenant,
+            in_bucket: u32::try_from(missing).unwrap_or(u32::MAX),
         }
     }
 }

@@ -1,0 +1,97 @@
+//! Holds all calls after a 429, and detects a service that asks for longer waits than it needs.
+//!
+//! The calls that a pause has held leave together. A token bucket with a small burst rejects most
+//! of them, which starts the next pause. Without probes, that cycle would never end.
+
+use std::time::Duration;
+
+use crate::time::Instant;
+
+use super::meter::Charge;
+use super::rounding::ROUNDED;
+
+/// The probes of a doubtful pause are due after its length, divided by these numbers.
+const PROBES: &[u32] = &[16, 4];
+
+/// The waits that the service has asked for.
+#[derive(Debug, Default)]
+pub(super) struct Pause {
+    current: Option<Wait>,
+    /// The rest of [`PROBES`] for the current pause.
+    probes: &'static [u32],
+    /// The number of the last call that a pause has held.
+    last_held: u64,
+    /// A wait that a probe has proved too long. Waits up to its length hold no calls.
+    needless: Option<Wait>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    start: Instant,
+    length: Duration,
+}
+
+impl Pause {
+    /// Ends a pause that is over. `last_waiting` is the number that the last call of the queue
+    /// will get.
+    pub(super) fn advance(&mut self, last_waiting: u64, max_age: Duration, now: Instant) {
+        self.needless.take_if(|wait| wait.age(now) >= max_age);
+        let is_over = |wait: &mut Wait| wait.age(now) >= wait.length.min(max_age);
+        if self.current.take_if(is_over).is_some() {
+            self.last_held = last_waiting;
+        }
+    }
+
+    /// Returns the time until the pause ends.
+    pub(super) fn remaining(&self, now: Instant) -> Duration {
+        self.current.map_or(Duration::ZERO, |wait| {
+            wait.length.saturating_sub(wait.age(now))
+        })
+    }
+
+    /// Returns the time until the next call can pass, which may be a probe.
+    pub(super) fn next_call(&self, now: Instant) -> Duration {
+        let remaining = self.remaining(now);
+        let probe = || {
+            // A probe in the second half proves nothing: 2 s may be 1.1 s that were rounded up.
+            let wait = self.current.filter(|wait| wait.age(now) < remaining)?;
+            let due = wait.length.checked_div(*self.probes.first()?)?;
+            Some(due.saturating_sub(wait.age(now)))
+        };
+        probe().unwrap_or(remaining)
+    }
+
+    /// Records a call that passes. If it is a probe, returns the length of the pause.
+    pub(super) fn pass(&mut self) -> Option<Duration> {
+        let wait = self.current?;
+        self.probes = self.probes.get(1..)?;
+        Some(wait.length)
+    }
+
+    /// Records a response that is not a 429.
+    pub(super) fn accept(&mut self, charge: Charge, now: Instant) {
+        if let Some(length) = charge.probes_pause {
+            self.needless = Some(Wait { start: now, length });
+            self.current.take_if(|wait| wait.length <= length);
+        }
+    }
+
+    /// Records a 429 that asks for a wait of `length`.
+    pub(super) fn reject(&mut self, charge: Charge, length: Duration, now: Instant) {
+        let is_needless = self.needless.is_some_and(|wait| length <= wait.length);
+        let confirms_pause = Some(length) <= charge.probes_pause;
+        if is_needless || confirms_pause || length <= self.remaining(now) {
+            return;
+        }
+        let follows_doubt = self.current.is_some() && !self.probes.is_empty();
+        let is_doubtful = length == ROUNDED || charge.number <= self.last_held || follows_doubt;
+        self.probes = if is_doubtful { PROBES } else { &[] };
+        self.current = Some(Wait { start: now, length });
+    }
+}
+
+impl Wait {
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.start)
+    }
+}

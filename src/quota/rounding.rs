@@ -1,0 +1,79 @@
+//! Learns the true length of a reset that the service reports as one second.
+//!
+//! A bucket of 10 requests that gets 100 a second is full after 0.1 s, but reports 1 s. A client
+//! that waits so long uses a tenth of its quota.
+
+use std::time::Duration;
+
+use super::Allowance;
+use super::meter::Charge;
+
+/// The shortest wait in a header that has only whole seconds. The true wait may be far shorter.
+pub(super) const ROUNDED: Duration = Duration::from_secs(1);
+
+/// After this number of halvings, the wait is below the resolution of the timer.
+const MAX_HALVINGS: u32 = 10;
+/// A 429 after at most this number of halvings suggests a fixed window of one second.
+const WINDOW_HALVINGS: u32 = 3;
+/// The largest number of resets between two tests of a fixed window. Each test costs a 429.
+const MAX_BACKOFF: u32 = 64;
+
+/// The estimate of a rounded reset.
+#[derive(Debug, Default)]
+pub(super) struct Rounding {
+    halvings: u32,
+    /// The number of the newest call at the last decision. Only later calls show its effect.
+    decided_at: u64,
+    /// The number of remaining units that counts as a full limit.
+    peak: u32,
+    /// The number of resets until the next halving, and its value after the last 429.
+    skips: u32,
+    backoff: u32,
+}
+
+impl Rounding {
+    /// Returns the true length of a reset of one second.
+    pub(super) fn second(&self) -> Duration {
+        ROUNDED.checked_div(1 << self.halvings).unwrap_or(ROUNDED)
+    }
+
+    /// Records a report. If a call has waited and found the limit half full, the wait was too long.
+    pub(super) fn record(
+        &mut self,
+        allowance: Allowance,
+        is_rejected: bool,
+        charge: Charge,
+        newest_call: u64,
+    ) {
+        if allowance.reset != ROUNDED || allowance.limit.is_some() {
+            return;
+        }
+        let remaining = allowance.remaining;
+        self.peak = self.peak.max(remaining);
+        if !charge.probes_reset || charge.number <= self.decided_at {
+            return;
+        }
+        self.decided_at = newest_call;
+        // The limit may have become smaller. Fewer units than this suggest a slow refill instead.
+        if self.halvings == 0 && remaining >= 3 {
+            self.peak = remaining;
+        }
+        if is_rejected && (1..=WINDOW_HALVINGS).contains(&self.halvings) {
+            self.halvings = 0;
+            self.skips = self.backoff;
+            self.backoff = self.backoff.saturating_mul(2).clamp(1, MAX_BACKOFF);
+        } else if is_rejected || remaining < self.peak.div_ceil(8) {
+            self.halvings = self.halvings.saturating_sub(1);
+        } else if self.skips > 0 {
+            self.skips = self.skips.saturating_sub(1);
+        } else if remaining >= self.peak.div_ceil(2) {
+            // A quarter of the wait is safe if it still brings two units.
+            let steps = if remaining == self.peak && remaining >= 7 {
+                2
+            } else {
+                1
+            };
+            self.halvings = self.halvings.saturating_add(steps).min(MAX_HALVINGS);
+        }
+    }
+}
