@@ -83,8 +83,9 @@ impl Pause {
         if is_needless || confirms_pause || length <= self.remaining(now) {
             return;
         }
-        let follows_doubt = self.current.is_some() && !self.probes.is_empty();
-        let is_doubtful = length == ROUNDED || charge.number <= self.last_held || follows_doubt;
+        let extends_pause = self.current.is_some_and(|wait| length <= wait.length);
+        let keeps_probes = extends_pause && !self.probes.is_empty();
+        let is_doubtful = length == ROUNDED || charge.number <= self.last_held || keeps_probes;
         self.probes = if is_doubtful { PROBES } else { &[] };
         self.current = Some(Wait { start: now, length });
     }

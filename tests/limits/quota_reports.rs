@@ -121,6 +121,13 @@ async fn accepted_probe_ends_equal_pauses_for_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn longer_pause_does_not_inherit_probes() {
+    let (peer, client) = paused("retry-after: 1").await;
+    peer.then(0, 429, "retry-after: 16");
+    assert_eq!(together(&client, 2).await, [63, 16_073]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn call_waits_only_for_the_dimension_that_is_used_up() {
     let (peer, client, _) = stack();
     let headers = "x-ratelimit-remaining-requests: 5
