@@ -6,11 +6,11 @@ use mainstay::http::{ByStatus, RateLimitFields, RespondLayer};
 use mainstay::quota::{Dimension, QuotaConfig, QuotaHandle, QuotaLayer, Rate};
 use mainstay::rate::RateLayer;
 use mainstay::stack::Stack;
-use mainstay::{Classify, Failure, Outcome, Pushback};
-use tokio::time::sleep;
+use mainstay::{Classify, Deadline, Failure, Outcome, Pushback};
+use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::support::{SECOND, rejection, seeds};
+use crate::support::{MS, SECOND, rejection, seeds};
 use crate::{Client, Peer, Request, account, get, timed};
 
 /// Returns a stack with retries, and with a quota that has no limits in its settings.
@@ -125,6 +125,68 @@ async fn longer_pause_does_not_inherit_probes() {
     let (peer, client) = paused("retry-after: 1").await;
     peer.then(0, 429, "retry-after: 16");
     assert_eq!(together(&client, 2).await, [63, 16_073]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_429_with_the_same_wait_keeps_the_probes() {
+    let (peer, client) = paused("retry-after: 16").await;
+    peer.then(100, 429, "retry-after: 16")
+        .then(100, 429, "retry-after: 16");
+    let not_held = async {
+        sleep(16_050 * MS).await;
+        together(&client, 1).await
+    };
+    tokio::join!(together(&client, 1), not_held);
+    assert_eq!(together(&client, 1).await, [1010]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_probe_does_not_end_a_longer_pause() {
+    let (peer, client) = paused("retry-after: 1").await;
+    peer.then(500, 200, "").then(0, 429, "retry-after: 16");
+    assert_eq!(together(&client, 3).await, [563, 250, 16_260]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_ends_on_time_after_a_dropped_probe() {
+    let (peer, client) = paused("retry-after: 1").await;
+    peer.then(500, 200, "").then(0, 429, "retry-after: 1");
+    timeout(100 * MS, get(&client)).await.unwrap_err();
+    assert_eq!(together(&client, 2).await, [150, 910]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejection_before_a_probe_carries_the_whole_wait() {
+    let (peer, client) = paused("retry-after: 2\nratelimit: a;r=0;t=2").await;
+    peer.then(10, 429, "retry-after: 160");
+    let (_, second) = tokio::join!(get(&client), get(&client));
+    assert_eq!(rejection(second).retry_after(), Some(160 * SECOND));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_call_counts_twice_as_long_for_the_margin() {
+    let (peer, client) = paused("").await;
+    peer.then(9000, 200, "").then(0, 429, "retry-after: 8");
+    timeout(SECOND, get(&client)).await.unwrap_err();
+    get(&client).await.unwrap();
+    let mut request = Request::default();
+    request
+        .extensions_mut()
+        .insert(Deadline::within(10 * SECOND));
+    assert_eq!(
+        rejection(client.oneshot(request).await).retry_after(),
+        Some(8 * SECOND)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn reset_is_learned_after_the_limit_becomes_smaller() {
+    let (peer, client, _) = stack();
+    for remaining in [99, 0, 4, 0] {
+        peer.then(0, 200, &format!("ratelimit: a;r={remaining};t=1"));
+        get(&client).await.unwrap();
+    }
+    assert_eq!(together(&client, 1).await, [510]);
 }
 
 #[tokio::test(start_paused = true)]
