@@ -56,7 +56,8 @@
 //!
 //! **Reported limits** come from each response; `http::QuotaFields` lists the headers. The calls in
 //! flight are subtracted from them. If a used-up limit has only a time of reset, one call passes
-//! at that time, and the others wait for its report. A 429 with `Retry-After` makes all calls wait.
+//! at that time, and the others wait for its report. A 429 with `Retry-After` makes all calls wait,
+//! with [some exceptions](#waits-that-are-too-long).
 //!
 //! If several processes use one account, set [`clients`](QuotaConfig::clients). They do not
 //! communicate, so a 429 stays possible when their load changes suddenly.
@@ -87,8 +88,8 @@
 //! - **A reset of 1 s.** The layer shortens its wait while it finds the limit at least half full
 //!   afterwards. A used-up window of exactly one second costs about one 429 a minute.
 //!
-//! To prevent all early calls, set the limits yourself, and [`reports`](QuotaLayer::reports) to
-//! [`Unreported`].
+//! If you know the true limits, set them, and set [`reports`](QuotaLayer::reports) to
+//! [`Unreported`]. The layer then ignores all headers, so a 429 holds no other calls.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
