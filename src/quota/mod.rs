@@ -74,19 +74,19 @@
 //! rejected as soon as its wait is known to be too long. A call that is larger than a limit passes
 //! when that limit is full.
 //!
-//! A wait ends early enough for the call to run before its deadline, judged by the durations of
-//! recent calls. These exclude streamed bodies: for a stream, set a shorter `max_wait`.
+//! The layer measures recent calls, and leaves each call that much time before its deadline. It
+//! does not measure streamed bodies, so set a shorter `max_wait` for streams.
 //!
 //! A future that is kept but no longer polled keeps its place, and blocks the calls behind it.
 //!
 //! # Waits that are too long
 //! Many services round a wait of milliseconds up to one second, or always ask for the same wait.
 //!
-//! - **`Retry-After`.** If it is 1 s, or if a call that has waited for it gets another 429, up to
-//!   two calls pass early. If the service accepts one, waits up to that length hold no other calls
-//!   for `max_report_age`. The retry of a rejected call still waits.
-//! - **A reset of 1 s.** The layer shortens its wait while it finds the limit at least half full
-//!   afterwards. A used-up window of exactly one second costs about one 429 a minute.
+//! - **`Retry-After`.** The layer sends up to two calls early if the wait is 1 s, or if a held call
+//!   gets another 429. If one of them gets another status, the layer ignores waits up to that
+//!   length for `max_report_age`. The retry of a rejected call still waits.
+//! - **A reset of 1 s.** If the limit is at least half full after a wait, the layer shortens the
+//!   next wait. With a used-up window of exactly one second, this causes about one 429 a minute.
 //!
 //! If you know the true limits, set them, and set [`reports`](QuotaLayer::reports) to
 //! [`Unreported`]. The layer then ignores all headers, so a 429 holds no other calls.

@@ -10,7 +10,7 @@ use crate::time::Instant;
 use super::meter::Charge;
 use super::rounding::ROUNDED;
 
-/// The probes of a doubtful pause are due after its length, divided by these numbers.
+/// Probes are due after a sixteenth and after a quarter of a pause.
 const PROBES: &[u32] = &[16, 4];
 
 /// The waits that the service has asked for.
@@ -21,7 +21,7 @@ pub(super) struct Pause {
     probes: &'static [u32],
     /// The number of the last call that a pause has held.
     last_held: u64,
-    /// A wait that a probe has proved too long. Waits up to its length hold no calls.
+    /// The last wait that proved too long. The layer ignores waits up to its length.
     needless: Option<Wait>,
 }
 

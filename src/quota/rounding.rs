@@ -26,8 +26,9 @@ pub(super) struct Rounding {
     decided_at: u64,
     /// The number of remaining units that counts as a full limit.
     peak: u32,
-    /// The number of resets until the next halving, and its value after the last 429.
+    /// The number of resets until the next halving.
     skips: u32,
+    /// The number of resets to skip after the next 429.
     backoff: u32,
 }
 
