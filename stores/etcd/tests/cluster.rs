@@ -116,7 +116,11 @@ async fn election_continues_without_the_leader_of_the_cluster() {
         assert!(!node.is_finished(), "a node panicked");
         node.abort();
     }
-    let written = written(client).await;
+    for member in &members {
+        member.is_ready().await;
+    }
+    // The old client may still hold a connection error from the time when a member was down.
+    let written = written(connect(members.iter().map(Member::address)).await).await;
     assert!(written.is_sorted(), "a late write landed: {written:?}");
     let terms = written.chunk_by(|a, b| a == b).count();
     silences.sort();
