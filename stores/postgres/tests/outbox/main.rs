@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use deadpool_postgres::Pool;
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
+use mainstay_postgres::{Database, Tables};
 use support::Postgres;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
@@ -32,6 +33,8 @@ const LONGEST: Duration = Duration::from_secs(20);
 struct Fixture {
     pool: Pool,
     outbox: Outbox,
+    /// The connections of `outbox` and its relays.
+    outbox_pool: Pool,
     schema: String,
     postgres: Arc<Postgres>,
 }
@@ -50,8 +53,13 @@ impl Fixture {
         *shared = Arc::downgrade(&postgres);
         drop(shared);
         let schema = format!("outbox_{}", SCHEMAS.fetch_add(1, Relaxed));
+        let outbox_pool = postgres.pool();
+        let tables = Tables::new(&schema, "").unwrap();
+        let database = Database::new(outbox_pool.clone()).tables(tables);
+        database.migrate().await.unwrap();
         Some(Self {
-            outbox: Outbox::new(&postgres.schema(&schema).await),
+            outbox: Outbox::new(&database),
+            outbox_pool,
             pool: postgres.pool(),
             schema,
             postgres,
@@ -66,6 +74,21 @@ impl Fixture {
             self.outbox.stage(&transaction, message).await.unwrap();
         }
         transaction.commit().await.unwrap();
+    }
+
+    /// Ends the only relay as a crash does, and waits until the server has run its statements.
+    ///
+    /// A claim that was already sent still runs. Without the wait, it could take a message that the
+    /// test releases next, and use up one of its attempts.
+    async fn crash(&self, relay: JoinHandle<()>) {
+        relay.abort();
+        assert!(relay.await.unwrap_err().is_cancelled());
+        // A connection returns to the pool only after its statements have ended.
+        eventually(async || {
+            let status = self.outbox_pool.status();
+            status.available == status.size
+        })
+        .await;
     }
 
     /// Returns the number of rows of a table of the outbox that meet a condition.

@@ -63,8 +63,7 @@ async fn retried_message_comes_before_the_rest_of_its_key() {
     let relay = received.relay(&fixture.outbox, three_attempts(), reject_bad);
     eventually(async || !fixture.outbox.set_aside(10).await.unwrap().is_empty()).await;
     received.wait_for(4).await;
-    relay.abort();
-    relay.await.unwrap_err();
+    fixture.crash(relay).await;
     let bad = fixture.outbox.set_aside(10).await.unwrap();
     assert_eq!(fixture.outbox.retry(&[bad[0].id()]).await.unwrap(), 1);
     assert!(fixture.outbox.set_aside(10).await.unwrap().is_empty());
@@ -163,8 +162,7 @@ async fn only_the_message_that_ends_relays_is_set_aside() {
             bad(&received) > before || fixture.count("messages", "state = 2").await == 1
         })
         .await;
-        relay.abort();
-        relay.await.ok();
+        fixture.crash(relay).await;
         client.batch_execute(&end_leases).await.unwrap();
     }
     let set_aside = fixture.outbox.set_aside(10).await.unwrap();
