@@ -155,6 +155,9 @@
 //! The remaining time of a lease changes all the time, so it is not a gauge. Call
 //! [`Term::remaining`].
 //!
+//! A lost term is logged as a warning. So is a store that fails in a campaign or a renewal: once
+//! for each cause of an outage, with the whole chain of errors.
+//!
 //! # Anti-patterns
 //! - **Ending the process without [`shutdown`](LeaderElection::shutdown) or
 //!   [`resign`](LeaseGuard::resign).** No node leads until the lease has ended: up to 2.4 s with

@@ -157,6 +157,15 @@
 //!
 //! With [`IdempotencyConfig::at_least_once`], an error frees the key too, and so does a 5xx.
 //!
+//! # An outage of the store
+//! A claim without a response may have been granted. So the layer rejects the request, and releases
+//! the key in the background. It retries the release until the store responds, for as long as the
+//! retention. The request can then be sent again.
+//!
+//! At most 8 releases are sent at once. While 8192 are waiting and the store is failing, the layer
+//! sends one claim a second, and rejects the other requests at once. Releases that are waiting when
+//! the process ends are lost: [`drain`](IdempotencyHandle::drain) waits for them.
+//!
 //! # The execution outlives its caller
 //! A caller that goes away does not stop the execution. The caller's deadline does not limit it
 //! either: calls that the handler makes are not cut short, and the result is there for the retry.
@@ -250,8 +259,9 @@
 //! | `mainstay_idempotency_store_bytes` | gauge: bytes in a [`MemoryStore`], including 576 for each key |
 //!
 //! Events are emitted when the settings change, when a lease is lost, when an execution is
-//! superseded, when a key cannot be finished or released, and when a [`MemoryStore`] is nearly
-//! full. Metrics, events and `Debug` output never contain keys, scopes or bodies.
+//! superseded, and when a [`MemoryStore`] is nearly full. Warnings are logged when a key cannot be
+//! finished or released, and when the store fails: once for each cause of an outage, with the whole
+//! chain of errors. Metrics, events and `Debug` output never contain keys, scopes or bodies.
 //!
 //! # Anti-patterns
 //! - A scope that the client chooses: a client that guesses another's scope sees its results. Use

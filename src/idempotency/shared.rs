@@ -10,10 +10,10 @@ use tower::BoxError;
 use crate::error::{ConfigError, Kind};
 use crate::name::Name;
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Counter, Gauge, Metered, Scope, event};
+use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope, event};
 use crate::time;
 
-use super::execution::{Permits, UserContext};
+use super::execution::{Permits, Releases, UserContext};
 use super::key::Namespace;
 use super::limit::TimeLimited;
 use super::wait::Waiters;
@@ -27,6 +27,8 @@ pub(super) struct Shared<T> {
     namespace: Namespace,
     settings: Settings<IdempotencyConfig>,
     pub(super) permits: Permits,
+    pub(super) releases: Releases,
+    pub(super) outages: OutageLog,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
     calls: Calls,
@@ -128,6 +130,8 @@ impl<T> Shared<T> {
             namespace,
             settings: Settings::new(config),
             permits: Permits::default(),
+            releases: Releases::new(),
+            outages: OutageLog::new(),
             waiters: Waiters::default(),
             metrics: Metrics::new(&scope),
             calls: Calls::new(scope, &KINDS),
@@ -144,6 +148,18 @@ impl<T> Shared<T> {
         let scope = self.calls.scope();
         event(scope, "reconfigured", format_args!("{config:?}"));
         Ok(())
+    }
+
+    /// Logs the response of the store if it begins or ends an outage.
+    pub(super) fn observe<R>(&self, response: &Result<R, Cause>) {
+        let scope = self.calls.scope();
+        match response {
+            Ok(_) => self.outages.succeeded(scope),
+            Err(cause) => {
+                let causes = Causes(&**cause);
+                self.outages.failed(scope, "the store failed", &causes);
+            }
+        }
     }
 
     pub(super) fn snapshot(&self) -> IdempotencySnapshot {

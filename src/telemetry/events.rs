@@ -1,9 +1,9 @@
 //! Events through `tracing`. Without the `tracing` feature, the same functions do nothing.
 
 #[cfg(not(feature = "tracing"))]
-pub(crate) use disabled::{CallSpan, decided, event, record, rejected, warn};
+pub(crate) use disabled::{CallSpan, decided, event, record, rejected, warn, warning};
 #[cfg(feature = "tracing")]
-pub(crate) use enabled::{CallSpan, decided, event, record, rejected, warn};
+pub(crate) use enabled::{CallSpan, decided, event, record, rejected, warn, warning};
 
 #[cfg(feature = "tracing")]
 mod enabled {
@@ -21,6 +21,17 @@ mod enabled {
     /// The detail may hold foreign text. It is a string field, so that text logs quote it.
     pub(crate) fn event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
         tracing::info!(
+            target: "mainstay",
+            layer = scope.layer,
+            name = &*scope.name,
+            detail = detail.to_string(),
+            "{what}"
+        );
+    }
+
+    /// Logs a change of state that needs attention at warn level, with the fields of [`event`].
+    pub(crate) fn warning(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
+        tracing::warn!(
             target: "mainstay",
             layer = scope.layer,
             name = &*scope.name,
@@ -92,6 +103,8 @@ mod disabled {
     use crate::telemetry::Scope;
 
     pub(crate) fn event(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+
+    pub(crate) fn warning(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
     pub(crate) fn decided(_scope: &Scope, _what: &'static str, _why: &'static str) {}
 

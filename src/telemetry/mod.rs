@@ -23,6 +23,7 @@
 //!
 //! With the `tracing` feature the layers log with the target `mainstay`:
 //!
+//! - at level warn the outage of a store, once for each cause and with the whole chain of errors;
 //! - at level info each change of state, such as a circuit that opens, with the fields `layer`,
 //!   `name` and `detail`;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
@@ -34,6 +35,7 @@ mod described;
 mod events;
 #[cfg(feature = "metrics")]
 mod gauges;
+mod outage;
 #[cfg(feature = "metrics")]
 mod recorded;
 #[cfg(feature = "metrics")]
@@ -44,7 +46,8 @@ mod silent;
 use crate::name::Name;
 
 pub(crate) use calls::{Calls, End, Metered, Start, Tally};
-pub(crate) use events::{CallSpan, decided, event, record, warn};
+pub(crate) use events::{CallSpan, decided, event, record, warn, warning};
+pub(crate) use outage::{Causes, OutageLog};
 #[cfg(feature = "metrics")]
 pub(crate) use recorded::{Counter, Gauge, Histogram};
 #[cfg(not(feature = "metrics"))]

@@ -14,6 +14,7 @@ mod map_store;
 mod messages;
 mod node;
 mod off;
+mod outages;
 mod panics;
 mod polls;
 mod proof;

@@ -13,6 +13,7 @@ use crate::coordination::protocol::Grant;
 use crate::coordination::timing::nth;
 use crate::coordination::{AcquireError, Clock, LeaseStore, Timing};
 use crate::rng::Rng;
+use crate::telemetry::Causes;
 use crate::time::{self, Instant};
 
 use super::events::ElectionEvents;
@@ -117,7 +118,10 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 Some(Ok(grant)) => return Ok(Some(grant)),
                 // The request took longer than a lease lasts. A granted lease is useless now, and
                 // it would block other nodes.
-                None => self.release_lease().await,
+                None => {
+                    self.events.unanswered();
+                    self.release_lease().await;
+                }
                 Some(Err(AcquireError::Taken { leader, retry })) => {
                     self.events.follows(leader);
                     if !waits && self.store.found_leader() {
@@ -126,9 +130,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     self.wait_to_retry(retry).await;
                 }
                 Some(Err(error @ AcquireError::Unavailable { retry, .. })) => {
-                    if was_there {
-                        self.events.unavailable(&error);
-                    }
+                    self.events.unavailable(&error, was_there);
                     was_there = false;
                     self.wait_to_retry(retry).await;
                     continue;
@@ -256,7 +258,7 @@ async fn begin<S: Seal>(
             if let Unsealed::Stale { high } = error {
                 guard.superseded_by(high);
             }
-            held.unsealed(&error);
+            held.unsealed(&Causes(&error));
             return TermEnd::Unsealed;
         }
         Either::Right(Either::Left(())) => {

@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::coordination::{AcquireError, FencingToken, NodeId};
+use crate::coordination::{AcquireError, FencingToken, NodeId, RenewError};
 use crate::name::Name;
-use crate::telemetry::{Counter, Gauge, Histogram, Scope, event};
+use crate::telemetry::{Causes, Counter, Gauge, Histogram, OutageLog, Scope, event, warning};
 
 use super::{Leadership, Term};
+
+const UNAVAILABLE: &str = "lease unavailable";
 
 #[derive(Debug)]
 pub(super) struct ElectionEvents {
     leadership: watch::Sender<Leadership>,
     scope: Scope,
+    outages: OutageLog,
     leading: Gauge,
     at_risk: Counter,
     terms: Counter,
@@ -32,6 +35,7 @@ impl ElectionEvents {
         let ends = |end| scope.counter_by("mainstay_election_ends_total", "end", end);
         Self {
             leadership,
+            outages: OutageLog::new(),
             leading: scope.gauge("mainstay_election_leading"),
             at_risk: scope.counter("mainstay_election_at_risk_total"),
             terms: scope.counter("mainstay_election_terms_total"),
@@ -46,6 +50,7 @@ impl ElectionEvents {
 
     /// Reports that another node leads. `leader` is `None` if it is unknown.
     pub(super) fn follows(&self, leader: Option<NodeId>) {
+        self.outages.succeeded(&self.scope);
         self.leadership.send_if_modified(|present| {
             let is_known =
                 matches!(present, Leadership::Follower { leader: known } if *known == leader);
@@ -56,14 +61,25 @@ impl ElectionEvents {
         });
     }
 
-    pub(super) fn unavailable(&self, error: &AcquireError) {
+    /// Reports a failed request. `is_first` is true if the request before it did not fail.
+    pub(super) fn unavailable(&self, error: &AcquireError, is_first: bool) {
         match error.source() {
-            Some(source) => event(&self.scope, "lease unavailable", format_args!("{source}")),
-            None => event(&self.scope, "lease unavailable", format_args!("{error}")),
+            Some(source) => self
+                .outages
+                .failed(&self.scope, UNAVAILABLE, &Causes(source)),
+            // No error is behind it. For example, two candidates have split the votes.
+            None if is_first => event(&self.scope, UNAVAILABLE, format_args!("{error}")),
+            None => {}
         }
     }
 
+    pub(super) fn unanswered(&self) {
+        let cause = "the store did not respond within the ttl";
+        self.outages.failed(&self.scope, UNAVAILABLE, &cause);
+    }
+
     pub(super) fn elected(&self, term: &Term) {
+        self.outages.succeeded(&self.scope);
         self.terms.increment(1);
         self.leading.increment(1.0);
         event(
@@ -89,19 +105,25 @@ impl ElectionEvents {
     }
 
     pub(super) fn renewed(&self, term: &Term, took: Duration, was_at_risk: bool) {
+        self.outages.succeeded(&self.scope);
         self.renewals.record(took);
         if was_at_risk {
             self.publish(Leadership::Elected(term.clone()));
         }
     }
 
-    pub(super) fn not_renewed(&self) {
+    pub(super) fn not_renewed(&self, error: &RenewError) {
         self.renewals_failed.increment(1);
+        if let RenewError::Unknown { .. } = error {
+            let causes = Causes(error.source().unwrap_or(error));
+            self.outages
+                .failed(&self.scope, "lease not renewed", &causes);
+        }
     }
 
     pub(super) fn unsealed(&self, token: FencingToken, why: &dyn fmt::Display) {
         self.unsealed.increment(1);
-        event(
+        warning(
             &self.scope,
             "term not begun",
             format_args!("term {token}: {why}"),
@@ -126,7 +148,7 @@ impl ElectionEvents {
 
     pub(super) fn lost(&self, token: FencingToken) {
         self.lost.increment(1);
-        event(&self.scope, "leadership lost", format_args!("term {token}"));
+        warning(&self.scope, "leadership lost", format_args!("term {token}"));
         self.publish(Leadership::Lost(token));
     }
 

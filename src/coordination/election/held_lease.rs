@@ -178,12 +178,12 @@ impl HeldLease {
             Ok(grant) if grant.token == self.term.token() => {
                 bounded(grant, requested_at, &self.timing)
             }
-            Err(RenewError::Unknown { .. }) => {
-                self.events.not_renewed();
+            Err(error @ RenewError::Unknown { .. }) => {
+                self.events.not_renewed(&error);
                 return true;
             }
             Ok(_) | Err(RenewError::Lost) => {
-                self.events.not_renewed();
+                self.events.not_renewed(&RenewError::Lost);
                 return false;
             }
         };

@@ -8,11 +8,12 @@ use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::{Cause, Shared, call_store, call_store_once};
 use crate::idempotency::{Capture, Claim, Disposition, Fenced, OnLeaseExpired, Store, Stored};
 use crate::rng::Rng;
-use crate::telemetry::{Metered as _, event};
+use crate::telemetry::{Metered as _, event, warning};
 use crate::time;
 
 use super::guard::{ClaimReply, SentClaim, send_claim};
-use super::lease::fraction;
+use super::permits::{BackgroundPermit, ExecutionPermit};
+use super::release::NOT_UPDATED;
 use super::run::ExecutionTask;
 
 /// The last update that the store gets for a claim.
@@ -67,19 +68,14 @@ impl<T: Store> SentClaim<T> {
 
     /// Sends the update, and repeats it once if the store does not respond.
     pub(super) async fn update(&self, update: &FinalUpdate) -> UpdateResult {
-        update.result(call_store(self.config.store_timeout, || self.apply(update)).await)
+        let response = call_store(self.config.store_timeout, || self.apply(update)).await;
+        self.shared.observe(&response);
+        update.result(response)
     }
 
-    /// Sends the update in the background, until the store accepts it or the ceiling has passed.
+    /// Sends a result in the background, until the store accepts it or the ceiling has passed.
     /// `permit` is dropped then.
-    ///
-    /// The release of a claim that may arrive late is repeated after a third of the lease, long
-    /// before such a claim lapses. It is repeated only once, to limit the load on a slow store.
-    pub(super) fn update_in_background(
-        &self,
-        mut update: FinalUpdate,
-        permit: impl Send + 'static,
-    ) {
+    fn finish_in_background(&self, update: FinalUpdate, permit: Option<ExecutionPermit<T>>) {
         let sent = self.clone();
         self.runtime.spawn(async move {
             let _permit = permit;
@@ -92,20 +88,15 @@ impl<T: Store> SentClaim<T> {
                 let response = call_store_once(config.store_timeout, || sent.apply(&update)).await;
                 match update.result(response) {
                     UpdateResult::Failed(_) => {}
-                    UpdateResult::Applied => return,
-                    UpdateResult::RepeatLater => {
-                        update = FinalUpdate::Release;
-                        tokio::time::sleep(fraction(config.lease, 3)).await;
-                        continue;
-                    }
+                    UpdateResult::Applied | UpdateResult::RepeatLater => return,
                     UpdateResult::Superseded => return report_superseded(&sent.shared),
                 }
                 let wait = rng.duration(BACKOFF_MIN..=backoff);
                 if started.elapsed().saturating_add(wait) >= config.ceiling {
-                    return event(
+                    return warning(
                         sent.shared.calls().scope(),
-                        "a key could not be finished or released",
-                        format_args!("the store did not accept the update before the ceiling"),
+                        NOT_UPDATED,
+                        format_args!("the store did not accept the result before the ceiling"),
                     );
                 }
                 tokio::time::sleep(wait).await;
@@ -219,11 +210,14 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         Err(rejection.into())
     }
 
-    /// The execution keeps its permit until the store accepts the update.
+    /// The execution keeps its permit until the store accepts its result.
     fn update_in_background(&mut self, update: FinalUpdate) {
-        self.guard
-            .sent
-            .update_in_background(update, self.permit.take());
+        let sent = &self.guard.sent;
+        if let FinalUpdate::Finish(_) = update {
+            sent.finish_in_background(update, self.permit.take());
+        } else if let Some(permit) = BackgroundPermit::take(&sent.shared) {
+            sent.release_in_background(matches!(update, FinalUpdate::ReleaseTwice), permit);
+        }
     }
 }
 

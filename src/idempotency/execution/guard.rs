@@ -1,5 +1,7 @@
 //! Claims a key, and releases it if no execution starts.
 
+use std::error::Error as StdError;
+use std::fmt;
 use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -97,11 +99,17 @@ impl<T: Store> ClaimGuard<T> {
             // The store may grant the claim even if this future is dropped.
             needs_release: true,
         };
+        let shared = &guard.sent.shared;
+        if shared.outages.is_failing() && !shared.permits.admits_claim(guard.sent_at) {
+            guard.needs_release = false;
+            return ClaimReply::NoReply(guard, Arc::new(Backlog));
+        }
         let mut claimed = guard.send().await;
         if claimed.is_err() {
             guard.sent_at = time::now();
             claimed = guard.send().await;
         }
+        guard.sent.shared.observe(&claimed);
         let claimed = match claimed {
             Ok(claimed) => claimed,
             Err(cause) => return ClaimReply::NoReply(guard, cause),
@@ -150,8 +158,7 @@ impl<T: Store> ClaimGuard<T> {
     /// Releases the key in the background if it was granted, or may have been.
     fn release_in_background(&mut self, permit: BackgroundPermit<T>) {
         if mem::take(&mut self.needs_release) {
-            let update = self.release_update();
-            self.sent.update_in_background(update, permit);
+            self.sent.release_in_background(!self.is_granted(), permit);
         }
     }
 }
@@ -165,6 +172,18 @@ impl<T: Store> Drop for ClaimGuard<T> {
         }
     }
 }
+
+/// The cause of a rejection whose claim was not sent.
+#[derive(Debug)]
+struct Backlog;
+
+impl fmt::Display for Backlog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the store is failing, and many keys are waiting for their release")
+    }
+}
+
+impl StdError for Backlog {}
 
 /// A claim that waits for the response of the store.
 struct PendingClaim<'a, T: Store> {

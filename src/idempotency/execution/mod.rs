@@ -7,6 +7,7 @@ mod handler;
 mod lease;
 mod permits;
 mod proof;
+mod release;
 mod run;
 
 pub use caller::Work;
@@ -18,4 +19,5 @@ pub(super) use guard::{ClaimReply, send_claim};
 pub(super) use handler::is_within;
 pub(super) use permits::{ExecutionPermit, Permits};
 pub(super) use proof::{Proof, is_above_error_layer};
+pub(super) use release::Releases;
 pub(super) use run::run_detached;

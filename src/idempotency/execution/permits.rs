@@ -1,12 +1,23 @@
 //! The limits of running executions and background work.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::error::Kind;
 use crate::idempotency::shared::Shared;
 use crate::sync::Lock;
+use crate::telemetry::Metered as _;
+use crate::time::{self, Instant};
+
+use super::release::NOT_UPDATED;
+
+/// The number of waiting releases at which a failing store gets no new claims, except for probes.
+const BACKLOG: u32 = 8192;
+/// The most waiting releases. The room above [`BACKLOG`] is for claims that were already sent.
+const BACKLOG_MAX: u32 = 65_536;
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Counts executions, and the background work that ended calls have left.
 #[derive(Debug, Default)]
@@ -20,11 +31,30 @@ struct State {
     executing: u32,
     background: u32,
     is_draining: bool,
+    next_probe: Option<Instant>,
 }
 
 impl Permits {
     pub(in crate::idempotency) fn executing(&self) -> u32 {
         self.state.lock().executing
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.state.lock().is_draining
+    }
+
+    /// Returns true if a claim may be sent to a store that is failing. Each claim without a
+    /// response leaves a release behind, so they must not pile up.
+    pub(super) fn admits_claim(&self, now: Instant) -> bool {
+        let mut state = self.state.lock();
+        if state.background < BACKLOG {
+            return true;
+        }
+        let is_probe = state.next_probe.is_none_or(|next| next <= now);
+        if is_probe {
+            state.next_probe = time::after(now, PROBE_INTERVAL);
+        }
+        is_probe
     }
 
     /// Rejects new executions from now on.
@@ -90,15 +120,19 @@ impl<T> Drop for ExecutionPermit<T> {
     }
 }
 
-/// The permit for cleanup in the background. The limit is the same as for executions.
+/// The permit for cleanup in the background.
 pub(in crate::idempotency) struct BackgroundPermit<T>(Arc<Shared<T>>);
 
 impl<T> BackgroundPermit<T> {
     /// Returns `None` if the limit is reached. The claim then ends with its lease.
     pub(in crate::idempotency) fn take(shared: &Arc<Shared<T>>) -> Option<Self> {
-        let max = shared.config().executions;
         let mut state = shared.permits.state.lock();
-        if state.background >= max {
+        if state.background >= BACKLOG_MAX {
+            drop(state);
+            let cause = "too many releases are waiting for the store";
+            shared
+                .outages
+                .failed(shared.calls().scope(), NOT_UPDATED, &cause);
             return None;
         }
         state.background = state.background.saturating_add(1);

@@ -38,6 +38,8 @@ pub(crate) enum Behavior {
     Panic,
     Taken(Option<NodeId>, Duration),
     Unavailable(Duration),
+    /// Fails with an error that has this text as the source of its source.
+    Fails(&'static str),
     Exhausted,
     /// Renews the lease, but returns an unknown result.
     Unknown,
@@ -250,6 +252,10 @@ impl Behavior {
     }
 }
 
+fn failure(cause: &'static str) -> Arc<dyn std::error::Error + Send + Sync> {
+    Arc::new(mainstay::coordination::Unsealed::Failed(cause.into()))
+}
+
 async fn act(behavior: Behavior) {
     match behavior {
         Behavior::Late(wait) => sleep(wait).await,
@@ -283,6 +289,10 @@ impl LeaseStore for Store {
                 let source = None;
                 return Err(AcquireError::Unavailable { retry, source });
             }
+            Behavior::Fails(cause) => {
+                let (retry, source) = (MS, Some(failure(cause)));
+                return Err(AcquireError::Unavailable { retry, source });
+            }
             Behavior::Exhausted => return Err(AcquireError::Exhausted),
             _ => {}
         }
@@ -301,6 +311,9 @@ impl LeaseStore for Store {
         act(behavior).await;
         match behavior {
             Behavior::Unknown => Err(RenewError::Unknown { source: None }),
+            Behavior::Fails(cause) => Err(RenewError::Unknown {
+                source: Some(failure(cause)),
+            }),
             Behavior::Lost => Err(RenewError::Lost),
             _ => {
                 let number = self.keep()?;

@@ -1,10 +1,10 @@
-//! The metrics of an election.
+//! The metrics and the warnings of an election.
 
 use mainstay::coordination::{ElectionConfig, FencingToken, LeaderElection, TokioClock, Unsealed};
 use tokio::time::sleep;
 
 use super::kit::{Behavior, LeaseServer, settle};
-use crate::support::{Metrics, SECOND};
+use crate::support::{Events, Metrics, SECOND};
 
 /// The metrics of the election `billing`.
 struct Recorded(Metrics);
@@ -116,4 +116,53 @@ async fn ended_term_does_not_count_as_leading_before_release() {
     settle().await;
     assert!((recorded.value("mainstay_election_ends_total lost") - 1.0).abs() < 0.1);
     assert!(recorded.value("mainstay_election_leading").abs() < 0.1);
+}
+
+fn warnings(events: &Events) -> Vec<String> {
+    let lines = events.lines().into_iter();
+    let warnings = lines.filter(|line| line.level == tracing::Level::WARN);
+    warnings.map(|line| line.fields).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_cause_of_a_failed_campaign_is_one_warning() {
+    let events = Events::capture();
+    let (election, server, _recorded) = recorded();
+    let campaign = tokio::spawn(async move { election.campaign().await });
+    for behavior in [
+        Behavior::Fails("denied"),
+        Behavior::Fails("no space"),
+        Behavior::Hang,
+    ] {
+        server.state().acquires.otherwise(behavior);
+        sleep(30 * SECOND).await;
+    }
+    let seen = warnings(&events);
+    assert_eq!(seen.len(), 3, "{seen:?}");
+    for (line, cause) in seen
+        .iter()
+        .zip([": denied", ": no space", "within the ttl"])
+    {
+        assert!(
+            line.contains("lease unavailable") && line.ends_with(cause),
+            "{line}"
+        );
+    }
+    campaign.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_renewals_and_seals_warn_with_their_causes() {
+    let events = Events::capture();
+    let (election, server, _recorded) = recorded();
+    let guard = election.campaign().await.unwrap();
+    server.state().renewals.otherwise(Behavior::Fails("denied"));
+    sleep(10 * SECOND).await;
+    drop(guard);
+    let _guard = election.campaign().await.unwrap();
+    let seen = warnings(&events);
+    assert_eq!(seen.len(), 3, "{seen:?}");
+    assert!(seen[0].contains("lease not renewed") && seen[0].ends_with(": denied"));
+    assert!(seen[1].contains("leadership lost"));
+    assert!(seen[2].contains("term not begun") && seen[2].ends_with(": down"));
 }

@@ -1,0 +1,111 @@
+//! Logs the outages of a store: one warning for each cause, and one event for the recovery.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::iter::successors;
+use std::time::Duration;
+
+use crate::sync::{Lock, Switch};
+use crate::time::{self, Instant};
+
+use super::{Scope, event, warning};
+
+/// An outage ends with a success this long after its last failure. So a store that fails every
+/// other request has one outage, and does not flood the log.
+const QUIET: Duration = Duration::from_secs(3);
+/// The most warnings of one outage. The text of an error may differ for each request.
+const CAUSES: usize = 4;
+/// The longest chain of causes that is logged. An error may name itself as its source.
+const DEPTH: usize = 16;
+
+/// The log of the outages of one store.
+#[derive(Debug)]
+pub(crate) struct OutageLog {
+    /// Is on during an outage, so that healthy calls take no lock.
+    is_open: Switch,
+    outage: Lock<Option<Outage>>,
+}
+
+#[derive(Debug)]
+struct Outage {
+    causes: Vec<String>,
+    last_failure: Instant,
+    /// True if a request has succeeded since the last failure.
+    has_succeeded: bool,
+}
+
+impl Outage {
+    fn is_over(&self, now: Instant) -> bool {
+        self.has_succeeded && now.saturating_duration_since(self.last_failure) >= QUIET
+    }
+}
+
+impl OutageLog {
+    pub(crate) fn new() -> Self {
+        Self {
+            is_open: Switch::new(false),
+            outage: Lock::new(None),
+        }
+    }
+
+    /// Returns true if the last request failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        let is_failing = |outage: &Outage| !outage.has_succeeded;
+        self.is_open.is_on() && self.outage.lock().as_ref().is_some_and(is_failing)
+    }
+
+    /// Records a failed request. Logs `message` if this outage has not had this cause yet.
+    pub(crate) fn failed(&self, scope: &Scope, message: &'static str, cause: &dyn fmt::Display) {
+        let (now, cause) = (time::now(), cause.to_string());
+        let mut outage = self.outage.lock();
+        let current = outage.take().filter(|outage| !outage.is_over(now));
+        let mut causes = current.map_or_else(Vec::new, |outage| outage.causes);
+        let is_new = causes.len() < CAUSES && !causes.contains(&cause);
+        if is_new {
+            causes.push(cause.clone());
+        }
+        *outage = Some(Outage {
+            causes,
+            last_failure: now,
+            has_succeeded: false,
+        });
+        self.is_open.turn(true);
+        drop(outage);
+        if is_new {
+            warning(scope, message, format_args!("{cause}"));
+        }
+    }
+
+    /// Records a request that the store has answered.
+    pub(crate) fn succeeded(&self, scope: &Scope) {
+        if !self.is_open.is_on() {
+            return;
+        }
+        let now = time::now();
+        let mut outage = self.outage.lock();
+        let ended = outage.take_if(|outage| {
+            outage.has_succeeded = true;
+            outage.is_over(now)
+        });
+        self.is_open.turn(outage.is_some());
+        drop(outage);
+        if ended.is_some() {
+            let detail = format_args!("no request has failed for {QUIET:?}");
+            event(scope, "the store has recovered", detail);
+        }
+    }
+}
+
+/// Displays an error and all its sources on one line.
+#[derive(Debug)]
+pub(crate) struct Causes<'a>(pub(crate) &'a (dyn StdError + 'static));
+
+impl fmt::Display for Causes<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)?;
+        let sources = successors(self.0.source(), |&error| error.source());
+        sources
+            .take(DEPTH)
+            .try_for_each(|source| write!(f, ": {source}"))
+    }
+}

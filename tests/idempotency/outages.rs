@@ -1,0 +1,154 @@
+//! Tests of long outages of the store: the releases that they leave behind, and their log.
+
+use futures::future::join_all;
+use mainstay::idempotency::IdempotencyConfig;
+use mainstay::{Deadline, Executed, Kind};
+use tokio::time::{Instant, sleep};
+use tracing::Level;
+
+use crate::kit::{Act, App, kind, pay, text, with_key};
+use crate::map_store::{Fault, Op};
+use crate::support::{Events, MS, SECOND};
+
+fn config() -> IdempotencyConfig {
+    IdempotencyConfig::at_most_once()
+}
+
+/// Sends requests with different keys at once, and expects that the store is unavailable for all.
+async fn reject(app: &App, keys: std::ops::Range<u32>) {
+    let calls = keys.map(|key| app.call(with_key(&format!("k-{key}"), "")));
+    for response in join_all(calls).await {
+        assert_eq!(kind(&response), Kind::StoreUnavailable);
+    }
+}
+
+/// Also with far more rejections than executions, and for longer than the ceiling.
+#[tokio::test(start_paused = true)]
+async fn rejected_requests_run_after_an_outage_of_an_hour() {
+    for fault in [Fault::Error, Fault::Hang] {
+        let app = App::new(config().executions(2), []);
+        app.node.always(Op::Claim, Fault::LoseReply);
+        app.node.always(Op::Release, fault);
+        reject(&app, 0..20).await;
+        sleep(SECOND * 3600).await;
+        assert_eq!(app.store.entries().len(), 20);
+        app.node.is_down(Fault::None);
+        sleep(SECOND * 6).await;
+        assert!(app.store.entries().is_empty(), "{fault:?}");
+        assert_eq!(text(&app.call(with_key("k-7", "")).await), "run 1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_of_an_unrun_handler_is_released_after_an_outage() {
+    let app = App::new(config(), [Act::Reject(Executed::No)]);
+    app.node.always(Op::Release, Fault::Error);
+    assert_eq!(kind(&app.call(pay()).await), Kind::CircuitOpen);
+    sleep(SECOND * 900).await;
+    app.node.is_down(Fault::None);
+    sleep(SECOND * 5).await;
+    assert_eq!(text(&app.call(pay()).await), "run 2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_that_arrives_before_the_ceiling_is_released() {
+    for delay in [11, 29, 45, 170, 299] {
+        let app = App::new(config(), []);
+        app.node.next(Op::Claim, Fault::Late(SECOND * delay));
+        app.node.next(Op::Claim, Fault::Error);
+        assert_eq!(kind(&app.call(pay()).await), Kind::StoreUnavailable);
+        sleep(SECOND * delay + MS).await;
+        assert_eq!(app.store.entries().len(), 1, "after {delay} s");
+        sleep(SECOND * delay).await;
+        assert_eq!(text(&app.call(pay()).await), "run 1", "after {delay} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_that_never_arrives_costs_few_releases() {
+    let app = App::new(config(), []);
+    app.node.always(Op::Claim, Fault::Error);
+    reject(&app, 0..1).await;
+    let started = Instant::now();
+    app.layer.handle().drain(Deadline::NEVER).await;
+    assert_eq!(started.elapsed(), SECOND * 10, "until the second release");
+    sleep(SECOND * 3600).await;
+    assert!(app.node.operations(Op::Release) <= 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_store_gets_few_releases_a_second() {
+    for (fault, most) in [(Fault::Error, 80), (Fault::Hang, 8)] {
+        let app = App::new(config(), []);
+        app.node.is_down(fault);
+        reject(&app, 0..1000).await;
+        sleep(SECOND * 10 - MS).await;
+        let releases = app.node.operations(Op::Release);
+        assert!((most * 5..=most * 10).contains(&releases), "{releases}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_stops_claims_and_loses_no_release() {
+    let app = App::new(config(), []);
+    app.node.always(Op::Claim, Fault::LoseReply);
+    app.node.always(Op::Release, Fault::Hang);
+    reject(&app, 0..9000).await;
+    assert_eq!(app.store.entries().len(), 8193, "the backlog and a probe");
+    sleep(SECOND).await;
+    reject(&app, 9000..9100).await;
+    assert_eq!(app.store.entries().len(), 8194, "one more probe");
+
+    // Claims resume even while the releases still fail.
+    app.node.always(Op::Claim, Fault::None);
+    sleep(SECOND).await;
+    assert_eq!(text(&app.call(with_key("a", "")).await), "run 1");
+    assert_eq!(text(&app.call(with_key("b", "")).await), "run 2");
+    app.node.is_down(Fault::None);
+    sleep(SECOND * 5).await;
+    assert_eq!(app.store.entries().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_gives_up_a_release_at_the_ceiling() {
+    let app = App::new(config(), []);
+    app.node.is_down(Fault::Error);
+    reject(&app, 0..1).await;
+    let started = Instant::now();
+    app.layer.handle().drain(Deadline::NEVER).await;
+    assert!((300..310).contains(&started.elapsed().as_secs()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_logs_one_warning_for_each_cause() {
+    let events = Events::capture();
+    let logged = |level| {
+        let lines = events.lines().into_iter();
+        let lines = lines.filter(|line| line.level == level);
+        lines.map(|line| line.fields).collect::<Vec<_>>()
+    };
+    let app = App::new(config(), []);
+    // A store that fails every other request has one outage.
+    for key in 0..20 {
+        app.node.always(Op::Claim, Fault::Error);
+        reject(&app, 0..5).await;
+        app.node.always(Op::Claim, Fault::None);
+        app.call(with_key(&key.to_string(), "")).await.unwrap();
+        sleep(SECOND).await;
+    }
+    app.node.always(Op::Claim, Fault::Hang);
+    app.node.always(Op::Release, Fault::Hang);
+    reject(&app, 0..5).await;
+    let warnings = logged(Level::WARN);
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[0].ends_with("the store is unavailable"));
+    assert!(warnings[1].ends_with("the store did not respond in time"));
+
+    app.node.is_down(Fault::None);
+    sleep(SECOND * 10).await;
+    app.call(pay()).await.unwrap();
+    assert!(logged(Level::INFO).last().unwrap().contains("recovered"));
+    app.node.always(Op::Finish, Fault::Error);
+    app.call(with_key("next", "")).await.unwrap();
+    assert_eq!(logged(Level::WARN).len(), 3, "a new outage");
+}
