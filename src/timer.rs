@@ -1,14 +1,16 @@
 //! A timer that is created only when it is needed.
 
+use std::future::poll_fn;
+use std::mem;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use pin_project::pin_project;
 use tokio::task::coop;
-use tokio::time::{Sleep, sleep_until};
+use tokio::time::Sleep;
 
 use crate::runtime;
-use crate::time::Instant;
+use crate::time::{self, Instant};
 
 /// Fires at the instant for which it was armed. An unarmed timer never fires.
 ///
@@ -19,11 +21,15 @@ use crate::time::Instant;
 pub(crate) struct Timer {
     #[pin]
     sleep: Option<Sleep>,
+    is_registered: bool,
 }
 
 impl Timer {
     pub(crate) const fn unarmed() -> Self {
-        Self { sleep: None }
+        Self {
+            sleep: None,
+            is_registered: false,
+        }
     }
 
     /// Creates an armed timer.
@@ -31,6 +37,7 @@ impl Timer {
     pub(crate) fn at(layer: &'static str, at: Instant) -> Self {
         Self {
             sleep: Some(sleep(layer, at)),
+            is_registered: false,
         }
     }
 
@@ -50,7 +57,9 @@ impl Timer {
 
     /// Arms the timer, or replaces its instant. If `at` is `None`, the timer becomes unarmed.
     pub(crate) fn arm(self: Pin<&mut Self>, layer: &'static str, at: Option<Instant>) {
-        self.project().sleep.set(at.map(|at| sleep(layer, at)));
+        let mut this = self.project();
+        this.sleep.set(at.map(|at| sleep(layer, at)));
+        *this.is_registered = false;
     }
 
     /// Returns `Ready` once the instant has passed. An unarmed timer is pending and registers no
@@ -60,15 +69,36 @@ impl Timer {
     /// exhausts the budget at every poll could delay the timer indefinitely.
     #[inline]
     pub(crate) fn poll_fired(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        match self.project().sleep.as_pin_mut() {
-            Some(sleep) => pin!(coop::unconstrained(sleep)).poll(cx),
-            None => Poll::Pending,
+        let this = self.project();
+        let Some(mut sleep) = this.sleep.as_pin_mut() else {
+            return Poll::Pending;
+        };
+        // The runtime can shut down while the inner service blocks the thread. Polling a `Sleep`
+        // then panics. Registering it does not: it elapses early.
+        let at = sleep.deadline();
+        if !mem::replace(this.is_registered, true) {
+            sleep.as_mut().reset(at);
         }
+        if !sleep.is_elapsed() {
+            return pin!(coop::unconstrained(sleep)).poll(cx);
+        }
+        if time::now() >= at {
+            return Poll::Ready(());
+        }
+        // The runtime drops its task after this poll. Another executor polls until the instant.
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
+}
+
+/// Waits until `at`. Use it in place of tokio's function in a task that also runs the user's code.
+pub(crate) async fn sleep_until(layer: &'static str, at: Instant) {
+    let mut timer = pin!(Timer::at(layer, at));
+    poll_fn(|cx| timer.as_mut().poll_fired(cx)).await;
 }
 
 #[inline]
 fn sleep(layer: &'static str, at: Instant) -> Sleep {
     runtime::needed_by(layer);
-    sleep_until(at)
+    tokio::time::sleep_until(at)
 }

@@ -15,6 +15,7 @@ use crate::idempotency::shared::call_store_once;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
 use crate::time::{self, Instant};
+use crate::timer::sleep_until;
 
 use super::Execution;
 use super::guard::SentClaim;
@@ -138,7 +139,7 @@ impl<T: Store> Heartbeat<'_, T> {
         loop {
             let is_lease_lost = self.execution.is_marked_lost();
             match lease.due(time::now(), is_lease_lost) {
-                Due::Wait(Some(until)) => tokio::time::sleep_until(until).await,
+                Due::Wait(Some(until)) => sleep_until("idempotency", until).await,
                 Due::Wait(None) => return,
                 Due::Lost => self.report_lost("it was not renewed in time"),
                 Due::Ceiling => return self.report_lost("the execution exceeded the ceiling"),
