@@ -1,25 +1,101 @@
 //! Tests the compiler errors for stacks that are built incorrectly.
 //!
 //! `docs/troubleshooting.md` quotes these messages. After a change of their text, run this test
-//! with `TRYBUILD=overwrite` and review the difference.
+//! with `MAINSTAY_OVERWRITE=1` and review the difference.
+//!
+//! The test calls rustc with the libraries that `cargo test` has built. trybuild would build all of
+//! them again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use serde_json::Value;
+
+/// The crates that the programs may use.
+const CRATES: [&str; 4] = ["axum", "mainstay", "tokio", "tower"];
+
+/// Returns the files of `tests/compile_fail` with an extension.
+fn files(extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir("tests/compile_fail").unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let paths = paths.filter(|path| path.extension().is_some_and(|its| its == extension));
+    paths.collect()
+}
+
+/// Returns the library of each crate. Only cargo knows which of the files in `deps` is current.
+fn libraries() -> BTreeMap<String, PathBuf> {
+    let built = Command::new(env!("CARGO"))
+        .args(["test", "--no-run", "--test=compile_fail"])
+        .arg("--message-format=json")
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&built.stderr);
+    assert!(built.status.success(), "{errors}");
+    let library = |line: &str| {
+        let message: Value = serde_json::from_str(line).unwrap();
+        let name = message["target"]["name"].as_str()?;
+        let file = message["filenames"][0].as_str()?;
+        let is_wanted = CRATES.contains(&name);
+        is_wanted.then(|| (name.to_owned(), file.into()))
+    };
+    let messages = String::from_utf8(built.stdout).unwrap();
+    messages.lines().filter_map(library).collect()
+}
+
+fn errors(program: &Path, libraries: &BTreeMap<String, PathBuf>) -> String {
+    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()));
+    // With `--verbose`, long types are not shortened.
+    rustc.args(["--edition=2024", "--emit=metadata", "--verbose"]);
+    rustc.args(["--out-dir", env!("CARGO_TARGET_TMPDIR")]);
+    rustc.args(["--diagnostic-width=1000", "-Awarnings"]);
+    rustc.arg("-L").arg(libraries["tokio"].parent().unwrap());
+    for (name, file) in libraries {
+        rustc.arg(format!("--extern={name}={}", file.display()));
+    }
+    let compiled = rustc.arg(program).output().unwrap();
+    assert!(!compiled.status.success(), "{} compiles", program.display());
+    let errors = String::from_utf8(compiled.stderr).unwrap();
+    let lines = errors.lines();
+    let lines = lines.take_while(|line| !line.starts_with("error: aborting"));
+    lines.map(|line| portable(line) + "\n").collect()
+}
+
+/// Removes line numbers and folders, which change for other reasons than the message.
+fn portable(line: &str) -> String {
+    let text = line.trim_start_matches(|letter: char| letter == ' ' || letter.is_ascii_digit());
+    if text.starts_with("--> ") || text.starts_with("::: ") {
+        let place = text.rsplit(['/', '\\']).next().unwrap();
+        format!("  --> {}", place.split(':').next().unwrap())
+    } else if text.starts_with(['|', '=']) {
+        format!("   {text}")
+    } else {
+        line.trim_start().to_owned()
+    }
+}
 
 #[test]
 fn incorrect_stack_has_helpful_compiler_error() {
-    trybuild::TestCases::new().compile_fail("tests/compile_fail/*.rs");
+    let libraries = libraries();
+    let programs = files("rs");
+    assert!(!programs.is_empty());
+    for program in programs {
+        let errors = errors(&program, &libraries);
+        let path = program.with_extension("stderr");
+        if env::var_os("MAINSTAY_OVERWRITE").is_some() {
+            fs::write(&path, &errors).unwrap();
+        }
+        let is_same = fs::read_to_string(&path).is_ok_and(|expected| expected == errors);
+        assert!(is_same, "{} is now:\n{errors}", path.display());
+    }
 }
 
 #[test]
 fn troubleshooting_page_quotes_current_errors() {
-    let page = std::fs::read_to_string("docs/troubleshooting.md").unwrap();
-    let messages: String = std::fs::read_dir("tests/compile_fail")
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "stderr")
-        })
-        .map(|path| std::fs::read_to_string(path).unwrap())
-        .collect();
+    let page = fs::read_to_string("docs/troubleshooting.md").unwrap();
+    let read = |path| fs::read_to_string(path).unwrap();
+    let messages: String = files("stderr").into_iter().map(read).collect();
 
     let blocks = page
         .split("```text\n")
