@@ -3,7 +3,9 @@
 #![cfg(feature = "full")]
 
 mod exchanges;
+mod mended;
 mod tokens;
+mod toml;
 mod values;
 
 use std::fmt::Debug;

@@ -1,12 +1,11 @@
-//! Reads the released settings as TOML. Only the step `released` runs this test, because its
-//! package has a TOML parser.
-
-mod values;
+//! Reads the released settings as TOML.
 
 use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::values;
 
 struct Reader(toml::Table);
 

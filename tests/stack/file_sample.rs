@@ -66,6 +66,30 @@ fn assert_complete(part: &PartConfig, written: &Map<String, Value>) {
     assert_eq!(read.unwrap(), *part);
 }
 
+/// The file has every setting of its release. Its values apply also where a default has changed.
+#[test]
+fn released_file_applies_all_of_its_settings() {
+    let text = include_str!("../released/samples/stacks-1717dc2.toml");
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let stacks = stacks(&registry);
+    registry.load(folder.write(text)).unwrap();
+    let file: Value = toml::from_str(text).unwrap();
+    let mut compared = 0;
+    for stack in &stacks {
+        for (kind, written) in file[stack.name().to_string()].as_object().unwrap() {
+            let part = stack.parts().iter().find(|part| part.kind() == kind);
+            let applied = json!(part.expect(kind).config());
+            let read = json!(PartConfig::deserialize(json!({ kind: written })).unwrap());
+            for name in written.as_object().unwrap().keys() {
+                assert_eq!(applied[kind][name], read[kind][name], "{name}");
+                compared += 1;
+            }
+        }
+    }
+    let is_setting = |line: &&str| line.starts_with(char::is_alphabetic);
+    assert_eq!(compared, text.lines().filter(is_setting).count());
+}
+
 #[test]
 fn sample_has_every_setting_with_its_default() {
     let (folder, registry) = (Folder::new(), Registry::new());

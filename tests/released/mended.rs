@@ -1,0 +1,27 @@
+//! The lines that the changelog gives for its breaking changes.
+
+use bytes::Bytes;
+use http::{Request, Response};
+use mainstay::http::RespondLayer;
+use mainstay::retry::{RetryConfig, RetryLayer, Stop};
+use tower::{BoxError, ServiceBuilder, ServiceExt as _};
+
+#[test]
+fn default_config_with_its_type_builds_a_layer() {
+    assert!(RetryLayer::http("api", RetryConfig::default()).is_ok());
+}
+
+#[tokio::test]
+async fn wrapped_request_passes_the_respond_layer() {
+    let service = ServiceBuilder::new()
+        .map_request(Request::new)
+        .layer(RespondLayer::new())
+        .map_request(Request::into_body)
+        .service_fn(async |id: u32| Ok::<_, BoxError>(Response::new(Bytes::from(id.to_string()))));
+    assert_eq!(service.oneshot(7).await.unwrap().body(), "7");
+}
+
+#[test]
+fn label_with_hyphens_is_the_released_one() {
+    assert_eq!(Stop::NotSafe.label().replace('_', "-"), "not-safe");
+}
