@@ -23,6 +23,7 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 use std::thread;
 
+use crate::test_util::rounds;
 use crate::test_util::simulator::{Tally, run, shrink};
 
 use election::{Election, Stats};
@@ -38,7 +39,7 @@ fn number(name: &str) -> Option<u64> {
 fn seeds() -> Range<u64> {
     match number("MAINSTAY_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("MAINSTAY_SEEDS").unwrap_or(SEEDS),
+        None => 0..number("MAINSTAY_SEEDS").unwrap_or(rounds(SEEDS)),
     }
 }
 
@@ -82,7 +83,7 @@ fn one_holder_at_a_time_with_increasing_tokens() {
     let count = seeds.end - seeds.start;
     let (tally, stats) = all(seeds);
     println!("{tally:?}\n{stats:?}");
-    if count >= SEEDS {
+    if count >= rounds(SEEDS) {
         // Schedules without events would prove nothing.
         for often in [stats.terms, stats.renewals, tally.crashes(), tally.pauses()] {
             assert!(often > count);

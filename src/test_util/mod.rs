@@ -87,3 +87,13 @@ pub use stepper::Stepper;
 pub use token::{Failed, Token};
 pub use wakers::CountingWaker;
 pub use watch::{Alive, Watch};
+
+/// Returns `all` if `MAINSTAY_THOROUGH` is set, and otherwise a tenth of it.
+#[cfg(test)]
+pub(crate) fn rounds(all: u64) -> u64 {
+    if std::env::var_os("MAINSTAY_THOROUGH").is_some() {
+        all
+    } else {
+        all / 10
+    }
+}

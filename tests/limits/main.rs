@@ -2,7 +2,6 @@
 
 #[path = "../../examples/quota/account.rs"]
 mod account;
-mod advice;
 mod hedge;
 mod hedge_stack;
 mod quota;

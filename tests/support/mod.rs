@@ -22,6 +22,6 @@ pub use body::{Body, Broken, Item, data, frames, full, headers, trailers};
 pub use events::{Events, Line};
 pub use message::Message;
 pub use metrics::{Change, Metrics};
-pub use random::{Seeds, seeds};
+pub use random::{Seeds, rounds, seeds};
 pub use rejection::rejection;
 pub use time::{MS, NS, SECOND, runtime};

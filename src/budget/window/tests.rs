@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::ratio::Ratio;
 use crate::rng::Rng;
+use crate::test_util::rounds;
 use crate::time;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -256,6 +257,6 @@ fn run(seed: u64) {
 fn random_schedules_match_the_model_w1_w2() {
     match std::env::var("MAINSTAY_SEED") {
         Ok(seed) => run(seed.parse().expect("MAINSTAY_SEED is a number")),
-        Err(_) => (0..10_000).for_each(run),
+        Err(_) => (0..rounds(10_000)).for_each(run),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::test_util::rounds;
 use crate::test_util::simulator::{Options, run};
 
 use super::election::{Election, Stats};
@@ -98,7 +99,7 @@ fn node_notified_of_a_release_leads_after_one_round_trip() {
                 proposers,
                 ..QUIET
             };
-            let waits = waits(settings, delay_min, 1_000, |stats| stats.awaited);
+            let waits = waits(settings, delay_min, rounds(1_000), |stats| stats.awaited);
             let what = format!(
                 "resigned, {proposers} nodes, {round_trips} round trips, in messages of {delay_min:?} to {DELAY:?}"
             );
@@ -107,7 +108,7 @@ fn node_notified_of_a_release_leads_after_one_round_trip() {
             // If messages overtake each other or two nodes wait, a first attempt may be rejected.
             let is_plain = proposers == 2 && delay_min == DELAY;
             assert!(max <= most || !is_plain && p99 <= most);
-            assert!(waits.len() > 900);
+            assert!(waits.len() as u64 > rounds(900));
         }
     }
 }

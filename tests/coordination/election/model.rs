@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::kit::{Behavior, LeaseServer};
 use crate::kit::SkewedClock;
-use crate::support::{MS, SECOND, runtime, seeds};
+use crate::support::{MS, SECOND, rounds, runtime, seeds};
 
 const RUNS: u64 = 100;
 const NODES: u32 = 3;
@@ -166,9 +166,9 @@ fn run(seed: u64) -> usize {
 
 #[test]
 fn terms_never_overlap_and_tokens_increase() {
-    let mut seeds = seeds(0..RUNS);
+    let mut seeds = seeds(0..rounds(RUNS));
     let terms: usize = seeds.by_ref().map(run).sum();
     println!("{terms} terms");
-    let least = usize::try_from(RUNS).unwrap() * 5;
+    let least = usize::try_from(rounds(RUNS)).unwrap() * 5;
     assert!(!seeds.is_complete() || terms > least, "{terms}");
 }

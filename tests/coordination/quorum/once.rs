@@ -11,7 +11,7 @@ use mainstay::coordination::{ElectionConfig, LeaderElection};
 use tokio::time::sleep;
 
 use super::kit::*;
-use crate::support::{MS, seeds};
+use crate::support::{MS, rounds, seeds};
 
 const HOLD: Duration = Duration::from_secs(30);
 
@@ -45,7 +45,7 @@ async fn tick(acceptors: u32, rng: &Rng) -> u32 {
 
 #[tokio::test(start_paused = true)]
 async fn only_one_of_several_concurrent_nodes_runs_the_job() {
-    for seed in seeds(1..41) {
+    for seed in seeds(1..1 + rounds(40)) {
         for acceptors in 1..=5 {
             let runs = tick(acceptors, &Rng::seeded(seed)).await;
             assert_eq!(runs, 1, "{acceptors} acceptors");

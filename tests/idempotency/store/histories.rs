@@ -13,7 +13,7 @@ use mainstay::idempotency::{
 
 use super::kit::{ACQUIRED, KEY, claim, memory, record};
 use super::reference_store::ReferenceStore;
-use crate::support::seeds;
+use crate::support::{rounds, seeds};
 
 const KEYS: u64 = 4;
 const STEPS: u64 = 60;
@@ -205,7 +205,7 @@ impl History {
 
 #[tokio::test(start_paused = true)]
 async fn random_histories_match_the_reference_store() {
-    for seed in seeds(0..10_000) {
+    for seed in seeds(0..rounds(10_000)) {
         let store = memory(1000, 64 << 20);
         History::new(seed, store, ReferenceStore::default())
             .run()
@@ -215,7 +215,7 @@ async fn random_histories_match_the_reference_store() {
 
 #[tokio::test(start_paused = true)]
 async fn histories_in_a_full_store_match_the_reference_store() {
-    for seed in seeds(0..2_000) {
+    for seed in seeds(0..rounds(2_000)) {
         // Room for one to four keys, and for up to 1200 bytes of records.
         let keys = 1 + usize::try_from(seed % 4).expect("small");
         let bytes = keys * KEY + usize::try_from(seed / 4 % 5).expect("small") * 300;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::test_util::rounds;
 
 fn term(number: u64, owner: Option<(u32, u128)>) -> TokenRecord {
     TokenRecord {
@@ -89,7 +90,9 @@ fn j2_flipped_byte_is_repaired_or_reported() {
     for (terms, step) in [(0, 1), (1, 1), (3, 1), (63, 31)] {
         let (bytes, last) = filled(terms);
         let last = (terms > 0).then_some(last);
-        for at in (0..LENGTH).step_by(step) {
+        // Without `MAINSTAY_THOROUGH` every 19th place. An odd step reaches both kinds of damage.
+        let sparse = if rounds(10) == 10 { 1 } else { 19 };
+        for at in (0..LENGTH).step_by(step * sparse) {
             let mut damaged = bytes.clone();
             damaged[at] ^= if at % 2 == 0 { 0xFF } else { 1 << (at / 2 % 8) };
             match read("ledger", &damaged) {
