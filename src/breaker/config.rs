@@ -136,7 +136,7 @@ impl BreakerConfig {
     }
 
     /// Former name of [`min_calls`](Self::min_calls).
-    #[deprecated(since = "0.2.0", note = "renamed to `min_calls`")]
+    #[deprecated(since = "0.1.1", note = "renamed to `min_calls`")]
     pub const fn volume_min(self, calls: u32) -> Self {
         self.min_calls(calls)
     }

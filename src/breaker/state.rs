@@ -112,7 +112,7 @@ pub struct BreakerSnapshot {
 }
 
 /// Former name of [`BreakerSnapshot`].
-#[deprecated(since = "0.2.0", note = "renamed to `BreakerSnapshot`")]
+#[deprecated(since = "0.1.1", note = "renamed to `BreakerSnapshot`")]
 pub type Snapshot = BreakerSnapshot;
 
 impl BreakerSnapshot {

@@ -179,7 +179,7 @@ impl BulkheadConfig {
     }
 
     /// Former name of [`max_wait`](Self::max_wait).
-    #[deprecated(since = "0.2.0", note = "renamed to `max_wait`")]
+    #[deprecated(since = "0.1.1", note = "renamed to `max_wait`")]
     pub const fn wait_max(self, wait_max: Duration) -> Self {
         self.max_wait(wait_max)
     }

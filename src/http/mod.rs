@@ -305,7 +305,6 @@
 //! innermost. [`BodyTimeoutLayer`] can be anywhere: above or below a bulkhead with `UntilBodyEnd`,
 //! a body that exceeds its limit releases its permit.
 
-mod advice;
 mod body;
 mod buffer;
 mod carrier;

@@ -33,7 +33,7 @@ pub struct RequestContext {
 }
 
 /// Former name of [`RequestContext`].
-#[deprecated(since = "0.2.0", note = "renamed to `RequestContext`")]
+#[deprecated(since = "0.1.1", note = "renamed to `RequestContext`")]
 pub type Extensions = RequestContext;
 
 /// A header with the number of the attempt, for the callee.

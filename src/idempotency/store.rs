@@ -113,7 +113,7 @@ pub enum OnLeaseExpired {
 }
 
 /// Former name of [`OnLeaseExpired`].
-#[deprecated(since = "0.2.0", note = "renamed to `OnLeaseExpired`")]
+#[deprecated(since = "0.1.1", note = "renamed to `OnLeaseExpired`")]
 pub type OnLapse = OnLeaseExpired;
 
 /// The response to a claim.

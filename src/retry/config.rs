@@ -179,19 +179,19 @@ impl RetryConfig {
     }
 
     /// Former name of [`base_delay`](Self::base_delay).
-    #[deprecated(since = "0.2.0", note = "renamed to `base_delay`")]
+    #[deprecated(since = "0.1.1", note = "renamed to `base_delay`")]
     pub const fn base(self, base: Duration) -> Self {
         self.base_delay(base)
     }
 
     /// Former name of [`max_delay`](Self::max_delay).
-    #[deprecated(since = "0.2.0", note = "renamed to `max_delay`")]
+    #[deprecated(since = "0.1.1", note = "renamed to `max_delay`")]
     pub const fn delay_max(self, delay_max: Duration) -> Self {
         self.max_delay(delay_max)
     }
 
     /// Former name of [`max_elapsed`](Self::max_elapsed).
-    #[deprecated(since = "0.2.0", note = "renamed to `max_elapsed`")]
+    #[deprecated(since = "0.1.1", note = "renamed to `max_elapsed`")]
     pub const fn elapsed_max(self, elapsed_max: Duration) -> Self {
         self.max_elapsed(elapsed_max)
     }
