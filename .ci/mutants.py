@@ -156,7 +156,7 @@ def build() -> str:
 
 def result(binary: str, test: str, faults: str) -> str:
     """Returns the invariants that the test reports. A random test reports one for each processor."""
-    command = [binary, "--exact", f"coordination::{test}"]
+    command = [binary, "--include-ignored", "--exact", f"coordination::{test}"]
     environment = {**os.environ, "FAULTS": faults}
     ran = subprocess.run(command, check=False, cwd=COPY, env=environment, stdout=subprocess.PIPE, text=True)
     if ran.returncode == 0:

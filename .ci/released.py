@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
-"""Runs the examples and tests of the released commit, unchanged, against the present crate.
+"""Tries the examples and public tests of the released commits, unchanged, with the present crates.
 
-Programs that were written for the released commit must keep working. This script extracts its examples and
-integration tests from git into a separate package, which depends on the present crate by path.
+    released.py check            compiles them, and checks that features and samples of stored data are kept
+    released.py run [commit]     also runs them
+
+Programs that were written for a released commit must keep working. This script copies the present workspace, and
+replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
+dependencies are not built again.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
-(NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in released.txt with
-the reason. A listed test must exist and must fail, so that the list stays correct.
-
-The package also runs tests/released, which reads the files and records of that commit.
+(NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
+released/<commit>.txt with the reason. A listed test must exist and must fail, so that the list stays correct.
 """
 
 import http.client
@@ -18,154 +20,160 @@ import re
 import shutil
 import subprocess
 import sys
-import threading
 import time
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
-COMMIT = "e7b6902"
+COMMITS = ["e7b6902", "1717dc2"]
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
-PACKAGE = TARGET / "released"
-CHANGED = ROOT / ".ci" / "released.txt"
 
-# One test reads its numbers from the page.
-TAKEN = ["examples", "tests", "docs/coordination.md", "Cargo.toml"]
+# These come from the released commit, if it has them. Some tests read a page.
+TAKEN = re.compile(
+    r"examples/(?!grpc/Cargo\.)|tests/|docs/(coordination\.md|settings\.toml|stacks\.)"
+    r"|interop/src/|stores/[^/]+/tests/|stores/(kit|examples)/src/"
+)
 # `house` reads the sources, and `compile_fail` the messages of the compiler.
-NOT_API = ["house.rs", "house", "compile_fail.rs", "compile_fail"]
+NOT_API = re.compile(r"tests/(house|compile_fail)\b")
+# The samples of stored data. The present tests read them, so they must stay as they were released.
+SAMPLES = re.compile(r"tests/released/samples/|stores/.*/(first_release\.\w+|fixtures/v1\.txt)$")
 
 # Examples that are servers, and the body of a request to each.
 SERVERS = {"axum_server": None, "trace_service": b"[]"}
+# These serve until they are stopped. They are only compiled.
+ENDLESS = ["gateway", "status"]
 # The shortest duration that the example accepts.
 ARGUMENTS = {"soak": ["--seconds", "5"]}
-# These take up to 45 s and mostly wait, so they run beside the others.
-WAITING = ["leader_worker", "storm"]
-SECONDS_MAX = 300
+SECONDS_MAX = 900
 
 
-def git(*arguments):
-    return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, check=False)
+class Program(NamedTuple):
+    name: str
+    binary: str
+    # The folder of its package.
+    folder: Path
+    is_example: bool
 
 
-def take_out():
-    """Extracts the released files into the package."""
-    found = git("cat-file", "-e", f"{COMMIT}^{{commit}}")
-    if found.returncode:
-        print(found.stderr.decode(), end="", file=sys.stderr)
+def git(*arguments: str) -> bytes:
+    return subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
+
+
+def files_of(commit: str) -> list[str]:
+    try:
+        return git("ls-tree", "-r", "--name-only", commit).decode().splitlines()
+    except subprocess.CalledProcessError:
         sys.exit(
-            f"the released commit {COMMIT} is missing: this step needs a clone with the whole history "
+            f"the released commit {commit} is missing: this step needs a clone with the whole history "
             "(`git fetch --unshallow`, or `fetch-depth: 0` in a workflow)"
         )
-    shutil.rmtree(PACKAGE, ignore_errors=True)
-    PACKAGE.mkdir(parents=True)
-    archive = git("archive", COMMIT, *TAKEN)
-    archive.check_returncode()
-    subprocess.run(["tar", "x"], cwd=PACKAGE, input=archive.stdout, check=True)
-    for name in NOT_API:
-        path = PACKAGE / "tests" / name
-        shutil.rmtree(path) if path.is_dir() else path.unlink()
 
 
-def write_manifest():
-    """Writes a manifest with the released dependencies and features, but with the present crate."""
-    released = tomllib.loads((PACKAGE / "Cargo.toml").read_text(encoding="utf-8"))
-    features = [name for name in released["features"] if name != "default"]
-    tables = {
-        "package": {"name": "mainstay-released", "edition": "2024"},
-        "workspace": {},
-        # These programs use deprecated names, which is intended.
-        "lints.rust": {"warnings": "allow"},
-        # Compiles faster. Dependencies have the same profile as in `cargo test`, so their builds are reused.
-        "profile.dev.package.mainstay-released": {"debug": False},
-        # The tests are compiled only if their own package has these features.
-        "features": {name: [] for name in features} | {"default": features},
-        "dependencies": released["dependencies"],
-        "dev-dependencies": released["dev-dependencies"]
-        | {"mainstay": {"path": str(ROOT), "features": features}, "toml": "1"},
-    }
-    text = "\n".join(f"[{name}]\n{fields(table)}" for name, table in tables.items())
-    for name, file in {"released": "main.rs", "released_toml": "toml.rs"}.items():
-        text += f'\n[[test]]\nname = "{name}"\npath = "{ROOT}/tests/released/{file}"\n'
-    (PACKAGE / "Cargo.toml").write_text(text, encoding="utf-8")
-    # With the same versions, the dependencies that were built for the crate's own tests are reused.
-    shutil.copy(ROOT / "Cargo.lock", PACKAGE)
+def check_kept(commit: str) -> None:
+    """Fails if a feature or a sample of the commit is gone or was changed."""
+    for name in files_of(commit):
+        if SAMPLES.match(name):
+            if not (ROOT / name).exists() or (ROOT / name).read_bytes() != git("show", f"{commit}:{name}"):
+                sys.exit(f"{name} is a sample of {commit}: restore it, and add a new file for a new format")
+        elif re.fullmatch(r"(stores/[^/]+/)?Cargo\.toml", name):
+            texts = git("show", f"{commit}:{name}").decode(), (ROOT / name).read_text(encoding="utf-8")
+            released, present = (set(tomllib.loads(text).get("features", [])) for text in texts)
+            if gone := released - present:
+                sys.exit(f"{name} lacks features of {commit}: {', '.join(sorted(gone))}")
 
 
-def fields(table):
-    return "".join(f"{name} = {value_of(value)}\n" for name, value in table.items())
+def take_out(commit: str) -> tuple[Path, list[str]]:
+    """Makes the copy. Returns its folder, and the files that it has from the commit."""
+    copy = TARGET / "released" / commit
+    shutil.rmtree(copy, ignore_errors=True)
+    taken = [name for name in files_of(commit) if TAKEN.match(name) and not NOT_API.match(name)]
+    for name in git("ls-files", "--cached", "--others", "--exclude-standard").decode().splitlines():
+        if (ROOT / name).exists():
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(ROOT / name, copy / name)
+    # A released test can be a file where the present one is a folder.
+    shutil.rmtree(copy / "tests")
+    subprocess.run(["tar", "x"], cwd=copy, input=git("archive", commit, *taken), check=True)
+    return copy, taken
 
 
-def value_of(value):
-    """Formats a value as TOML, in which strings, lists and booleans look as in JSON."""
-    if not isinstance(value, dict):
-        return json.dumps(value)
-    parts = (f"{name} = {value_of(one)}" for name, one in value.items() if name != "optional")
-    return f"{{ {', '.join(parts)} }}"
+def targets(taken: list[str], package: str) -> list[str]:
+    """Returns cargo's flags for the released tests and examples of the packages that match a pattern."""
+    flags = set()
+    for name in taken:
+        if found := re.fullmatch(package + r"(test|example)s/(\w+)(?:/main)?\.rs", name):
+            flags.add(f"--{found[1]}={found[2]}")
+    return sorted(flags)
 
 
-def build():
-    """Builds the package. Returns the paths of the test binaries and of the examples, by name."""
-    command = ["cargo", "test", "--no-run", "--message-format=json-render-diagnostics"]
+def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
+    """Builds in the copy. Returns the tests and examples."""
+    # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
+    apart = f"profile.dev.package.mainstay.codegen-units={3 + COMMITS.index(commit)}"
+    command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
     environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0"}
-    built = subprocess.run(command, cwd=PACKAGE, env=environment, stdout=subprocess.PIPE, text=True, check=False)
+    built = subprocess.run(command, cwd=copy, env=environment, stdout=subprocess.PIPE, text=True, check=False)
+    programs = []
+    for line in map(json.loads, built.stdout.splitlines()):
+        # Warnings are left out, because these programs use deprecated names.
+        if line["reason"] == "compiler-message" and line["message"]["level"] == "error":
+            print(line["message"]["rendered"])
+        elif line.get("executable") and line["target"]["kind"] != ["bin"]:
+            folder = Path(line["manifest_path"]).parent
+            name = line["target"]["name"] if folder == copy else f"{folder.name}/{line['target']['name']}"
+            programs.append(Program(name, line["executable"], folder, line["target"]["kind"] == ["example"]))
     if built.returncode:
-        sys.exit(f"the examples and tests of {COMMIT} do not compile against the present crate")
-    tests, examples = {}, {}
-    for message in map(json.loads, built.stdout.splitlines()):
-        if message.get("executable"):
-            target = message["target"]
-            found = tests if target["kind"] == ["test"] else examples
-            found[target["name"]] = message["executable"]
-    return tests, examples
+        sys.exit(f"the examples and tests of {commit} do not compile against the present crates")
+    return programs
 
 
-def run(command):
-    """Runs a command. Returns true if it succeeded, and its output."""
-    out = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
-    with subprocess.Popen(command, cwd=PACKAGE, **out) as process:
-        stop = threading.Timer(SECONDS_MAX, process.kill)
-        stop.start()
-        output = process.communicate()[0]
-        stop.cancel()
-        return process.returncode == 0, output
+def run(program: Program, *arguments: str) -> tuple[bool, str]:
+    """Returns true if the program succeeded, and its output."""
+    command = ["timeout", str(SECONDS_MAX), program.binary, *arguments]
+    ran = subprocess.run(
+        command, cwd=program.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    )
+    return ran.returncode == 0, ran.stdout
 
 
-def run_tests(name, binary, changed):
-    """Returns whether each test passes, by name. A listed test runs alone, because it may hang or abort the process."""
-    lines = run([binary, "--list", "--format", "terse"])[1].splitlines()
+def run_tests(program: Program, changed: dict[str, str]) -> dict[str, bool]:
+    """Returns whether each test passes, by name. A listed test runs alone, because it may abort the process."""
+    lines = run(program, "--list", "--format", "terse")[1].splitlines()
     tests = [line.removesuffix(": test") for line in lines if line.endswith(": test")]
-    alone = [test for test in tests if f"{name}::{test}" in changed]
+    alone = [test for test in tests if f"{program.name}::{test}" in changed]
     began = time.monotonic()
-    succeeded, output = run([binary, "--exact", *(word for test in alone for word in ("--skip", test))])
-    print(f"{name}: {len(tests) - len(alone)} tests, {time.monotonic() - began:.1f} s", flush=True)
+    succeeded, output = run(program, "--exact", *(word for test in alone for word in ("--skip", test)))
+    print(f"{program.name}: {len(tests) - len(alone)} tests, {time.monotonic() - began:.1f} s", flush=True)
     failed = re.findall(r"^test (\S+)(?: - should panic)? \.\.\. FAILED$", output, re.MULTILINE)
     if not succeeded:
         # Omit the list of passed tests.
         print(output.partition("\nfailures:\n")[2] or output)
         if not failed:
-            sys.exit(f"{name} was aborted before all tests had ended")
-    failed += [test for test in alone if not run([binary, "--exact", test])[0]]
-    return {f"{name}::{test}": test not in failed for test in tests}
+            sys.exit(f"{program.name} was aborted before all tests had ended")
+    failed += [test for test in alone if not run(program, "--exact", test)[0]]
+    return {f"{program.name}::{test}": test not in failed for test in tests}
 
 
-def run_example(name, binary):
+def run_example(program: Program) -> dict[str, bool]:
     """Returns whether the example succeeds, or responds to a request if it is a server."""
     began = time.monotonic()
-    if name in SERVERS:
-        succeeded, output = ask(binary, SERVERS[name])
+    if program.name in SERVERS:
+        succeeded, output = ask(program.binary, SERVERS[program.name])
     else:
-        succeeded, output = run([binary, *ARGUMENTS.get(name, [])])
-    print(f"examples::{name}: {time.monotonic() - began:.1f} s", flush=True)
+        succeeded, output = run(program, *ARGUMENTS.get(program.name, []))
+    print(f"examples::{program.name}: {time.monotonic() - began:.1f} s", flush=True)
     if not succeeded:
         print(output)
-    return {f"examples::{name}": succeeded}
+    return {f"examples::{program.name}": succeeded}
 
 
-def ask(binary, body):
+def ask(binary: str, body: bytes | None) -> tuple[bool, str]:
     with subprocess.Popen([binary, "0"], stdout=subprocess.PIPE, text=True) as server:
         try:
+            assert server.stdout
             address = server.stdout.readline().strip().rpartition("/")[2]
             connection = http.client.HTTPConnection(address, timeout=10)
             connection.request("POST" if body else "GET", "/", body, {"content-type": "application/json"})
@@ -177,39 +185,62 @@ def ask(binary, body):
             server.kill()
 
 
-def read_changed():
-    lines = CHANGED.read_text(encoding="utf-8").splitlines()
+def read_changed(path: Path) -> dict[str, str]:
+    lines = path.read_text(encoding="utf-8").splitlines()
     rows = [line.split(maxsplit=1) for line in lines if line and not line.startswith("#")]
     if bare := [row[0] for row in rows if len(row) < 2]:
-        sys.exit(f"{CHANGED.name} gives no reason for {', '.join(bare)}")
+        sys.exit(f"{path} gives no reason for {', '.join(bare)}")
     return dict(rows)
 
 
-def main():
-    changed = read_changed()
-    take_out()
-    write_manifest()
-    tests, examples = build()
-    passes = {}
-    with ThreadPoolExecutor(len(WAITING)) as beside:
-        waiting = [beside.submit(run_example, name, examples.pop(name)) for name in WAITING]
-        for name, binary in sorted(tests.items()):
-            passes |= run_tests(name, binary, changed)
-        for name, binary in sorted(examples.items()):
-            passes |= run_example(name, binary)
-        for example in waiting:
-            passes |= example.result()
+def check(commit: str) -> None:
+    check_kept(commit)
+    copy, taken = take_out(commit)
+    flags = targets(taken, r"(?:stores/\w+/)?")
+    cargo(commit, copy, "check", "--workspace", "--all-features", "--bins", *flags)
+    print(f"{len(flags)} test binaries and examples of {commit} compile")
+
+
+def run_all(commit: str) -> list[str]:
+    """Returns the faults."""
+    listed = f".ci/released/{commit}.txt"
+    changed = read_changed(ROOT / listed)
+    copy, taken = take_out(commit)
+    programs = cargo(commit, copy, "test", "--no-run", *targets(taken, ""))
+    if stores := targets(taken, r"stores/\w+/"):
+        others = ["--workspace", "--exclude", "mainstay", "--all-features"]
+        programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
+    examples = [program for program in programs if program.is_example and program.name not in ENDLESS]
+    passes: dict[str, bool] = {}
+    # The examples mostly wait, so they run beside the tests.
+    with ThreadPoolExecutor(1) as beside:
+        results = beside.map(run_example, sorted(examples))
+        for program in sorted(program for program in programs if not program.is_example):
+            passes |= run_tests(program, changed)
+        for result in results:
+            passes |= result
+    print(f"{len(passes)} tests and examples of {commit}, {len(changed)} of them fail on purpose")
 
     faults = [f"{name} fails" for name, passed in passes.items() if not passed and name not in changed]
     if faults:
-        faults.append(f"fix the crate, or list the test in .ci/{CHANGED.name} if its old result was wrong")
+        faults.append(f"fix the crate, or list the test in {listed} if its old result was wrong")
     for name in changed:
         if passes.get(name, True):
             state = "passes" if name in passes else "does not exist"
-            faults.append(f"{name} is listed in .ci/{CHANGED.name}, but it {state}: remove it from the list")
-    if faults:
-        sys.exit("\n".join(faults))
-    print(f"{len(passes)} tests and examples of {COMMIT}, {len(changed)} of them fail on purpose")
+            faults.append(f"{name} is listed in {listed}, but it {state}: remove it from the list")
+    return faults
+
+
+def main() -> None:
+    match sys.argv[1:]:
+        case ["check"]:
+            for commit in COMMITS:
+                check(commit)
+        case ["run", *chosen] if set(chosen) <= set(COMMITS):
+            if faults := [fault for commit in chosen or COMMITS for fault in run_all(commit)]:
+                sys.exit("\n".join(faults))
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":

@@ -108,7 +108,7 @@ def with_our_client(
     p: Peers, *urls: str, method: str = "GET", pause_ms: int = 0, fields: dict[str, str] | None = None
 ) -> dict[str, Any]:
     """Sends requests with our client, and returns the results. `fields` are the headers of the incoming request."""
-    calls = {"method": method, "urls": urls, "pause_ms": pause_ms}
+    calls: dict[str, Any] = {"method": method, "urls": urls, "pause_ms": pause_ms}
     answer = requests.post(f"http://{p.ours.web}/calls", json=calls, headers=fields, timeout=60)
     answer.raise_for_status()
     results: dict[str, Any] = answer.json()
@@ -117,7 +117,7 @@ def with_our_client(
 
 def with_our_rpc_client(p: Peers, message: object, deadline_ms: int = 5000) -> tuple[str, float]:
     """Makes a call with our gRPC client, and returns its result and duration."""
-    ask = {"address": p.rpc, "message": json.dumps(message), "deadline_ms": deadline_ms}
+    ask: dict[str, Any] = {"address": p.rpc, "message": json.dumps(message), "deadline_ms": deadline_ms}
     answer = requests.post(f"http://{p.ours.web}/rpc", json=ask, timeout=60)
     answer.raise_for_status()
     return answer.json()["results"][0], answer.json()["seconds"]

@@ -4,12 +4,15 @@ on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 env:
@@ -17,22 +20,17 @@ env:
   RUST: "1.95.0"
 
 jobs:
-  step:
-    strategy:
-      fail-fast: false
-      matrix:
-        step: [test, fmt, clippy, features, manifest, doc, examples, released, interop, status, stores, mutants, loom, counts]
-    name: ${{ matrix.step }}
+  checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The step `released` reads an earlier commit.
+          # The step `released` reads earlier commits.
           fetch-depth: 0
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt && rustup default "$RUST"
-      - run: .ci/run ${{ matrix.step }}
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'all' || '' }}
 
   msrv:
     runs-on: ubuntu-24.04
@@ -56,7 +54,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [step, msrv, deny]
+    needs: [checks, msrv, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded

@@ -1,0 +1,99 @@
+# The step that runs the examples. Part of .ci/run.
+
+step_examples() {
+    need curl curl ca-certificates
+    step_build
+    example client
+    example quota
+    example download
+    curl_server
+    curl_gateway
+    curl_trace
+    example chain
+    example tonic_service
+    timeout 60 "$target/debug/mainstay-grpc-example"
+    example leader_lock
+    example leader_folder
+    example leader_peers
+    example leader_worker --json
+    example storm --json | tee "$scratch/storm.txt"
+    tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
+    example soak --seconds 5 --json
+    example payments --json | tee "$scratch/with.txt"
+    example payments --json --without | tee "$scratch/without.txt"
+    tail -qn 1 "$scratch/with.txt" "$scratch/without.txt" | python3 .ci/payments.py
+}
+
+# example <name> <argument>...: fails if the example fails, or if one of its threads panics.
+example() {
+    local status=0
+    echo "--- $1"
+    timeout 120 "$target/debug/examples/$1" "${@:2}" 2>"$scratch/errors.txt" || status=$?
+    cat "$scratch/errors.txt" >&2
+    ! grep -q 'panicked at' "$scratch/errors.txt" && return "$status"
+}
+
+# serve <example> <argument>...: starts the example, and waits until it prints its address. Sets $address.
+serve() {
+    local said=$scratch/$1.txt
+    echo "--- $1"
+    address=
+    "$target/debug/examples/$1" "${@:2}" >"$said" 2>&1 &
+    server=$!
+    trap 'kill "$server" 2>/dev/null' EXIT
+    for _ in $(seq 100); do
+        address=$(grep -oE 'http://127\.0\.0\.1:[0-9]+' "$said" | cut -d / -f 3) && break
+        kill -0 "$server" 2>/dev/null || break
+        sleep 0.1
+    done
+    cat "$said"
+    [ -n "$address" ] || {
+        echo "$1 did not print its address" >&2
+        return 1
+    }
+}
+
+stop_server() {
+    kill "$server"
+    wait "$server" 2>/dev/null || true
+    trap - EXIT
+}
+
+curl_server() {
+    serve axum_server 0
+    curl --silent --show-error --fail --max-time 10 "http://$address/"
+    # If a handler takes too long, the response is a problem document.
+    curl --silent --show-error --include --max-time 10 "http://$address/slow" | tee "$scratch/slow.txt"
+    echo
+    grep -q '^HTTP/1.1 504' "$scratch/slow.txt"
+    grep -q 'application/problem+json' "$scratch/slow.txt"
+    tail -n 1 "$scratch/slow.txt" | python3 -m json.tool >"$scratch/problem.json"
+    stop_server
+}
+
+# One service behind the gateway hangs. The other one still responds.
+curl_gateway() {
+    printf '[reports.timeout]\nlimit = "200ms"\n' >"$scratch/stacks.toml"
+    serve gateway --port 0 --settings "$scratch/stacks.toml"
+    [ "$(curl_status "http://$address/reports/1")" = 504 ]
+    [ "$(curl_status "http://$address/users/7")" = 200 ]
+    [ "$(curl_status "http://$address/status/health/ready")" = 200 ]
+    curl --silent --fail --max-time 10 "http://$address/metrics" | grep -q '^mainstay_calls_total.*"reports"'
+    stop_server
+}
+
+curl_status() {
+    curl --silent --max-time 10 --output /dev/null --write-out '%{http_code}' "$1"
+}
+
+# Sends a trace to the service, which calls itself.
+curl_trace() {
+    serve trace_service 0
+    curl --silent --show-error --fail --max-time 10 --header 'content-type: application/json' \
+        --header 'traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01' \
+        --data "[{\"url\": \"http://$address/\", \"arguments\": []}]" \
+        --output "$scratch/answer.txt" --write-out '%{http_code}\n' "http://$address/call" |
+        tee "$scratch/status.txt"
+    grep -qx 200 "$scratch/status.txt"
+    stop_server
+}

@@ -1,0 +1,195 @@
+# The steps of .ci/run. CONTRIBUTING.md says when each one passes.
+#
+# Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
+# the crate as `cargo test` builds it, the other members, and the whole workspace for checks that make no code.
+
+others=(--locked --workspace --exclude mainstay --all-features)
+whole=(--locked --workspace --all-features)
+
+# Scripts without type annotations. All other Python files are linted.
+unlinted=(counts manifest mutants payments status storm)
+
+# Every command here shares its build with `cargo test`.
+step_quick() {
+    local file name tests=()
+    part clippy
+    if [ -n "$module" ] && [ -d "stores/$module" ]; then
+        cargo clippy --locked --manifest-path "stores/$module/Cargo.toml" --all-features --all-targets -- -D warnings
+        cargo test --locked --manifest-path "stores/$module/Cargo.toml" --all-features
+        step_house
+        return
+    fi
+    if [ -n "$module" ]; then
+        [ -d "src/$module" ] || [ -f "src/$module.rs" ] || {
+            echo "there is no module $module in src/ or stores/"
+            return 2
+        }
+        # The module's own binary, or else the binary that has a file of its name.
+        for file in "tests/$module/main.rs" tests/*/"$module.rs"; do
+            name=$(basename "$(dirname "$file")")
+            if [ -f "$file" ] && [ -f "tests/$name/main.rs" ]; then
+                tests=(--test "$name")
+                break
+            fi
+        done
+    fi
+    cargo clippy --locked --lib "${tests[@]}" -- -D warnings
+    tests+=(--test contract --test house)
+    if [ -n "$module" ]; then
+        cargo clippy --locked --lib --profile test -- -D warnings
+        cargo test --locked --no-run --lib "${tests[@]}"
+        cargo test --locked --quiet --lib "$module::"
+    fi
+    cargo test --locked --quiet "${tests[@]}"
+}
+
+step_fmt() {
+    part fmt rustfmt
+    cargo fmt --all --check
+}
+
+step_manifest() {
+    cargo metadata --format-version 1 --locked --all-features >"$scratch/metadata.json"
+    cargo package --list --locked --allow-dirty >"$scratch/package.txt"
+    python3 .ci/manifest.py "$scratch/metadata.json" "$scratch/package.txt"
+}
+
+step_python() {
+    local files
+    need git git ca-certificates
+    need_python_packages
+    mapfile -t files < <(git ls-files --cached --others --exclude-standard '*.py' |
+        grep -vxFf <(printf '.ci/%s.py\n' "${unlinted[@]}"))
+    "$python" -m ruff check --no-cache "${files[@]}"
+    "$python" -m mypy --strict --cache-dir "$target/python/mypy" "${files[@]}"
+}
+
+step_house() {
+    cargo test --locked --quiet --test house
+}
+
+step_clippy() {
+    part clippy
+    need_protoc
+    CARGO_INCREMENTAL=0 cargo clippy "${whole[@]}" --all-targets -- -D warnings
+}
+
+# All tests, including the repository lints and the README's example. Every feature is on, because the
+# package is a development dependency of itself.
+step_test() {
+    local log=$scratch/test.log
+    cargo test 2>&1 | tee "$log"
+    printf '\nResults of each test binary:\n'
+    grep -E '^ +(Running|Doc-tests)|^test result:' "$log"
+    awk '/^test result:/ { passed += $4; failed += $6; ignored += $8 }
+        END { printf "Total: %d passed, %d failed, %d ignored\n", passed, failed, ignored }' "$log"
+}
+
+# Builds the programs that later steps run. Only the first call in a run builds, because a step that waits for
+# servers should not also wait for cargo's lock.
+step_build() {
+    [ ! -e "$scratch/built" ] || return 0
+    need_protoc
+    cargo build --locked --examples
+    cargo build "${others[@]}" --bins --tests
+    touch "$scratch/built"
+}
+
+step_stores() {
+    need_protoc
+    need_servers
+    cargo test "${others[@]}"
+}
+
+step_interop() {
+    need_python_packages
+    command -v nginx >/dev/null || install_stopped nginx nginx
+    step_build
+    "$python" interop/checks.py "$target/debug/mainstay-interop"
+}
+
+step_status() {
+    need chromium chromium
+    step_build
+    timeout 120 python3 .ci/status.py "$target/debug/examples/status"
+}
+
+step_released() {
+    need git git ca-certificates
+    need_protoc
+    python3 .ci/released.py check
+}
+
+step_doc() {
+    need_protoc
+    CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc "${whole[@]}" --no-deps --lib
+}
+
+# Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.
+step_loom() {
+    local binary
+    binary=$(cargo rustc --locked --lib --profile test --message-format json-render-diagnostics \
+        -- --cfg mainstay_loom | grep -oP '"executable":"\K[^"]+')
+    LOOM_MAX_PREEMPTIONS=2 "$binary" loom_ | tee "$scratch/loom.txt"
+    ! grep -q '^running 0 tests' "$scratch/loom.txt" || {
+        echo 'no loom test was run'
+        return 1
+    }
+}
+
+step_counts() {
+    need valgrind valgrind libc6-dbg
+    CARGO_TARGET_DIR=$target python3 .ci/counts.py
+}
+
+step_features() {
+    check_features usual
+}
+
+step_pairs() {
+    check_features pairs
+}
+
+# These builds share nothing with the others. A folder of their own lets them run beside the others.
+check_features() {
+    local flags
+    cargo metadata --no-deps --format-version 1 --locked | python3 .ci/features.py "$1" >"$scratch/$1.txt"
+    while read -r -a flags; do
+        # The last flag applies only to this package, so the dependencies are not compiled again.
+        CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/features \
+            cargo rustc --quiet --locked --lib --profile check "${flags[@]}" -- -D warnings || {
+            echo "there are warnings with: ${flags[*]}"
+            return 1
+        }
+    done <"$scratch/$1.txt"
+    echo "$(wc -l <"$scratch/$1.txt") sets of features compile without a warning"
+}
+
+# Packages outside the workspace, each with its own lock file.
+step_benches() {
+    local manifest
+    part clippy
+    need c++ g++
+    for manifest in benches/*/Cargo.toml fuzz/Cargo.toml; do
+        CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/features \
+            cargo clippy --locked --manifest-path "$manifest" --all-targets -- -D warnings
+    done
+}
+
+step_seeds() {
+    export MAINSTAY_THOROUGH=1
+    cargo test --locked --quiet --tests
+    cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
+    step_stores
+}
+
+step_mutants() {
+    MAINSTAY_THOROUGH=1 python3 .ci/mutants.py
+}
+
+step_released-tests() {
+    need git git ca-certificates
+    need_protoc
+    need_servers
+    python3 .ci/released.py run
+}
