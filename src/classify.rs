@@ -32,7 +32,7 @@ impl Outcome {
 }
 
 /// A failure, with what retry and breaker need to know about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 #[must_use]
 pub struct Failure {
     transient: bool,
@@ -40,6 +40,19 @@ pub struct Failure {
     counted: bool,
     executed: Executed,
     pushback: Pushback,
+    declined: Option<Declined>,
+}
+
+/// The reason that a service gives for not starting a request.
+///
+/// It is a claim and no proof: a handler can pass on the 429 of a later step, after its first step
+/// has run. So the failure stays [`Executed::Unknown`], and a client decides whether to trust it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Declined {
+    /// The caller has exceeded a limit: a 429, or a 403 with a wait.
+    RateLimit,
+    /// The service has no capacity: a 529.
+    Overload,
 }
 
 /// The service's instruction to its callers on when to retry.
@@ -63,6 +76,7 @@ impl Failure {
             counted: true,
             executed: Executed::Unknown,
             pushback: Pushback::None,
+            declined: None,
         }
     }
 
@@ -100,7 +114,20 @@ impl Failure {
     /// Sets whether the request can have run. Default: unknown.
     pub const fn with_executed(mut self, executed: Executed) -> Self {
         self.executed = executed;
+        self.declined = None;
         self
+    }
+
+    pub(crate) const fn with_declined(mut self, declined: Option<Declined>) -> Self {
+        self.declined = declined;
+        self
+    }
+
+    /// Returns the service's claim that it did not start the request. A classifier overrules the
+    /// claim with [`with_executed`](Self::with_executed).
+    #[cfg_attr(not(test), allow(dead_code, reason = "for the retry layer"))]
+    pub(crate) const fn declined(self) -> Option<Declined> {
+        self.declined
     }
 
     /// Returns true if a retry may cure the failure.
@@ -126,6 +153,14 @@ impl Failure {
     /// Returns the service's instruction on when to retry.
     pub const fn requested_pushback(self) -> Pushback {
         self.pushback
+    }
+}
+
+/// Compares all that a caller can set, so that a failure equals the one that a caller builds.
+impl PartialEq for Failure {
+    fn eq(&self, other: &Self) -> bool {
+        let parts = |it: &Self| (it.transient, it.overload, it.counted, it.executed);
+        parts(self) == parts(other) && self.pushback == other.pushback
     }
 }
 

@@ -1,31 +1,42 @@
 //! Classifies HTTP responses by status.
 
-use crate::classify::{Classify, Failure, Outcome, Pushback};
+use crate::classify::{Classify, Declined, Failure, Outcome, Pushback};
 use crate::error::{Executed, StackError};
 use crate::transport;
 
-use super::retry_after;
+use super::advice::Advice;
 
-/// Classifies an HTTP call by the response's status and `Retry-After`, or by the client's error.
+/// Classifies an HTTP call by the response's status and headers, or by the client's error.
 ///
 /// | Status | Outcome | Retried | Counted as a failure by a breaker |
 /// |---|---|---|---|
 /// | 1xx, 2xx, 3xx | success | | |
+/// | 403 with a wait | as 429 | if a retry is safe | no |
 /// | 408 | transient failure | if a retry is safe | yes |
-/// | 409 with `Retry-After` | transient failure: another request is in the way | if a retry is safe | no |
+/// | 409 with a wait | transient failure: another request is in the way | if a retry is safe | no |
 /// | 421 | transient failure: the wrong server got the request and did not run it (RFC 9110, 15.5.20) | any method | no |
 /// | 425 | transient failure: the request came too early (RFC 8470) | if a retry is safe | no |
 /// | 429 | overload: the quota of one caller | if a retry is safe | no |
 /// | other 4xx | success: the service is up and rejected the request | | |
 /// | 501, 505 | success: the service does not support the method or the version | | |
-/// | 503 | overload | if a retry is safe | yes |
+/// | 503, 529 | overload | if a retry is safe | yes |
 /// | other 5xx, and 600 and above | transient failure | if a retry is safe | yes |
 ///
 /// A breaker counts every other response as a success. If it ignored these responses, it would
 /// never close in front of a service that returns 404.
 ///
-/// A failure carries its `Retry-After`. A wait of zero or a date in the past is ignored, so the
-/// caller's own back-off applies. See [`retry_after()`].
+/// A failure carries the wait that the service asks for. It is the first of these:
+///
+/// 1. `retry-after-ms` or `x-ms-retry-after-ms`, in milliseconds;
+/// 2. [`Retry-After`](super::retry_after());
+/// 3. for a 403 with `x-ratelimit-remaining: 0`, its `x-ratelimit-reset`;
+/// 4. for a 429 without `x-ratelimit-remaining-tokens`, its `x-ratelimit-reset-tokens` in seconds.
+///
+/// A wait of zero or a date in the past is ignored, so the caller's own back-off applies.
+///
+/// `x-should-retry` and `Stripe-Should-Retry` overrule the table from the status 400. `false` stops
+/// the retries. `true` turns a success into a transient failure that a breaker does not count. The
+/// request is still retried only if a retry is safe.
 ///
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever its
 /// method. A mistake of the caller is neither retried nor counted. Enable the feature that is named
@@ -67,24 +78,33 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
 }
 
 fn of_response<B>(response: &http::Response<B>) -> Outcome {
-    let failure = match response.status().as_u16() {
-        409 if retry_after(response.headers()).is_some() => {
-            Failure::transient().with_counted(false)
+    match Advice::of(response) {
+        None => Outcome::Success,
+        Some(advice) => of_status(response.status().as_u16(), advice),
+    }
+}
+
+fn of_status(status: u16, advice: Advice) -> Outcome {
+    let uncounted = Failure::transient().with_counted(false);
+    let failure = match status {
+        _ if advice.declined == Some(Declined::RateLimit) => {
+            Failure::overload().with_counted(false)
         }
-        421 => Failure::transient()
-            .with_executed(Executed::No)
-            .with_counted(false),
-        425 => Failure::transient().with_counted(false),
-        429 => Failure::overload().with_counted(false),
-        503 => Failure::overload(),
-        501 | 505 => return Outcome::Success,
-        408 | 500.. => Failure::transient(),
+        409 if advice.wait.is_some() => uncounted,
+        421 => uncounted.with_executed(Executed::No),
+        425 => uncounted,
+        503 | 529 => Failure::overload(),
+        408 | 500 | 502 | 504 | 506.. => Failure::transient(),
+        _ if advice.should_retry == Some(true) => uncounted,
         _ => return Outcome::Success,
     };
-    Outcome::Failure(match retry_after(response.headers()) {
-        Some(wait) if !wait.is_zero() => failure.with_pushback(Pushback::After(wait)),
-        _ => failure,
-    })
+    let pushback = match advice.wait {
+        _ if advice.should_retry == Some(false) => Pushback::Never,
+        Some(wait) if !wait.is_zero() => Pushback::After(wait),
+        _ => Pushback::None,
+    };
+    let failure = failure.with_pushback(pushback);
+    Outcome::Failure(failure.with_declined(advice.declined))
 }
 
 #[cfg(test)]
@@ -110,7 +130,7 @@ mod tests {
                 421 => Outcome::Failure(uncounted.with_executed(Executed::No)),
                 425 => Outcome::Failure(uncounted),
                 429 => Outcome::Failure(Failure::overload().with_counted(false)),
-                503 => Outcome::Failure(Failure::overload()),
+                503 | 529 => Outcome::Failure(Failure::overload()),
                 408 | 500 | 502 | 504 | 506.. => Outcome::Failure(Failure::transient()),
                 _ => Outcome::Success,
             };
@@ -144,6 +164,28 @@ mod tests {
         for status in [200, 301, 400, 404, 413, 501, 505] {
             assert_eq!(asked(status), Pushback::None, "{status}");
         }
+    }
+
+    #[test]
+    fn only_rate_limits_and_529_claim_that_nothing_ran() {
+        for status in 100..=999_u16 {
+            let expected = match status {
+                403 | 429 => Some(Declined::RateLimit),
+                529 => Some(Declined::Overload),
+                _ => None,
+            };
+            let failure = of(status, Some("1")).failure();
+            assert_eq!(failure.and_then(Failure::declined), expected, "{status}");
+        }
+        let failure = of(429, None).failure().unwrap();
+        assert_eq!(failure.was_executed(), Executed::Unknown);
+        assert!(failure.with_counted(true).declined().is_some());
+        assert!(
+            failure
+                .with_executed(Executed::Unknown)
+                .declined()
+                .is_none()
+        );
     }
 
     #[test]

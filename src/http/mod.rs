@@ -305,6 +305,7 @@
 //! innermost. [`BodyTimeoutLayer`] can be anywhere: above or below a bulkhead with `UntilBodyEnd`,
 //! a body that exceeds its limit releases its permit.
 
+mod advice;
 mod body;
 mod buffer;
 mod carrier;

@@ -1,13 +1,15 @@
 //! Reads the state of a quota from the headers of a response.
 
 use std::mem;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 
+use crate::classify::Declined;
 use crate::quota::{Allowance, Dimension, QuotaReport, ReadQuota};
 
-use super::retry_after::{date, retry_after, wait_until};
+use super::advice::{Advice, numeric_reset, seconds};
+use super::retry_after::{date, wait_until};
 
 /// Reads the rate limit headers of common services, for a
 /// [`QuotaLayer`](crate::quota::QuotaLayer).
@@ -18,7 +20,7 @@ use super::retry_after::{date, retry_after, wait_until};
 /// | `anthropic-ratelimit-{requests,tokens,input-tokens,output-tokens}-{limit,remaining,reset}` | continuously |
 /// | `x-ratelimit-{remaining,reset,reset-after}`, also as `x-rate-limit-` and `ratelimit-` | at the reset |
 /// | `RateLimit` of the IETF's drafts: `"name";r=50;t=30`, `"name";a=50;w=30` or `remaining=50, reset=30` | at the reset |
-/// | `retry-after-ms` or [`Retry-After`](retry_after()), with the status 429 | after that time; it replaces a later reset |
+/// | `retry-after-ms` or [`Retry-After`](super::retry_after()), with the status 429 | after that time; it replaces a later reset |
 ///
 /// A reset can have these forms:
 ///
@@ -36,8 +38,9 @@ impl<B> ReadQuota<http::Response<B>> for QuotaFields {
         let headers = response.headers();
         let mut report = QuotaReport::default();
         let mut asked = None;
-        if response.status() == StatusCode::TOO_MANY_REQUESTS {
-            asked = requested_wait(headers);
+        let advice = Advice::of(response);
+        if let Some(advice) = advice.filter(|it| it.declined == Some(Declined::RateLimit)) {
+            asked = advice.wait;
             report = report.exceeded(asked.unwrap_or_default());
         }
         if headers.keys().any(|name| suffix(name.as_str()).is_some()) {
@@ -153,35 +156,22 @@ fn suffix(name: &str) -> Option<&str> {
     Some(rest?.trim_start_matches('-'))
 }
 
-fn requested_wait(headers: &HeaderMap) -> Option<Duration> {
-    let millis = headers.get("retry-after-ms");
-    let exact = millis.and_then(|millis| seconds(millis.to_str().ok()?)?.checked_div(1000));
-    exact.or_else(|| retry_after(headers))
-}
-
 /// Parses a number, which may have a fraction. Some services send -1 for no limit.
 fn units(text: &str) -> Option<u32> {
     let whole: u64 = text.trim().split('.').next()?.parse().ok()?;
     Some(u32::try_from(whole).unwrap_or(u32::MAX))
 }
 
-fn seconds(text: &str) -> Option<Duration> {
-    Duration::try_from_secs_f64(text.trim().parse().ok()?).ok()
-}
-
 fn reset(text: &str, headers: &HeaderMap) -> Option<Duration> {
     let text = text.trim();
-    let until = match seconds(text) {
-        Some(number) => UNIX_EPOCH.checked_add(match number.as_secs() {
-            0..1_000_000_000 => return Some(number),
-            1_000_000_000..1_000_000_000_000 => number,
-            1_000_000_000_000..10_000_000_000_000 => number.checked_div(1000)?,
-            _ => return None,
-        })?,
-        // Dates are longer. The limit also excludes sums near `Duration::MAX`, at which `humantime`
-        // panics.
-        None if text.len() < 20 => return humantime::parse_duration(text).ok(),
-        None => humantime::parse_rfc3339(text).ok().or_else(|| date(text))?,
-    };
+    if seconds(text).is_some() {
+        return numeric_reset(text, headers);
+    }
+    // Dates are longer. The limit also excludes sums near `Duration::MAX`, at which `humantime`
+    // panics.
+    if text.len() < 20 {
+        return humantime::parse_duration(text).ok();
+    }
+    let until = humantime::parse_rfc3339(text).ok().or_else(|| date(text))?;
     Some(wait_until(until, headers))
 }

@@ -1,9 +1,10 @@
 //! Calls reqwest's client with requests of the `http` crate.
 
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use ::reqwest::{Body, Client, Error};
+use ::reqwest::{Body, Client, Error, ResponseBuilderExt};
 use http::{Request, Response};
 use pin_project::pin_project;
 use tower::{BoxError, Service};
@@ -13,7 +14,8 @@ use super::ReplayBody;
 /// A service around reqwest's client, as the innermost service of a stack.
 ///
 /// The body of a request is anything that converts into [`reqwest::Body`](::reqwest::Body), such as
-/// `Bytes` or `String`. The URL must be absolute.
+/// `Bytes` or `String`. The URL must be absolute. A response that is converted back into a
+/// [`reqwest::Response`](::reqwest::Response) has the URL that answered, after all redirects.
 ///
 /// ```no_run
 /// use bytes::Bytes;
@@ -23,7 +25,9 @@ use super::ReplayBody;
 /// use tower::{BoxError, ServiceExt};
 ///
 /// # async fn call() -> Result<(), BoxError> {
-/// let transport = ReqwestService::new(reqwest::Client::new());
+/// // Without a connect timeout, one silent address of a host uses up the whole attempt.
+/// let client = reqwest::Client::builder().connect_timeout(Duration::from_millis(500));
+/// let transport = ReqwestService::new(client.build()?);
 /// let stack = Stack::client("payments").timeout(Duration::from_secs(1)).build()?;
 /// let payments = stack.service(transport);
 ///
@@ -108,8 +112,24 @@ impl Future for ReqwestFuture {
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Poll::Ready(match self.project().state.project() {
-            StateProjection::Called(call) => ready!(call.poll(cx)).map(Response::from),
+            StateProjection::Called(call) => ready!(call.poll(cx)).map(with_url),
             StateProjection::Wrong(wrong) => Err(wrong.take().expect("polled after ready")),
         })
     }
+}
+
+/// Converts a response. reqwest's own conversion drops the URL.
+fn with_url(response: ::reqwest::Response) -> Response<Body> {
+    let url = response.url().clone();
+    let mut response = Response::from(response);
+    // Only a builder can store a URL. It borrows the response's map, to allocate no second one.
+    let mut builder = Response::builder();
+    let mut swap = |builder: &mut http::response::Builder| {
+        if let Some(extensions) = builder.extensions_mut() {
+            mem::swap(extensions, response.extensions_mut());
+        }
+    };
+    swap(&mut builder);
+    swap(&mut builder.url(url));
+    response
 }

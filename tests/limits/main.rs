@@ -2,6 +2,7 @@
 
 #[path = "../../examples/quota/account.rs"]
 mod account;
+mod advice;
 mod hedge;
 mod hedge_stack;
 mod quota;

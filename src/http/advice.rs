@@ -1,0 +1,100 @@
+//! Reads why a service did not serve a request, and when to send it again.
+//!
+//! The classifier and the quota both read responses here, so that retry, throttle and quota agree.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use http::{HeaderMap, Response};
+
+use crate::classify::Declined;
+
+use super::retry_after::{retry_after, wait_until};
+
+/// The advice in a response with a status of 400 or above.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Advice {
+    pub(super) declined: Option<Declined>,
+    /// The wait that the service asks for, which may be zero.
+    pub(super) wait: Option<Duration>,
+    pub(super) should_retry: Option<bool>,
+}
+
+impl Advice {
+    /// Returns `None` for a status below 400, without a look at the headers.
+    #[inline]
+    pub(super) fn of<B>(response: &Response<B>) -> Option<Self> {
+        let status = response.status().as_u16();
+        (status >= 400).then(|| Self::read(status, response.headers()))
+    }
+
+    fn read(status: u16, headers: &HeaderMap) -> Self {
+        let wait = millis(headers).or_else(|| retry_after(headers));
+        let wait = wait.or_else(|| implied_wait(status, headers));
+        let declined = match status {
+            403 if wait.is_some() => Some(Declined::RateLimit),
+            429 => Some(Declined::RateLimit),
+            529 => Some(Declined::Overload),
+            _ => None,
+        };
+        Self {
+            declined,
+            wait,
+            should_retry: should_retry(headers),
+        }
+    }
+}
+
+/// Returns a wait in milliseconds. It is more exact than a `Retry-After` beside it.
+fn millis(headers: &HeaderMap) -> Option<Duration> {
+    let names = ["retry-after-ms", "x-ms-retry-after-ms"].into_iter();
+    let values = names.flat_map(|name| headers.get_all(name));
+    let numbers = values.filter_map(|value| seconds(value.to_str().ok()?));
+    numbers.max()?.checked_div(1000)
+}
+
+/// Returns the reset of a limit, for the services that send it instead of a wait.
+fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
+    let reset = |name| numeric_reset(text(headers, name)?, headers);
+    match status {
+        403 if text(headers, "x-ratelimit-remaining") == Some("0") => reset("x-ratelimit-reset"),
+        // Beside the remaining tokens, the reset is the time until the limit is full.
+        429 if !headers.contains_key("x-ratelimit-remaining-tokens") => {
+            reset("x-ratelimit-reset-tokens").or_else(|| reset("x-rate-limit-reset-tokens"))
+        }
+        _ => None,
+    }
+}
+
+/// If the headers contradict each other, the request is not retried.
+fn should_retry(headers: &HeaderMap) -> Option<bool> {
+    let names = ["x-should-retry", "stripe-should-retry"].into_iter();
+    let values = names.flat_map(|name| headers.get_all(name));
+    let answers = values.filter_map(|value| match value.as_bytes().trim_ascii() {
+        word if word.eq_ignore_ascii_case(b"true") => Some(true),
+        word if word.eq_ignore_ascii_case(b"false") => Some(false),
+        _ => None,
+    });
+    answers.min()
+}
+
+/// Returns the value of a header, without the space around it.
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    Some(headers.get(name)?.to_str().ok()?.trim())
+}
+
+/// Parses a number of seconds, which may have a fraction.
+pub(super) fn seconds(text: &str) -> Option<Duration> {
+    Duration::try_from_secs_f64(text.trim().parse().ok()?).ok()
+}
+
+/// Parses a reset that is a number: of seconds, or a Unix time in seconds or in milliseconds.
+pub(super) fn numeric_reset(text: &str, headers: &HeaderMap) -> Option<Duration> {
+    let number = seconds(text)?;
+    let since_epoch = match number.as_secs() {
+        0..1_000_000_000 => return Some(number),
+        1_000_000_000..1_000_000_000_000 => number,
+        1_000_000_000_000..10_000_000_000_000 => number.checked_div(1000)?,
+        _ => return None,
+    };
+    Some(wait_until(UNIX_EPOCH.checked_add(since_epoch)?, headers))
+}
