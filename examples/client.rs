@@ -14,6 +14,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt as _, Empty};
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
@@ -26,12 +27,15 @@ use tower::{BoxError, Service as _, ServiceBuilder, ServiceExt as _};
 async fn main() -> Result<(), BoxError> {
     let uri = flaky_server().await?;
 
+    // Below the limit of an attempt, so that there is time to try the next address of a name.
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(Duration::from_millis(300)));
     let transport = Client::builder(TokioExecutor::new())
         // Shorter than the server's idle timeout, so that no request uses a connection that is
         // being closed.
         .pool_idle_timeout(Duration::from_secs(30))
         .pool_timer(TokioTimer::new())
-        .build_http::<Empty<Bytes>>();
+        .build::<_, Empty<Bytes>>(connector);
     let limit = TimeoutConfig::default().limit(Duration::from_millis(500));
     let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
     let mut client = ServiceBuilder::new()

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::Empty;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::error;
@@ -34,6 +35,9 @@ async fn main() -> Result<(), BoxError> {
     let uri = format!("http://{}/file", listener.local_addr()?);
     tokio::spawn(serve(listener));
 
+    // Below the limit of an attempt, so that there is time to try the next address of a name.
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(Duration::from_secs(1)));
     let limit = TimeoutConfig::default().limit(Duration::from_secs(2));
     let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
     let retry = RetryLayer::http("files", RetryConfig::default())?;
@@ -46,7 +50,7 @@ async fn main() -> Result<(), BoxError> {
         .layer(BodyTimeoutLayer::new("files", idle)?) // makes a stalled body an error too
         .layer(TimeoutLayer::http("files", limit)?)
         .layer(error::layer())
-        .service(Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>());
+        .service(Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector));
 
     let start = Instant::now();
     for _ in 0..60 {

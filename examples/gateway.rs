@@ -51,10 +51,13 @@ async fn main() -> Result<(), BoxError> {
     let registry = Registry::new();
     let health = Health::new(&registry);
 
+    // Below the limit of an attempt, so that there is time to try the next address of a name.
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(Duration::from_secs(1)));
     let transport: Transport = Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(Duration::from_secs(30)) // shorter than the services' own
-        .build_http();
+        .build(connector);
     let mut services = Router::new();
     for (name, address) in arguments.services {
         println!("/{name} -> {address}");

@@ -53,6 +53,8 @@ pub(crate) enum Declined {
     RateLimit,
     /// The service has no capacity: a 529.
     Overload,
+    /// The last request never left, but the client may have followed a redirect before it.
+    NoConnection,
 }
 
 /// The service's instruction to its callers on when to retry.
@@ -125,7 +127,6 @@ impl Failure {
 
     /// Returns the service's claim that it did not start the request. A classifier overrules the
     /// claim with [`with_executed`](Self::with_executed).
-    #[cfg_attr(not(test), allow(dead_code, reason = "for the retry layer"))]
     pub(crate) const fn declined(self) -> Option<Declined> {
         self.declined
     }

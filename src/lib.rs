@@ -107,6 +107,7 @@ mod ready;
 pub mod replay;
 mod rng;
 mod runtime;
+mod settings;
 mod sync;
 pub mod telemetry;
 mod time;
@@ -135,8 +136,6 @@ pub mod quota;
 pub mod rate;
 #[cfg(feature = "retry")]
 pub mod retry;
-#[cfg(feature = "serde")]
-mod settings;
 #[cfg(feature = "stack")]
 pub mod stack;
 #[cfg(feature = "status")]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::ratio::Ratio;
+use crate::settings::Defaulted;
 
 use super::half_open::PROBES_MAX;
 use super::window::{BUCKETS_MAX, CALLS_MAX, Window};
@@ -41,7 +42,7 @@ pub struct BreakerConfig {
     pub(super) probes: u8,
     pub(super) probe_successes: u8,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(crate) probe_lease: Duration,
+    pub(crate) probe_lease: Defaulted<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
     pub(super) ramp: Option<Duration>,
     pub(super) ramp_floor: Ratio,
@@ -111,7 +112,7 @@ impl Default for BreakerConfig {
             pushback: OnPushback::default(),
             probes: 1,
             probe_successes: 1,
-            probe_lease: Duration::from_secs(30),
+            probe_lease: Defaulted::unset(Duration::from_secs(30)),
             ramp: None,
             ramp_floor: Ratio::hundredths(10),
             cancelled: Cancelled::default(),
@@ -230,7 +231,7 @@ impl BreakerConfig {
     /// It must be longer than the slowest call that you consider successful, or the circuit never
     /// closes. With [`Duration::MAX`] there is no limit, and hung probes keep their slots.
     pub const fn probe_lease(mut self, lease: Duration) -> Self {
-        self.probe_lease = lease;
+        self.probe_lease = Defaulted::set(lease);
         self
     }
 
@@ -338,7 +339,7 @@ impl BreakerConfig {
         for (field, duration) in [
             ("slow_duration", self.slow_duration),
             ("open_base", self.open_base),
-            ("probe_lease", self.probe_lease),
+            ("probe_lease", *self.probe_lease),
             ("ramp", self.ramp.unwrap_or(Duration::MAX)),
         ] {
             if duration.is_zero() {

@@ -217,7 +217,7 @@ impl Run {
     /// Checks B4: a call is admitted after a bounded time, even if all calls in flight hang.
     fn check_that_a_call_is_admitted_eventually(&mut self) {
         let config = self.model.config.clone();
-        let waits = [config.probe_lease, config.pushback_max()];
+        let waits = [*config.probe_lease, config.pushback_max()];
         let never = match &self.model.mode {
             Mode::Forced => true,
             Mode::Open(until) => *until > self.model.now + SECOND.as_nanos() * 1_000_000_000,

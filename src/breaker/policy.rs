@@ -129,7 +129,7 @@ impl Policy {
                 }
             },
             CircuitState::HalfOpen(half_open) => {
-                match half_open.admit(now, self.config.probe_lease) {
+                match half_open.admit(now, *self.config.probe_lease) {
                     Ok(probe) => Ok(AdmittedAs::Probe(probe)),
                     Err(Full(until)) => reject(until),
                 }

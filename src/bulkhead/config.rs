@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::context::Priority;
 use crate::error::ConfigError;
 use crate::ratio::Ratio;
+use crate::settings::Defaulted;
 
 /// Settings of a [`BulkheadLayer`](super::BulkheadLayer): the number of concurrent and of waiting
 /// calls, and how calls wait.
@@ -13,8 +14,8 @@ use crate::ratio::Ratio;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct BulkheadConfig {
-    pub(super) concurrency: u32,
-    pub(super) queue: u32,
+    pub(crate) concurrency: Defaulted<u32>,
+    pub(crate) queue: Defaulted<u32>,
     #[cfg_attr(
         feature = "serde",
         serde(
@@ -23,7 +24,7 @@ pub struct BulkheadConfig {
             with = "crate::settings::duration"
         )
     )]
-    pub(super) max_wait: Duration,
+    pub(crate) max_wait: Defaulted<Duration>,
     pub(super) order: Order,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) retry_hint: Duration,
@@ -32,7 +33,7 @@ pub struct BulkheadConfig {
     pub(super) backlog_wait: Duration,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) backlog_after: Duration,
-    pub(super) adaptive: bool,
+    pub(crate) adaptive: bool,
     pub(super) min_concurrency: u32,
     #[cfg_attr(
         feature = "serde",
@@ -63,9 +64,9 @@ pub enum Order {
 impl Default for BulkheadConfig {
     fn default() -> Self {
         Self {
-            concurrency: 1000,
-            queue: 0,
-            max_wait: Duration::from_secs(1),
+            concurrency: Defaulted::unset(1000),
+            queue: Defaulted::unset(0),
+            max_wait: Defaulted::unset(Duration::from_secs(1)),
             order: Order::Fifo,
             retry_hint: Duration::from_secs(1),
             by_priority: false,
@@ -94,7 +95,7 @@ impl BulkheadConfig {
     /// By Little's law, a dependency that handles `r` calls a second in `t` seconds each has `r *
     /// t` of them in flight.
     pub const fn concurrency(mut self, concurrency: u32) -> Self {
-        self.concurrency = concurrency;
+        self.concurrency = Defaulted::set(concurrency);
         self
     }
 
@@ -115,7 +116,7 @@ impl BulkheadConfig {
     /// The maximum number of calls that wait for a permit. Default: 0, which rejects calls
     /// immediately if no permit is free.
     pub const fn queue(mut self, queue: u32) -> Self {
-        self.queue = queue;
+        self.queue = Defaulted::set(queue);
         self
     }
 
@@ -123,7 +124,7 @@ impl BulkheadConfig {
     /// is earlier. Default: 1 s. Range: above zero. [`Duration::MAX`] means no limit, and is
     /// allowed only with [`Order::Fifo`] and without [`by_priority`](Self::by_priority).
     pub const fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = max_wait;
+        self.max_wait = Defaulted::set(max_wait);
         self
     }
 
@@ -196,7 +197,7 @@ impl BulkheadConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if self.concurrency == 0 {
+        if *self.concurrency == 0 {
             return Err(ConfigError::new("concurrency", 0, "at least 1"));
         }
         if self.min_concurrency == 0 {
@@ -204,16 +205,16 @@ impl BulkheadConfig {
         }
         if self.max_wait.is_zero() {
             let allowed = "above zero (to reject calls immediately, set `queue` to 0)";
-            return Err(ConfigError::duration("wait_max", self.max_wait, allowed));
+            return Err(ConfigError::duration("wait_max", *self.max_wait, allowed));
         }
-        if self.max_wait == Duration::MAX && self.order != Order::Fifo {
+        if *self.max_wait == Duration::MAX && self.order != Order::Fifo {
             let allowed =
                 "finite unless `order` is FIFO, because the oldest call could wait indefinitely";
-            return Err(ConfigError::duration("wait_max", self.max_wait, allowed));
+            return Err(ConfigError::duration("wait_max", *self.max_wait, allowed));
         }
-        if self.max_wait == Duration::MAX && self.by_priority {
+        if *self.max_wait == Duration::MAX && self.by_priority {
             let allowed = "finite with `by_priority`, because a call with a low priority could wait indefinitely";
-            return Err(ConfigError::duration("wait_max", self.max_wait, allowed));
+            return Err(ConfigError::duration("wait_max", *self.max_wait, allowed));
         }
         for (field, duration) in [
             ("retry_hint", self.retry_hint),
@@ -230,7 +231,7 @@ impl BulkheadConfig {
     /// so that the limit is exact as soon as it is on again.
     pub(super) const fn limit(&self) -> u32 {
         if self.enabled {
-            self.concurrency
+            self.concurrency.get()
         } else {
             u32::MAX
         }
@@ -240,7 +241,9 @@ impl BulkheadConfig {
     pub(super) fn newest_first(&self, waiting: u32) -> bool {
         match self.order {
             Order::Fifo => false,
-            Order::LifoUnderBacklog(share) => u64::from(waiting) > share.of(self.queue.into()),
+            Order::LifoUnderBacklog(share) => {
+                u64::from(waiting) > share.of(self.queue.get().into())
+            }
         }
     }
 
@@ -262,9 +265,9 @@ impl BulkheadConfig {
             Priority::Background => 1,
         };
         if !self.by_priority {
-            return self.queue;
+            return *self.queue;
         }
-        let share = u64::from(self.queue).saturating_mul(quarters).div_ceil(4);
+        let share = u64::from(*self.queue).saturating_mul(quarters).div_ceil(4);
         u32::try_from(share).unwrap_or(u32::MAX)
     }
 
@@ -274,7 +277,7 @@ impl BulkheadConfig {
         if backlog >= self.backlog_after {
             self.max_wait.min(self.backlog_wait)
         } else {
-            self.max_wait
+            *self.max_wait
         }
     }
 }

@@ -180,7 +180,7 @@ impl BulkheadHandle {
             .concurrency(concurrency)
             .validate()?;
         let semaphore = &self.shared.semaphore;
-        semaphore.reconfigure(|config| config.concurrency = concurrency);
+        semaphore.reconfigure(|config| config.concurrency = concurrency.into());
         self.shared.adaptive.publish(semaphore);
         let scope = self.shared.calls.scope();
         event(scope, "resized", format_args!("concurrency {concurrency}"));

@@ -139,7 +139,7 @@ fn loom_raised_limit_admits_waiting_calls() {
         });
         harness
             .semaphore
-            .reconfigure(|config| config.concurrency = 2);
+            .reconfigure(|config| config.concurrency = 2.into());
         // No permit is released before the other thread has got one.
         other.join().unwrap();
         harness.leave();
@@ -154,7 +154,7 @@ fn loom_lowered_limit_applies_immediately() {
         let others = [spawn(&harness, run_call), spawn(&harness, run_call)];
         harness
             .semaphore
-            .reconfigure(|config| config.concurrency = 1);
+            .reconfigure(|config| config.concurrency = 1.into());
         for other in others {
             other.join().unwrap();
         }

@@ -32,11 +32,11 @@ struct Model {
 
 impl Model {
     fn grant_free_permits(&mut self) {
-        while self.in_flight < self.config.concurrency && !self.waiting.is_empty() {
+        while self.in_flight < *self.config.concurrency && !self.waiting.is_empty() {
             let newest = match self.config.order {
                 Order::Fifo => false,
                 Order::LifoUnderBacklog(share) => {
-                    self.waiting.len() as u64 > share.of(self.config.queue.into())
+                    self.waiting.len() as u64 > share.of(self.config.queue.get().into())
                 }
             };
             let highest = self.waiting.iter().map(|(_, level)| *level).max();
@@ -63,7 +63,7 @@ impl Model {
 
     /// Returns the longest queue that a call of this level may join, and how long it may wait.
     fn limits(&self, level: Priority, now: Instant) -> (usize, Duration) {
-        let queue = self.config.queue as usize;
+        let queue = *self.config.queue as usize;
         let share = if self.config.by_priority {
             level as usize + 1
         } else {
@@ -165,13 +165,13 @@ impl Schedule {
         match self.semaphore.acquire(|| Arrival { now, priority }) {
             AcquireResult::Permit => {
                 assert!(model.waiting.is_empty(), "no call overtakes waiting ones");
-                assert!(model.in_flight < model.config.concurrency);
+                assert!(model.in_flight < *model.config.concurrency);
                 model.in_flight += 1;
                 self.permits += 1;
             }
             AcquireResult::Queued(ticket, settings) => {
                 assert!(
-                    model.in_flight >= model.config.concurrency,
+                    model.in_flight >= *model.config.concurrency,
                     "no permit is free"
                 );
                 assert!(model.waiting.len() < queue);
@@ -185,7 +185,7 @@ impl Schedule {
             }
             AcquireResult::Full { .. } => {
                 assert!(
-                    model.in_flight >= model.config.concurrency,
+                    model.in_flight >= *model.config.concurrency,
                     "no permit is free"
                 );
                 assert!(model.waiting.len() >= queue);

@@ -175,7 +175,7 @@ impl Semaphore {
         let state = self.state.lock();
         BulkheadSnapshot {
             in_flight: self.gate.in_flight(),
-            limit: state.adaptive_limit.unwrap_or(state.config.concurrency),
+            limit: state.adaptive_limit.unwrap_or(*state.config.concurrency),
             waiting: state.waiters.waiting(),
             config: state.config.clone(),
         }

@@ -8,6 +8,7 @@ use tower::{Layer, Service};
 
 use crate::context::{Deadline, Scope, enter_deadline};
 use crate::error::ConfigError;
+use crate::settings::Defaulted;
 use crate::sync::Settings;
 
 /// Sets how long a whole call may take, with all its attempts and waits.
@@ -17,7 +18,7 @@ use crate::sync::Settings;
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct DeadlineConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(crate) total: Duration,
+    pub(crate) total: Defaulted<Duration>,
     #[cfg_attr(
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
@@ -28,7 +29,7 @@ pub struct DeadlineConfig {
 impl Default for DeadlineConfig {
     fn default() -> Self {
         Self {
-            total: Duration::MAX,
+            total: Defaulted::unset(Duration::MAX),
             enabled: true,
         }
     }
@@ -45,7 +46,7 @@ impl DeadlineConfig {
     /// The time that a call has from its start. Default: [`Duration::MAX`], which means no limit.
     /// Range: above zero.
     pub const fn total(mut self, total: Duration) -> Self {
-        self.total = total;
+        self.total = Defaulted::set(total);
         self
     }
 
@@ -62,7 +63,7 @@ impl DeadlineConfig {
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.total.is_zero() {
-            return Err(ConfigError::duration("total", self.total, "above zero"));
+            return Err(ConfigError::duration("total", *self.total, "above zero"));
         }
         Ok(())
     }
@@ -195,8 +196,8 @@ impl<S: Service<Req>, Req> Service<Req> for DeadlineService<S> {
 
     fn call(&mut self, request: Req) -> Self::Future {
         let config = self.settings.get();
-        let deadline = if config.enabled && config.total != Duration::MAX {
-            Deadline::within(config.total)
+        let deadline = if config.enabled && *config.total != Duration::MAX {
+            Deadline::within(*config.total)
         } else {
             Deadline::NEVER
         };

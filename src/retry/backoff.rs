@@ -21,14 +21,14 @@ pub(super) fn draw(
     previous: Duration,
     rng: &Rng,
 ) -> Duration {
-    let max = config.max_delay;
+    let max = *config.max_delay;
     let base = if overload {
         config.base_overload
     } else {
-        config.base_delay
+        *config.base_delay
     };
     let grown = || grow(base, config.factor, retry).min(max);
-    match config.jitter {
+    match *config.jitter {
         Jitter::None => grown(),
         Jitter::Full => rng.duration(Duration::ZERO..=grown()),
         Jitter::Equal => {
@@ -47,10 +47,19 @@ pub(super) fn draw(
 /// Draws the time to add to the wait that the service `asked` for. All callers that it rejected
 /// together were asked to wait for the same time.
 pub(super) fn spread(config: &RetryConfig, asked: Duration, rng: &Rng) -> Duration {
-    match config.jitter {
+    match *config.jitter {
         Jitter::None => Duration::ZERO,
         _ => rng.duration(Duration::ZERO..=asked.min(config.base_overload)),
     }
+}
+
+/// Draws the time until a waiting call checks again whether it can go on, at most `most`.
+///
+/// The range grows with the number of `checks`. After a long wait, the calls of a job therefore
+/// cost little, and return over up to 20 s instead of all at once.
+pub(super) fn until_check(checks: u8, most: Duration, rng: &Rng) -> Duration {
+    let range = Duration::from_millis(250).saturating_mul(checks.clamp(1, 80).into());
+    rng.duration(Duration::ZERO..=range.min(most))
 }
 
 /// Returns `base * factor^exponent`. Saturates like [`nanos`].
@@ -59,7 +68,7 @@ fn grow(base: Duration, factor: u32, exponent: u32) -> Duration {
     Duration::from_nanos(nanos(base).saturating_mul(growth))
 }
 
-fn part(whole: Duration, of: u32) -> Duration {
+pub(super) fn part(whole: Duration, of: u32) -> Duration {
     whole.checked_div(of).unwrap_or(Duration::ZERO)
 }
 

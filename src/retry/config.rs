@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
+use crate::settings::Defaulted;
 
 /// Settings of a [`RetryLayer`](super::RetryLayer): attempts, waits and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,7 +11,7 @@ use crate::error::ConfigError;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct RetryConfig {
-    pub(super) attempts: u32,
+    pub(crate) attempts: Defaulted<u32>,
     #[cfg_attr(
         feature = "serde",
         serde(
@@ -19,7 +20,7 @@ pub struct RetryConfig {
             with = "crate::settings::duration"
         )
     )]
-    pub(super) base_delay: Duration,
+    pub(crate) base_delay: Defaulted<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) base_overload: Duration,
     pub(super) factor: u32,
@@ -31,8 +32,8 @@ pub struct RetryConfig {
             with = "crate::settings::duration"
         )
     )]
-    pub(super) max_delay: Duration,
-    pub(super) jitter: Jitter,
+    pub(crate) max_delay: Defaulted<Duration>,
+    pub(crate) jitter: Defaulted<Jitter>,
     #[cfg_attr(
         feature = "serde",
         serde(
@@ -43,13 +44,17 @@ pub struct RetryConfig {
     )]
     pub(super) max_elapsed: Duration,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) ready_max: Duration,
+    pub(crate) ready_max: Defaulted<Duration>,
     pub(super) nested: Nested,
     #[cfg_attr(
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
-    pub(super) enabled: bool,
+    pub(crate) enabled: bool,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unused"))]
+    pub(crate) max_waiting: Defaulted<u32>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unused"))]
+    pub(crate) resend: Defaulted<Resend>,
 }
 
 /// How a wait is drawn from the exponential backoff `e = min(max_delay, base_delay * factor^n)`,
@@ -90,19 +95,44 @@ pub enum Nested {
     Retry,
 }
 
+/// The failures after which a request is sent again although it is not
+/// [safe](super::Replay::is_safe), such as a POST.
+///
+/// A request that did not run ([`Executed::No`](crate::Executed::No)) is always sent again. A status
+/// is no proof of that: a gateway can pass on the 429 of a later step, after an earlier step ran.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+pub enum Resend {
+    /// [`RateLimited`](Self::RateLimited) in a stack with a quota, otherwise
+    /// [`NotRun`](Self::NotRun).
+    #[default]
+    Auto,
+    /// Only if the request did not run.
+    NotRun,
+    /// Also after a 429, and after a 403 with a wait.
+    RateLimited,
+    /// As [`RateLimited`](Self::RateLimited), also after a 529, and if no connection could be opened. The last includes a
+    /// connection for a redirect.
+    Rejected,
+}
+
 impl Default for RetryConfig {
     fn default() -> Self {
         Self {
-            attempts: 3,
-            base_delay: Duration::from_millis(50),
+            attempts: Defaulted::unset(3),
+            base_delay: Defaulted::unset(Duration::from_millis(50)),
             base_overload: Duration::from_secs(1),
             factor: 2,
-            max_delay: Duration::from_secs(20),
-            jitter: Jitter::Full,
+            max_delay: Defaulted::unset(Duration::from_secs(20)),
+            jitter: Defaulted::unset(Jitter::Full),
             max_elapsed: Duration::MAX,
-            ready_max: Duration::from_millis(100),
+            ready_max: Defaulted::unset(Duration::from_millis(100)),
             nested: Nested::PassThrough,
             enabled: true,
+            max_waiting: Defaulted::unset(0),
+            resend: Defaulted::unset(Resend::Auto),
         }
     }
 }
@@ -118,13 +148,13 @@ impl RetryConfig {
     /// The maximum number of attempts, including the first. 1 disables retries. Default: 3. Range:
     /// at least 1.
     pub const fn attempts(mut self, attempts: u32) -> Self {
-        self.attempts = attempts;
+        self.attempts = Defaulted::set(attempts);
         self
     }
 
     /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
     pub const fn base_delay(mut self, base_delay: Duration) -> Self {
-        self.base_delay = base_delay;
+        self.base_delay = Defaulted::set(base_delay);
         self
     }
 
@@ -146,13 +176,13 @@ impl RetryConfig {
 
     /// The longest wait. A call is not retried if the service asks for a longer one. Default: 20 s.
     pub const fn max_delay(mut self, max_delay: Duration) -> Self {
-        self.max_delay = max_delay;
+        self.max_delay = Defaulted::set(max_delay);
         self
     }
 
     /// How waits are spread. Default: [`Jitter::Full`].
     pub const fn jitter(mut self, jitter: Jitter) -> Self {
-        self.jitter = jitter;
+        self.jitter = Defaulted::set(jitter);
         self
     }
 
@@ -167,7 +197,7 @@ impl RetryConfig {
 
     /// How long the inner service may take to become ready after the wait. Default: 100 ms.
     pub const fn ready_max(mut self, ready_max: Duration) -> Self {
-        self.ready_max = ready_max;
+        self.ready_max = Defaulted::set(ready_max);
         self
     }
 
@@ -175,6 +205,20 @@ impl RetryConfig {
     /// [`Nested::PassThrough`].
     pub const fn nested(mut self, nested: Nested) -> Self {
         self.nested = nested;
+        self
+    }
+
+    /// The maximum number of calls that wait instead of failing, as the calls of a
+    /// [job](super#jobs) do. Default: 0, so every rejection ends its call.
+    pub const fn max_waiting(mut self, calls: u32) -> Self {
+        self.max_waiting = Defaulted::set(calls);
+        self
+    }
+
+    /// The failures after which a request that is not safe is sent again. Default:
+    /// [`Resend::Auto`].
+    pub const fn resend(mut self, resend: Resend) -> Self {
+        self.resend = Defaulted::set(resend);
         self
     }
 
@@ -208,7 +252,7 @@ impl RetryConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if self.attempts == 0 {
+        if *self.attempts == 0 {
             return Err(ConfigError::new("attempts", 0, "at least 1"));
         }
         if self.factor == 0 {

@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use tower::Layer;
 
-use crate::classify::ByError;
+use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::name::Name;
 use crate::rng::Rng;
-use crate::sync::{Lock, Settings, ShardedArc};
+use crate::sync::{Lock, Settings, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope};
 
 use super::counters::RetryCounters;
-use super::{Budget, ByClone, Retry, RetryConfig, RetrySnapshot, WindowedBudget};
+use super::waiters::Waiters;
+use super::{Budget, ByClone, Resend, Retry, RetryConfig, RetrySnapshot, WindowedBudget};
 
 /// Creates [`Retry`] services.
 ///
@@ -25,6 +26,7 @@ use super::{Budget, ByClone, Retry, RetryConfig, RetrySnapshot, WindowedBudget};
 pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     handle: RetryHandle,
     pub(crate) budget: Arc<dyn Budget>,
+    is_budget_set: bool,
     pub(crate) rng: Rng,
     pub(crate) classify: K,
     pub(crate) replay: R,
@@ -39,6 +41,8 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
 pub(super) struct Shared<S> {
     handle: RetryHandle,
     pub(super) budget: Arc<dyn Budget>,
+    /// False for the default budget, which does not limit jobs.
+    pub(super) is_budget_set: bool,
     pub(super) rng: Rng,
     spare: Lock<S>,
 }
@@ -56,6 +60,21 @@ impl<S> Shared<S> {
 
     pub(super) fn counters(&self) -> &RetryCounters {
         &self.handle.state.counters
+    }
+
+    /// Returns true if a request that is not safe is sent again after this failure.
+    pub(super) fn resends(&self, failure: Failure) -> bool {
+        let is_rate_limit = failure.declined() == Some(Declined::RateLimit);
+        match *self.settings().get().resend {
+            Resend::Auto => is_rate_limit && self.handle.state.has_quota.is_on(),
+            Resend::NotRun => false,
+            Resend::RateLimited => is_rate_limit,
+            Resend::Rejected => failure.declined().is_some(),
+        }
+    }
+
+    pub(super) fn waiters(&self) -> &Waiters {
+        &self.handle.state.waiters
     }
 }
 
@@ -77,10 +96,13 @@ impl RetryLayer {
         let state = Arc::new(LayerState {
             settings: Settings::new(config),
             counters: RetryCounters::new(Scope::new("retry", name.into())),
+            waiters: Waiters::new(),
+            has_quota: Switch::new(false),
         });
         Ok(Self {
             handle: RetryHandle { state },
             budget: Arc::new(WindowedBudget::default()),
+            is_budget_set: false,
             rng: Rng::thread(),
             classify: ByError,
             replay: ByClone,
@@ -96,6 +118,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
         RetryLayer {
             handle: self.handle,
             budget: self.budget,
+            is_budget_set: self.is_budget_set,
             rng: self.rng,
             classify,
             replay: self.replay,
@@ -109,6 +132,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
         RetryLayer {
             handle: self.handle,
             budget: self.budget,
+            is_budget_set: self.is_budget_set,
             rng: self.rng,
             classify: self.classify,
             replay,
@@ -123,6 +147,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
         RetryLayer {
             handle: self.handle,
             budget: self.budget,
+            is_budget_set: self.is_budget_set,
             rng: self.rng,
             classify: self.classify,
             replay: self.replay,
@@ -134,6 +159,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
     #[must_use]
     pub fn budget(mut self, budget: impl Budget) -> Self {
         self.budget = Arc::new(budget);
+        self.is_budget_set = true;
         self
     }
 
@@ -158,6 +184,7 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
         let shared = Shared {
             handle: self.handle.clone(),
             budget: Arc::clone(&self.budget),
+            is_budget_set: self.is_budget_set,
             rng: self.rng.clone(),
             spare: Lock::new(inner.clone()),
         };
@@ -181,6 +208,8 @@ pub struct RetryHandle {
 struct LayerState {
     settings: Settings<RetryConfig>,
     counters: RetryCounters,
+    waiters: Waiters,
+    has_quota: Switch,
 }
 
 impl RetryHandle {
@@ -194,8 +223,8 @@ impl RetryHandle {
         (**self.settings().get()).clone()
     }
 
-    /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`. The other
-    /// settings apply to them from their next failure.
+    /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`, and
+    /// whether they belong to a job. The other settings apply to them from their next failure.
     ///
     /// # Errors
     /// If a setting is out of range. The old settings then stay.
@@ -208,6 +237,11 @@ impl RetryHandle {
 
     pub(crate) fn settings(&self) -> &Settings<RetryConfig> {
         &self.state.settings
+    }
+
+    /// Records that the stack of this layer has a quota, for [`Resend::Auto`].
+    pub(crate) fn set_has_quota(&self) {
+        self.state.has_quota.turn(true);
     }
 
     pub(crate) fn preload(&self) {

@@ -5,7 +5,7 @@
 //!
 //! Do **not** use it
 //! - for requests that must not run twice, unless a [`Replay`] rule excludes them,
-//! - to wait until a service comes back: use a queue for that.
+//! - for work that must survive the process: use a queue for that.
 //!
 //! If all clients of a service retry, the service receives the sum of their retries. Keep the
 //! [budget](#budget).
@@ -104,7 +104,29 @@
 //! [`Replay`] copies requests and decides whether a retry is safe. The default, [`ByClone`], clones
 //! every request and treats every retry as safe. **Set your own rule if some requests must not run
 //! twice.** An unsafe request is still retried if it did not run
-//! ([`Executed::No`](crate::Executed::No)). The last attempt is sent without making a copy.
+//! ([`Executed::No`](crate::Executed::No)), and after the failures that [`Resend`] allows. The last
+//! attempt is sent without making a copy, except in a job.
+//!
+//! # Jobs
+//! A rejection, such as that of an open circuit, normally ends a call at once. A loop over many
+//! items would then fail all of them in a moment. With [`max_waiting`](RetryConfig::max_waiting)
+//! above zero, calls wait instead. `Preset::Batch` of a stack sets it.
+//!
+//! | Event | The call |
+//! |---|---|
+//! | a circuit, a bulkhead, a rate limit, a quota or a throttle rejects it | waits for the rejection's `retry_after` and a random time, and tries again. This uses no attempt, and is safe for every request |
+//! | its attempt fails | is retried as usual. The default budget does not apply, because the number of workers limits the load. A [budget that you set](RetryLayer::budget) applies |
+//! | the service asks for a wait | adds its growing backoff to that wait |
+//! | 10 consecutive first attempts have failed, and no attempt has succeeded since | saves its attempts from the second retry on: all waiting calls together send about one attempt in 5 s, until one succeeds |
+//!
+//! - The random time grows with the wait, from 250 ms to 20 s. So the calls return gradually.
+//! - A call never runs more than `attempts` times. An item that always fails ends after them.
+//! - An outage delays attempts for at most `max_delay`. If the service never returns, the items
+//!   then fail at the pace of their backoff and of the circuit's probes.
+//! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a
+//!   circuit that is forced open pauses the job.
+//! - A call ends with its rejection if `max_waiting` calls already wait, or if `retry_after` is
+//!   above `max_delay`.
 //!
 //! # Nested retries
 //! Each attempt runs with its [`Attempt`](crate::Attempt) in the context: its number, the maximum,
@@ -138,6 +160,8 @@
 //! | [`max_elapsed`](RetryConfig::max_elapsed) | no limit | any |
 //! | [`ready_max`](RetryConfig::ready_max) | 100 ms | any |
 //! | [`nested`](RetryConfig::nested) | [`Nested::PassThrough`] | |
+//! | [`max_waiting`](RetryConfig::max_waiting) | 0 | any |
+//! | [`resend`](RetryConfig::resend) | [`Resend::Auto`] | |
 //!
 //! The defaults of `attempts`, `base_delay`, `base_overload` and `max_delay` are those of the AWS
 //! SDKs' standard mode, revision 2.1.
@@ -187,11 +211,14 @@ mod backoff;
 mod config;
 mod counters;
 mod future;
+mod guard;
 mod layer;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 mod policy;
+mod retrier;
 mod service;
+mod waiters;
 
 #[expect(deprecated, reason = "the old name keeps working")]
 pub use crate::budget::ThrottleConfig;
@@ -200,7 +227,7 @@ pub use crate::budget::{
     ThrottleBudgetConfig, TokenBudget, TokenConfig, Unlimited, WindowedBudget, WindowedConfig,
 };
 pub use crate::replay::{ByClone, Replay};
-pub use config::{Jitter, Nested, RetryConfig};
+pub use config::{Jitter, Nested, Resend, RetryConfig};
 pub use counters::{RetrySnapshot, Stop};
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};

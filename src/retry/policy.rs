@@ -9,16 +9,20 @@
 //! - I5: no wait starts that would end at or after the deadline or `max_elapsed`, or that never
 //!   ends. No retry is sent at or after these instants.
 //! - I6: each call records whether an attempt before the last one may have run.
+//! - I7: a rejection that a job waits for uses no attempt. The wait is never zero.
 
 use std::time::Duration;
 
 use crate::classify::{Failure, Pushback};
 use crate::context::{Attempt, Deadline};
-use crate::error::Executed;
+use crate::error::{Executed, Kind, Rejection};
 use crate::rng::Rng;
 use crate::time::{self, Instant};
 
 use super::{RetryConfig, Stop, backoff};
+
+/// The shortest wait after a rejection, so that a call does not spin.
+const SHORTEST_WAIT: Duration = Duration::from_millis(10);
 
 /// The decision after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +55,12 @@ pub(super) struct RetryState {
     /// The last backoff, and the number of backoffs since the service last asked for a wait.
     delay: Duration,
     backoffs: u32,
+    /// Whether the call belongs to a job: `max_waiting` was above zero at its start.
+    pub(super) is_job: bool,
+    /// The number of waits since the last attempt that ran.
+    checks: u8,
+    /// Whether the call counts toward `max_waiting`.
+    pub(super) is_waiting: bool,
 }
 
 /// The wait before a retry.
@@ -69,6 +79,9 @@ impl RetryState {
             may_have_run: false,
             delay: Duration::ZERO,
             backoffs: 0,
+            is_job: false,
+            checks: 0,
+            is_waiting: false,
         }
     }
 
@@ -103,10 +116,48 @@ impl RetryState {
                 self.may_have_run |= failure.was_executed() != Executed::No;
                 self.delay = wait.delay;
                 self.backoffs = wait.backoffs;
+                self.checks = 0;
                 RetryDecision::RetryAt(wait.at)
             }
             Err(stop) => RetryDecision::Stop(stop),
         }
+    }
+
+    /// Decides when a job sends the same attempt again, after a layer rejected it at `now`.
+    pub(super) fn rejected(
+        &mut self,
+        config: &RetryConfig,
+        retry_after: Option<Duration>,
+        now: Instant,
+        rng: &Rng,
+    ) -> Result<Instant, Stop> {
+        let asked = retry_after.unwrap_or_default();
+        if asked > *config.max_delay {
+            return Err(Stop::Pushback);
+        }
+        let least = self.end_of_wait(asked.max(SHORTEST_WAIT), now)?;
+        Ok(self.next_check(least, rng))
+    }
+
+    /// Returns the instant of a waiting call's next check, which is not before `from`.
+    pub(super) fn next_check(&mut self, from: Instant, rng: &Rng) -> Instant {
+        self.checks = self.checks.saturating_add(1);
+        let wait = backoff::until_check(self.checks, self.spare_time(from), rng);
+        time::after(from, wait).unwrap_or(from)
+    }
+
+    /// Returns the instant until which an outage delays the next attempt.
+    pub(super) fn delayed_until(&self, longest: Duration, now: Instant, rng: &Rng) -> Instant {
+        let delay = rng.duration(Duration::ZERO..=longest.min(self.spare_time(now)));
+        time::after(now, delay).unwrap_or(now)
+    }
+
+    /// Returns half of the time that is left at `from`. The other half is kept for the attempt.
+    fn spare_time(&self, from: Instant) -> Duration {
+        let end = time::sooner(self.deadline.instant(), self.gives_up_at);
+        end.map_or(Duration::MAX, |end| {
+            backoff::part(end.saturating_duration_since(from), 2)
+        })
     }
 
     fn check_retryable(&self, failure: Failure, safety: ReplaySafety) -> Result<(), Stop> {
@@ -129,17 +180,23 @@ impl RetryState {
         rng: &Rng,
     ) -> Result<Wait, Stop> {
         if let Pushback::After(asked) = failure.requested_pushback() {
-            if asked > config.max_delay {
+            if asked > *config.max_delay {
                 return Err(Stop::Pushback);
             }
             let least = self.end_of_wait(asked, now)?;
-            let spread = backoff::spread(config, asked, rng);
+            // The workers of a job compete for what the service allows, so their spread must grow.
+            let (spread, backoffs) = if self.is_job {
+                let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
+                (spread, self.backoffs.saturating_add(1))
+            } else {
+                (backoff::spread(config, asked, rng), 0)
+            };
             let at = self.end_of_wait(asked.saturating_add(spread), now);
             return Ok(Wait {
                 // If the spread would miss the deadline, retry as early as the service allows.
                 at: at.unwrap_or(least),
                 delay: Duration::ZERO,
-                backoffs: 0,
+                backoffs,
             });
         }
         let is_overload = failure.is_overload();
@@ -180,6 +237,20 @@ impl RetryState {
         let limit = time::sooner(self.deadline.instant(), self.gives_up_at);
         time::sooner(time::after(now, ready_max), limit)
     }
+}
+
+/// Returns true if the request did not run, and the layer that rejected it may admit it later.
+pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
+    let passes = matches!(
+        rejection.kind(),
+        Kind::CircuitOpen
+            | Kind::BulkheadFull
+            | Kind::QueueTimeout
+            | Kind::RateLimited
+            | Kind::QuotaExhausted
+            | Kind::Throttled
+    );
+    passes && rejection.executed() == Executed::No
 }
 
 #[cfg(test)]

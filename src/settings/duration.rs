@@ -1,5 +1,6 @@
 //! Durations: `"250ms"`, `"1m 30s"`, `"never"`.
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::time::Duration;
 
@@ -9,7 +10,11 @@ use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
 
 const NEVER: &str = "never";
 
-pub(crate) fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn serialize<S: Serializer>(
+    duration: &impl Borrow<Duration>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    let duration: &Duration = duration.borrow();
     if !to.is_human_readable() {
         duration.serialize(to)
     } else if *duration == Duration::MAX {
@@ -19,11 +24,13 @@ pub(crate) fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::
     }
 }
 
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<Duration>>(
+    from: D,
+) -> Result<T, D::Error> {
     if from.is_human_readable() {
-        from.deserialize_any(Text)
+        from.deserialize_any(Text).map(T::from)
     } else {
-        Duration::deserialize(from)
+        Duration::deserialize(from).map(T::from)
     }
 }
 

@@ -2,11 +2,18 @@
 //!
 //! Formats that are not for people keep serde's own forms, which are shorter.
 
+mod defaulted;
+#[cfg(feature = "serde")]
 pub(crate) mod duration;
+#[cfg(feature = "serde")]
 pub(crate) mod off;
+#[cfg(feature = "serde")]
 pub(crate) mod ratio;
 
+pub(crate) use defaulted::Defaulted;
+
 /// Leaves a switch that is on out of files, so that earlier releases can read them.
+#[cfg(feature = "serde")]
 #[expect(
     clippy::trivially_copy_pass_by_ref,
     reason = "serde passes a reference"
@@ -15,5 +22,5 @@ pub(crate) const fn is_true(switch: &bool) -> bool {
     *switch
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "serde"))]
 mod tests;

@@ -6,8 +6,8 @@ use tower::util::BoxCloneSyncService;
 use crate::error::ConfigError;
 use crate::name::Name;
 
-use super::handle::missing;
-use super::{Part, PartConfig, Registry, StackHandle};
+use super::handle::{Sources, missing};
+use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
 /// Puts layers together in the documented order; created by the functions of
 /// [`Stack`](super::Stack).
@@ -19,14 +19,20 @@ pub struct StackBuilder<L> {
     name: Name,
     layers: L,
     parts: Vec<Part>,
+    pub(super) sources: Sources,
     /// The first setting that was out of range.
     wrong: Result<(), ConfigError>,
     registry: Option<Registry>,
 }
 
 impl<L> StackBuilder<L> {
-    pub(super) const fn new(name: Name, layers: L, parts: Vec<Part>) -> Self {
+    pub(super) fn new(name: Name, layers: L, parts: Vec<Part>) -> Self {
+        let sources = Sources {
+            is_client: parts.iter().any(|part| matches!(part, Part::Retry(_))),
+            ..Sources::default()
+        };
         Self {
+            sources,
             name,
             layers,
             parts,
@@ -51,7 +57,7 @@ impl<L> StackBuilder<L> {
 
     /// Changes the settings of one part.
     pub(super) fn set(mut self, config: impl Into<PartConfig>) -> Self {
-        let config = config.into();
+        let config = defaults::alone(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
             Some(part) => part.reconfigure(config),
@@ -67,6 +73,7 @@ impl<L> StackBuilder<L> {
             name: self.name,
             layers: change(self.layers),
             parts: self.parts,
+            sources: self.sources,
             wrong: self.wrong,
             registry: self.registry,
         }
@@ -85,11 +92,18 @@ impl<L> StackBuilder<L> {
     /// Checks all settings together and returns the layer.
     ///
     /// # Errors
-    /// If a setting is out of range, or if two parts contradict each other.
+    /// If a setting is out of range, or if two settings that are set contradict each other.
     pub fn build(self) -> Result<StackLayer<L>, ConfigError> {
         self.wrong?;
+        let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
+        for part in self.parts.iter().filter(|_| has_quota) {
+            if let Part::Retry(retry) = part {
+                retry.set_has_quota();
+            }
+        }
         let handle = StackHandle::new(self.name, self.parts);
-        handle.check(&[])?;
+        *handle.sources.lock() = self.sources;
+        handle.reconfigure([])?;
         if let Some(registry) = self.registry {
             registry.join(&handle);
         }

@@ -127,7 +127,8 @@ impl StackBuilder<PlainClient> {
 
 /// Settings, in any order. They do not change the order of the layers.
 impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
-    /// Sets the limit of one attempt, until the head of its response. Default: 30 s.
+    /// Sets the limit of one attempt, until the head of its response. Default: 30 s, or the
+    /// [deadline](Self::deadline) if that is shorter.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
     }
@@ -142,12 +143,13 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         self.set(config.into())
     }
 
-    /// Sets how many calls may be in flight.
+    /// Sets how many calls may be in flight. Default: 10,000.
     pub fn bulkhead(self, config: impl Into<BulkheadConfig>) -> Self {
         self.set(config.into())
     }
 
-    /// Sets the time limits of response bodies.
+    /// Sets the time limits of response bodies. Default: 30 s for the first frame and for each
+    /// pause, or the [timeout](Self::timeout) if that is longer.
     pub fn body_timeout(self, config: impl Into<BodyTimeoutConfig>) -> Self {
         self.set(config.into())
     }
@@ -214,6 +216,8 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
 
     /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
     /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
+    ///
+    /// The stack then also sends a POST again after a 429. [`RetryConfig::resend`] turns that off.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn quota<E, U, P, X>(
         self,

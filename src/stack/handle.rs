@@ -2,14 +2,14 @@
 
 use std::fmt::Debug;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::name::Name;
 use crate::sync::Lock;
 
+use super::changes::{Changes, of_kind};
 use super::part::WeakPart;
-use super::{Part, PartConfig};
+use super::{Part, PartConfig, Preset, defaults};
 
 /// Reads and changes the settings of a whole stack while it runs.
 ///
@@ -18,14 +18,33 @@ use super::{Part, PartConfig};
 pub struct StackHandle {
     name: Name,
     parts: Vec<Part>,
-    keys: Option<Arc<dyn Instances>>,
+    pub(super) keys: Option<Arc<dyn Instances>>,
+    /// Locked while the settings change.
+    pub(super) sources: Arc<Lock<Sources>>,
+}
+
+/// The sources of a stack's settings, beside the settings that its parts have now.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sources {
+    pub(super) is_client: bool,
+    pub(super) code_preset: Option<Preset>,
+    pub(super) file_preset: Option<Preset>,
     /// The code's settings of the parts that a settings file has changed. `None` before any file.
-    pub(super) before_file: Arc<Lock<Option<Vec<PartConfig>>>>,
+    pub(super) before_file: Option<Vec<PartConfig>>,
+}
+
+impl Sources {
+    fn preset(&self) -> Option<Preset> {
+        self.file_preset.or(self.code_preset)
+    }
 }
 
 /// The stacks that a [`PerKeyLayer`](super::PerKeyLayer) has made.
 pub(super) trait Instances: Debug + Send + Sync {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)>;
+
+    /// Locked while the settings change, and while a key is added.
+    fn changes(&self) -> &Lock<Changes>;
 }
 
 impl StackHandle {
@@ -34,11 +53,13 @@ impl StackHandle {
             name,
             parts,
             keys: None,
-            before_file: Arc::default(),
+            sources: Arc::default(),
         }
     }
 
-    pub(super) fn keyed(mut self, keys: Arc<dyn Instances>) -> Self {
+    /// Returns the handle of all keys. `self` is the stack of the keys without room.
+    pub(super) fn keyed(mut self, name: Name, keys: Arc<dyn Instances>) -> Self {
+        self.name = name;
         self.keys = Some(keys);
         self
     }
@@ -62,8 +83,11 @@ impl StackHandle {
         self.keys.as_ref().map_or_else(Vec::new, |keys| keys.all())
     }
 
-    /// Replaces the settings of these parts, and of no others. Calls in flight continue, and no
-    /// state is reset.
+    /// Replaces the settings of these parts. Calls in flight continue, and no state is reset.
+    ///
+    /// Settings that are not set [follow](super#defaults) the preset and the new settings, also in
+    /// other parts. The keys of a [`PerKeyLayer`](super::PerKeyLayer) keep their own settings of
+    /// all other parts.
     ///
     /// # Errors
     /// If a part is missing in the stack, if a setting is out of range, or if two parts contradict
@@ -73,57 +97,65 @@ impl StackHandle {
         configs: impl IntoIterator<Item = PartConfig>,
     ) -> Result<(), ConfigError> {
         let configs: Vec<_> = configs.into_iter().collect();
-        self.check(&configs)?;
-        self.apply(&configs);
+        let mut changes = self.keys.as_ref().map(|keys| keys.changes().lock());
+        let sources = self.sources.lock();
+        self.check(&configs, &sources)?;
+        self.store(self.resolve(&configs, &sources));
+        drop(sources);
+        if let Some(changes) = &mut changes {
+            changes.record_handle(&configs);
+        }
+        for (_, stack) in self.keys() {
+            stack.apply(&configs);
+            stack.share_settings(self);
+        }
         Ok(())
     }
 
     /// Checks new settings together with those that stay.
-    pub(super) fn check(&self, configs: &[PartConfig]) -> Result<(), ConfigError> {
+    pub(super) fn check(
+        &self,
+        configs: &[PartConfig],
+        sources: &Sources,
+    ) -> Result<(), ConfigError> {
         for config in configs {
-            config.validate()?;
+            defaults::alone(config.clone()).validate()?;
             if !self.parts.iter().any(|part| part.kind() == config.kind()) {
                 return Err(missing(config.kind()));
             }
             self.parts.iter().try_for_each(|part| part.check(config))?;
         }
-        let stays = |old: &PartConfig| configs.iter().all(|new| new.kind() != old.kind());
-        let unchanged = self.parts.iter().map(Part::config).filter(stays);
-        check_together(configs.iter().cloned().chain(unchanged))
+        defaults::check_together(&self.resolve(configs, sources))
     }
 
-    /// Applies settings that were checked.
+    /// Applies settings that are in range.
     pub(super) fn apply(&self, configs: &[PartConfig]) {
-        for part in &self.parts {
-            let new = configs.iter().find(|config| config.kind() == part.kind());
-            if let Some(new) = new.filter(|new| **new != part.config()) {
-                let result = part.reconfigure(new.clone());
+        if !configs.is_empty() {
+            let sources = self.sources.lock();
+            self.store(self.resolve(configs, &sources));
+        }
+    }
+
+    /// Returns the settings that each part has after this change.
+    fn resolve(&self, configs: &[PartConfig], sources: &Sources) -> Vec<PartConfig> {
+        let config =
+            |part: &Part| of_kind(configs, part.kind()).map_or_else(|| part.config(), Clone::clone);
+        let mut all: Vec<_> = self.parts.iter().map(config).collect();
+        defaults::follow(&mut all, sources.preset(), sources.is_client);
+        all
+    }
+
+    fn store(&self, all: Vec<PartConfig>) {
+        for (part, new) in self.parts.iter().zip(all) {
+            if !new.is_same(&part.config()) {
+                let result = part.reconfigure(new);
                 debug_assert_eq!(result, Ok(()), "the settings were checked");
             }
         }
-        // Last: a key that is added now has copied the settings above.
-        for (_, stack) in self.keys() {
-            stack.apply(configs);
-            stack.share_settings(self);
-        }
     }
 
-    /// Applies the settings of another stack with the same parts. Repeats if they changed
-    /// meanwhile, because the change may have reached this stack before the copy did.
-    pub(super) fn copy_settings(&self, from: &Self) {
-        let settings = || from.parts.iter().map(Part::config).collect::<Vec<_>>();
-        let mut copied = settings();
-        loop {
-            self.apply(&copied);
-            let current = settings();
-            if current == copied {
-                return self.share_settings(from);
-            }
-            copied = current;
-        }
-    }
-
-    fn share_settings(&self, other: &Self) {
+    /// Keeps one copy of the settings that this stack and `other` have in common.
+    pub(super) fn share_settings(&self, other: &Self) {
         for (part, other) in self.parts.iter().zip(&other.parts) {
             part.share_settings(other);
         }
@@ -134,7 +166,7 @@ impl StackHandle {
             name: self.name.clone(),
             parts: self.parts.iter().map(Part::downgrade).collect(),
             keys: self.keys.as_ref().map(Arc::downgrade),
-            before_file: Arc::clone(&self.before_file),
+            sources: Arc::clone(&self.sources),
         }
     }
 }
@@ -145,7 +177,7 @@ pub(super) struct WeakStack {
     name: Name,
     parts: Vec<WeakPart>,
     keys: Option<Weak<dyn Instances>>,
-    before_file: Arc<Lock<Option<Vec<PartConfig>>>>,
+    sources: Arc<Lock<Sources>>,
 }
 
 impl WeakStack {
@@ -156,7 +188,7 @@ impl WeakStack {
             name: self.name.clone(),
             parts,
             keys: self.keys.as_ref().and_then(Weak::upgrade),
-            before_file: Arc::clone(&self.before_file),
+            sources: Arc::clone(&self.sources),
         })
     }
 }
@@ -164,27 +196,4 @@ impl WeakStack {
 /// The error for settings of a part that a stack does not have.
 pub(super) fn missing(kind: &'static str) -> ConfigError {
     ConfigError::new("settings", kind, "for a part of this stack")
-}
-
-/// Finds settings that are in range but contradict each other.
-fn check_together(configs: impl Iterator<Item = PartConfig>) -> Result<(), ConfigError> {
-    let (mut limit, mut total, mut lease) = (Duration::MAX, Duration::MAX, Duration::MAX);
-    for config in configs {
-        match config {
-            PartConfig::Timeout(timeout) if timeout.enabled => limit = timeout.limit,
-            PartConfig::Deadline(deadline) if deadline.enabled => total = deadline.total,
-            PartConfig::Breaker(breaker) if breaker.enabled => lease = breaker.probe_lease,
-            _ => {}
-        }
-    }
-    let allowed = if limit == Duration::MAX {
-        return Ok(());
-    } else if limit > total {
-        "at most `deadline.total`, or an attempt could outlast the whole call"
-    } else if limit > lease {
-        "at most `breaker.probe_lease`, or a slow probe could never close the circuit"
-    } else {
-        return Ok(());
-    };
-    Err(ConfigError::duration("limit", limit, allowed).of("timeout"))
 }

@@ -73,8 +73,21 @@
 //! A [`Preset`] has settings for a common kind of calls. A server can also have a
 //! [`rate`](ServerBuilder::rate) limit, outside of the bulkhead.
 //!
-//! [`StackBuilder::build`] checks all settings together. It also rejects those that contradict each
-//! other, such as an attempt that may outlast the whole call.
+//! # Defaults
+//! A setting that you do not set follows those that you set: in the code, through the handle, or in
+//! a file. So any single setting builds. On a [`Preset`], the preset's values are the defaults.
+//!
+//! | Setting that is not set | Value |
+//! |---|---|
+//! | `timeout.limit` | its default, but at most `deadline.total`, and at most a `breaker.probe_lease` that you set |
+//! | `deadline.total` of a preset | the preset's, but at least a `timeout.limit` that you set |
+//! | `breaker.probe_lease`, `body_timeout.first`, `body_timeout.idle` | 30 s, but at least `timeout.limit`, unless attempts have no limit |
+//! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
+//! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
+//!
+//! [`StackBuilder::build`] rejects two settings that you set and that contradict each other, such
+//! as an attempt that may outlast the whole call. The handle of a single layer changes only that
+//! layer.
 //!
 //! # One stack for each host
 //! A client that calls many hosts needs one circuit for each, or one failing host would cut off
@@ -107,7 +120,9 @@
 #[cfg(not(all(feature = "idempotency", feature = "coordination")))]
 mod absent;
 mod builder;
+mod changes;
 mod client;
+mod defaults;
 #[cfg(feature = "stack-file")]
 mod file;
 #[cfg(feature = "tonic")]

@@ -169,10 +169,13 @@ impl Part {
 
     /// Keeps one copy of the settings that each call reads, if those of `other` are equal.
     pub(super) fn share_settings(&self, other: &Self) {
+        let is_same = || self.config().is_same(&other.config());
         match (self, other) {
-            (Self::Timeout(a), Self::Timeout(b)) => a.settings().share(b.settings()),
-            (Self::Retry(a), Self::Retry(b)) => a.settings().share(b.settings()),
-            (Self::BodyTimeout(a), Self::BodyTimeout(b)) => a.settings().share(b.settings()),
+            (Self::Timeout(a), Self::Timeout(b)) if is_same() => a.settings().share(b.settings()),
+            (Self::Retry(a), Self::Retry(b)) if is_same() => a.settings().share(b.settings()),
+            (Self::BodyTimeout(a), Self::BodyTimeout(b)) if is_same() => {
+                a.settings().share(b.settings());
+            }
             _ => {}
         }
     }

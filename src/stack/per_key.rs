@@ -22,6 +22,7 @@ use crate::sync::Lock;
 use crate::telemetry::{Counter, Scope};
 use crate::time::Instant;
 
+use super::changes::Changes;
 use super::handle::Instances;
 use super::{Part, Registry, StackHandle, StackLayer};
 
@@ -65,6 +66,8 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 
 /// Gives each key a stack of its own, with one circuit, one bulkhead and one retry budget.
 ///
+/// - Each key has the settings that `make` gives it. A settings file changes the settings that it
+///   names, and the [handle](Self::handle) replaces the parts that it gets, for all keys.
 /// - At most `capacity` keys have a stack. All further keys share one more, and
 ///   `mainstay_keys_without_room_total` counts their calls.
 /// - A stack that was not used for a minute makes room for a new key, if its circuit is closed and
@@ -95,6 +98,7 @@ struct Family<L> {
     name: Name,
     make: Box<dyn Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync>,
     stacks: Keyed<Instance<L>>,
+    changes: Lock<Changes>,
     without_room: Counter,
 }
 
@@ -147,6 +151,7 @@ impl<K, L> PerKeyLayer<K, L> {
             without_room: scope.counter("mainstay_keys_without_room_total"),
             make: Box::new(make),
             stacks: Keyed::new(capacity, Instance::new(shared)),
+            changes: Lock::default(),
             name,
         };
         Ok(Self {
@@ -167,29 +172,28 @@ impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
     /// Returns a handle that reads and changes the settings of all keys, including new ones.
     pub fn handle(&self) -> StackHandle {
         let shared = self.family.stacks.shared().layer.handle();
-        let parts = shared.parts().to_vec();
-        StackHandle::new(self.family.name.clone(), parts).keyed(Arc::clone(&self.family) as _)
+        let name = self.family.name.clone();
+        shared.clone().keyed(name, Arc::clone(&self.family) as _)
     }
 }
 
 impl<L> Family<L> {
     fn stack(&self, key: &str) -> Arc<Instance<L>> {
-        let mut is_new = false;
-        let stack = self.stacks.get(key, || {
-            is_new = true;
-            let name = Name::from(key).in_family(self.name.label());
-            (self.make)(name).ok().map(Instance::new)
-        });
         let shared = self.stacks.shared();
-        let Some(stack) = stack else {
+        // Locked until a new key is listed, so that it gets each change exactly once.
+        let mut changes = None;
+        let stack = self.stacks.get(key, || {
+            let name = Name::from(key).in_family(self.name.label());
+            let layer = (self.make)(name).ok()?;
+            changes.insert(self.changes.lock()).replay(layer.handle());
+            layer.handle().share_settings(shared.layer.handle());
+            Some(Instance::new(layer))
+        });
+        drop(changes);
+        stack.unwrap_or_else(|| {
             self.without_room.increment(1);
-            return Arc::clone(shared);
-        };
-        if is_new {
-            // After it was listed, so that it misses no change of the settings.
-            stack.layer.handle().copy_settings(shared.layer.handle());
-        }
-        stack
+            Arc::clone(shared)
+        })
     }
 }
 
@@ -250,6 +254,10 @@ impl<L: Send + Sync> Instances for Family<L> {
         let all = self.stacks.all().into_iter();
         all.map(|(key, stack)| (key, stack.layer.handle().clone()))
             .collect()
+    }
+
+    fn changes(&self) -> &Lock<Changes> {
+        &self.changes
     }
 }
 

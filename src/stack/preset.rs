@@ -5,19 +5,20 @@ use std::time::Duration;
 use crate::breaker::BreakerConfig;
 use crate::deadline::{DeadlineConfig, DeadlineLayer};
 use crate::name::Name;
-use crate::retry::RetryConfig;
+use crate::retry::{Jitter, Resend, RetryConfig};
 use crate::timeout::TimeoutConfig;
 
 use super::{HttpClient, Outer, PartConfig, Stack, StackBuilder};
 
-/// Settings of a client for a common kind of call. All settings that the table does not name keep
-/// their defaults.
+/// Settings of a client for a common kind of call. A preset changes defaults: a setting that you
+/// set replaces that one setting, and the others [follow](super#defaults) it.
 ///
 /// | Preset | `deadline.total` | `timeout.limit` | `retry.attempts` | Source of the values |
 /// |---|---|---|---|---|
 /// | [`Interactive`](Self::Interactive) | 10 s | 3 s | 3 | After 10 s a person turns to something else (J. Nielsen, *Usability Engineering*, 1993). Three attempts fit into that time. |
 /// | [`Critical`](Self::Critical) | 30 s | 10 s | 4 | The standard handler of `Microsoft.Extensions.Http.Resilience` |
-/// | [`Batch`](Self::Batch) | none | 60 s | 8 | No caller waits, so a call can outlast a restart of the service: seven waits of up to 20 s. |
+/// | [`Batch`](Self::Batch) | none | 60 s | 8 | The seven waits start at 500 ms and take at least 30 s together, so even a single call outlasts a restart. |
+/// | [`LanguageModel`](Self::LanguageModel) | none | 10 min | 4 | The limit is the default of OpenAI's Python client. |
 ///
 /// ```
 /// use mainstay::stack::{Preset, Stack};
@@ -36,26 +37,51 @@ pub enum Preset {
     /// The call must succeed if the service can do it at all, and its caller can wait a little:
     /// payments.
     Critical,
-    /// Work in the background.
+    /// A job that works through many items in the background. Its calls wait instead of failing:
+    /// for a permit, a circuit, a quota, a `Retry-After` of up to an hour, and the end of an
+    /// outage. See [jobs](crate::retry#jobs).
+    ///
+    /// Only a [deadline](super::ClientBuilder::deadline) limits the whole wait of a call. Up to
+    /// 100,000 calls wait.
     Batch,
+    /// Calls to a language model, which can take minutes. The head of the response, the first token
+    /// and each pause in a stream may take 10 min.
+    ///
+    /// A POST is sent again after a 429, after a 529, and if no connection could be opened
+    /// ([`Resend::Rejected`]). A `Retry-After` may ask for up to a minute. For a job with many
+    /// prompts, also set [`max_waiting`](RetryConfig::max_waiting).
+    LanguageModel,
 }
 
 impl Preset {
     /// Returns the settings that differ from the defaults.
     pub fn configs(self) -> Vec<PartConfig> {
         let seconds = Duration::from_secs;
-        let (total, limit, attempts) = match self {
-            Self::Interactive => (seconds(10), seconds(3), 3),
-            Self::Critical => (seconds(30), seconds(10), 4),
-            Self::Batch => (Duration::MAX, seconds(60), 8),
+        let attempts = RetryConfig::from;
+        let (total, limit, retry) = match self {
+            Self::Interactive => (seconds(10), seconds(3), attempts(3)),
+            Self::Critical => (seconds(30), seconds(10), attempts(4)),
+            Self::Batch => {
+                let retry = attempts(8)
+                    .max_waiting(100_000)
+                    .base_delay(Duration::from_millis(500))
+                    .jitter(Jitter::Equal)
+                    .max_delay(seconds(3600))
+                    .ready_max(seconds(60));
+                (Duration::MAX, seconds(60), retry)
+            }
+            Self::LanguageModel => {
+                let retry = attempts(4).resend(Resend::Rejected).max_delay(seconds(60));
+                (Duration::MAX, seconds(600), retry)
+            }
         };
-        let breaker = BreakerConfig::default();
-        let lease = breaker.probe_lease.max(limit);
+        let mut breaker = BreakerConfig::default();
+        breaker.probe_lease.follow(|lease| lease.max(limit));
         vec![
             DeadlineConfig::from(total).into(),
             TimeoutConfig::from(limit).into(),
-            RetryConfig::default().attempts(attempts).into(),
-            breaker.probe_lease(lease).into(),
+            retry.into(),
+            breaker.into(),
         ]
     }
 }
@@ -66,7 +92,8 @@ impl Stack {
         preset: Preset,
         name: impl Into<Name>,
     ) -> StackBuilder<HttpClient<Outer<DeadlineLayer>>> {
-        let client = Self::client(name).deadline(DeadlineConfig::default());
-        preset.configs().into_iter().fold(client, StackBuilder::set)
+        let mut client = Self::client(name).deadline(DeadlineConfig::default());
+        client.sources.code_preset = Some(preset);
+        client
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
+use crate::settings::Defaulted;
 
 /// Sets how long a call may take.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,7 +12,7 @@ use crate::error::ConfigError;
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct TimeoutConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(crate) limit: Duration,
+    pub(crate) limit: Defaulted<Duration>,
     #[cfg_attr(
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
@@ -22,7 +23,7 @@ pub struct TimeoutConfig {
 impl Default for TimeoutConfig {
     fn default() -> Self {
         Self {
-            limit: Duration::from_secs(30),
+            limit: Defaulted::unset(Duration::from_secs(30)),
             enabled: true,
         }
     }
@@ -39,7 +40,7 @@ impl TimeoutConfig {
     /// The maximum duration of a call, measured from the first poll that is pending. Default: 30 s.
     /// Range: above zero. [`Duration::MAX`] means no limit.
     pub const fn limit(mut self, limit: Duration) -> Self {
-        self.limit = limit;
+        self.limit = Defaulted::set(limit);
         self
     }
 
@@ -56,7 +57,7 @@ impl TimeoutConfig {
     /// Returns an error if a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.limit.is_zero() {
-            return Err(ConfigError::duration("limit", self.limit, "above zero"));
+            return Err(ConfigError::duration("limit", *self.limit, "above zero"));
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ impl Shared {
     /// Returns whether the layer is on, and its limit.
     pub(super) fn settings(&self) -> (bool, Duration) {
         let settings = self.settings.get();
-        (settings.enabled, settings.limit)
+        (settings.enabled, *settings.limit)
     }
 }
 

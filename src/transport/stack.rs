@@ -7,7 +7,7 @@ use std::io;
 use tower::BoxError;
 use tower::load_shed::error::Overloaded;
 
-use crate::classify::{self, Failure, Outcome};
+use crate::classify::{self, Declined, Failure, Outcome};
 use crate::error::{Error, Executed, StackError};
 
 use super::{clients, outcome};
@@ -31,7 +31,15 @@ pub(crate) fn of_error<E: StackError + 'static>(error: &E) -> Outcome {
 /// Adjusts the outcome of the last request to a call of several requests: the earlier requests ran.
 fn of_last_request(outcome: Outcome) -> Outcome {
     match outcome {
-        Outcome::Failure(failure) => Outcome::Failure(failure.with_executed(Executed::Unknown)),
+        Outcome::Failure(failure) => {
+            let declined =
+                (failure.was_executed() == Executed::No).then_some(Declined::NoConnection);
+            Outcome::Failure(
+                failure
+                    .with_executed(Executed::Unknown)
+                    .with_declined(declined),
+            )
+        }
         other => other,
     }
 }

@@ -10,7 +10,6 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{Registry, Stack};
-use mainstay::timeout::TimeoutConfig;
 use mainstay::{Attempt, Kind, Rejection, StackError};
 use serde_json::json;
 use tower::{BoxError, ServiceExt};
@@ -84,7 +83,8 @@ fn wrong_setting_is_named_with_its_part() {
     let error = zero.unwrap_err().to_string();
     assert_eq!(error, "timeout.limit is 0ns, but must be above zero");
 
-    let late = Stack::client("payments").deadline(SECOND).build();
+    let late = Stack::client("payments").deadline(SECOND);
+    let late = late.timeout(30 * SECOND).build();
     let error = late.unwrap_err().to_string();
     assert!(
         error.starts_with("timeout.limit is 30s, but must be at most `deadline.total`"),
@@ -94,7 +94,7 @@ fn wrong_setting_is_named_with_its_part() {
     let lease = BreakerConfig::default().probe_lease(SECOND);
     let short = Stack::client("payments")
         .breaker(lease)
-        .timeout(TimeoutConfig::default())
+        .timeout(30 * SECOND)
         .build();
     let error = short.unwrap_err().to_string();
     assert!(error.contains("`breaker.probe_lease`"), "{error}");

@@ -145,7 +145,7 @@ fn former_names_of_settings_work() {
         settings("breaker"),
         BreakerConfig::default().min_calls(4).into()
     );
-    let bulkhead = BulkheadConfig::default().max_wait(5 * SECOND);
+    let bulkhead = BulkheadConfig::from(10_000).max_wait(5 * SECOND);
     assert_eq!(settings("bulkhead"), bulkhead.into());
 }
 

@@ -11,6 +11,7 @@ use crate::file::Folder;
 fn registry() -> (Registry, [StackHandle; 2]) {
     let registry = Registry::new();
     let payments = Stack::client("payments").deadline(Duration::MAX);
+    let payments = payments.timeout(Duration::from_secs(30));
     let payments = payments.registry(&registry).build().unwrap();
     let orders = Stack::server("orders").registry(&registry).build().unwrap();
     let stacks = [payments.handle().clone(), orders.handle().clone()];
@@ -61,7 +62,8 @@ fn unknown_names_are_compared_with_known_ones() {
         ),
         (
             "[payments]\npreset = 'fast'",
-            ":2:10: payments.preset is 'fast', but must be one of `interactive`, `critical`, `batch`",
+            ":2:10: payments.preset is 'fast', but must be one of `interactive`, `critical`, \
+             `batch`, `language_model`",
         ),
         (
             "[payments]\nretry.jitter = 'ful'",

@@ -75,9 +75,11 @@ fn released_file_applies_all_of_its_settings() {
     registry.load(folder.write(text)).unwrap();
     let file: Value = toml::from_str(text).unwrap();
     let mut compared = 0;
-    for stack in &stacks {
-        for (kind, written) in file[stack.name().to_string()].as_object().unwrap() {
-            let part = stack.parts().iter().find(|part| part.kind() == kind);
+    for (stack, parts) in file.as_object().unwrap() {
+        let named = stacks.iter().filter(|each| **each.name() == **stack);
+        for (kind, written) in parts.as_object().unwrap() {
+            let mut all = named.clone().flat_map(StackHandle::parts);
+            let part = all.find(|part| part.kind() == kind);
             let applied = json!(part.expect(kind).config());
             let read = json!(PartConfig::deserialize(json!({ kind: written })).unwrap());
             for name in written.as_object().unwrap().keys() {

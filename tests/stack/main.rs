@@ -1,12 +1,16 @@
 //! Stacks from the builder, the registry and per-key stacks, and their settings from a file.
 
 mod builder;
+mod defaults;
 mod file;
 mod file_errors;
 mod file_reloads;
 mod file_sample;
 mod file_watch;
+mod jobs;
 mod layers;
 mod per_key;
+mod per_key_settings;
 mod registry;
+mod resend;
 mod subsets;

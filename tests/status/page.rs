@@ -25,7 +25,7 @@ async fn page_and_json_show_stacks_with_their_settings() {
     for text in [
         "payments",
         "circuit",
-        "0 of 1000",
+        "0 of 10000",
         "timeout.limit = &quot;30s&quot;",
         "retry.max_delay = &quot;20s&quot;",
     ] {
@@ -36,7 +36,7 @@ async fn page_and_json_show_stacks_with_their_settings() {
     let parts = state["stacks"][0]["parts"].as_array().unwrap();
     let part = |kind: &str| parts.iter().find(|part| part["kind"] == kind).unwrap();
     assert_eq!(part("breaker")["state"], "closed");
-    assert_eq!(part("bulkhead")["limit"], 1000);
+    assert_eq!(part("bulkhead")["limit"], 10_000);
     assert_eq!(part("retry")["retries"], 0);
     assert_eq!(part("timeout")["settings"]["limit"], "30s");
     assert_eq!(part("breaker")["settings"]["min_calls"], 20);

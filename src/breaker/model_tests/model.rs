@@ -178,7 +178,7 @@ impl Model {
             if half_open.taken(now) >= half_open.allowed {
                 return None;
             }
-            let ends = later(now, self.config.probe_lease);
+            let ends = later(now, *self.config.probe_lease);
             half_open
                 .live
                 .push((id, later(now, half_open.hang_after), ends));

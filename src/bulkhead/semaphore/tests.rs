@@ -63,14 +63,14 @@ fn no_permit_is_granted_above_a_lowered_limit_i1() {
     for _ in 0..3 {
         assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
     }
-    semaphore.reconfigure(|config| config.concurrency = 1);
+    semaphore.reconfigure(|config| config.concurrency = 1.into());
     let (first, second) = (queued(&semaphore), queued(&semaphore));
     semaphore.release();
     semaphore.release();
     assert!(!is_granted(&semaphore, &first), "one is in flight, of one");
     semaphore.release();
     assert!(is_granted(&semaphore, &first) && !is_granted(&semaphore, &second));
-    semaphore.reconfigure(|config| config.concurrency = u32::MAX);
+    semaphore.reconfigure(|config| config.concurrency = u32::MAX.into());
     assert!(is_granted(&semaphore, &second), "raised");
 }
 
@@ -83,7 +83,7 @@ fn shorter_queue_keeps_its_calls_but_takes_no_more_i4() {
         matches!(semaphore.acquire(arrival), AcquireResult::Full { .. }),
         "one above the limit"
     );
-    semaphore.reconfigure(|config| config.queue = 1);
+    semaphore.reconfigure(|config| config.queue = 1.into());
     semaphore.leave(first);
     assert!(
         matches!(semaphore.acquire(arrival), AcquireResult::Full { .. }),
@@ -106,7 +106,7 @@ impl Wake for ReentrantWaker {
 
 impl Drop for ReentrantWaker {
     fn drop(&mut self) {
-        self.0.reconfigure(|config| config.queue = 7);
+        self.0.reconfigure(|config| config.queue = 7.into());
     }
 }
 
@@ -124,10 +124,10 @@ fn wakers_may_reenter_and_panic_i5() {
             "the first is dropped"
         );
     }
-    semaphore.reconfigure(|config| config.concurrency = 4);
+    semaphore.reconfigure(|config| config.concurrency = 4.into());
     assert!(is_granted(&semaphore, &first) && is_granted(&semaphore, &second));
     assert_eq!(
-        semaphore.snapshot().config.queue,
+        *semaphore.snapshot().config.queue,
         7,
         "changed when the waker was dropped"
     );
@@ -135,7 +135,7 @@ fn wakers_may_reenter_and_panic_i5() {
     for _ in 0..4 {
         semaphore.release();
     }
-    semaphore.reconfigure(|config| config.concurrency = 1);
+    semaphore.reconfigure(|config| config.concurrency = 1.into());
     assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
     let third = queued(&semaphore);
     assert!(!semaphore.take_grant(&third, &reentrant_waker()));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::context::Deadline;
 use crate::error::ConfigError;
+use crate::settings::Defaulted;
 
 /// The time limits of a response body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,9 +13,9 @@ use crate::error::ConfigError;
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct BodyTimeoutConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) first: Duration,
+    pub(crate) first: Defaulted<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) idle: Duration,
+    pub(crate) idle: Defaulted<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) total: Duration,
     #[cfg_attr(
@@ -27,8 +28,8 @@ pub struct BodyTimeoutConfig {
 impl Default for BodyTimeoutConfig {
     fn default() -> Self {
         Self {
-            first: Duration::from_secs(30),
-            idle: Duration::from_secs(30),
+            first: Defaulted::unset(Duration::from_secs(30)),
+            idle: Defaulted::unset(Duration::from_secs(30)),
             total: Duration::MAX,
             enabled: true,
         }
@@ -46,14 +47,14 @@ impl BodyTimeoutConfig {
     /// The maximum time from the response head to the first frame. Default: 30 s. Range: above
     /// zero; [`Duration::MAX`] means no limit.
     pub const fn first(mut self, first: Duration) -> Self {
-        self.first = first;
+        self.first = Defaulted::set(first);
         self
     }
 
     /// The maximum time that a reader waits for each frame after the first. Time without a waiting
     /// reader does not count. Default: 30 s. Range: above zero; [`Duration::MAX`] means no limit.
     pub const fn idle(mut self, idle: Duration) -> Self {
-        self.idle = idle;
+        self.idle = Defaulted::set(idle);
         self
     }
 
@@ -77,8 +78,8 @@ impl BodyTimeoutConfig {
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         for (field, value) in [
-            ("first", self.first),
-            ("idle", self.idle),
+            ("first", *self.first),
+            ("idle", *self.idle),
             ("total", self.total),
         ] {
             if value.is_zero() {
@@ -94,8 +95,8 @@ impl BodyTimeoutConfig {
     pub(super) fn limits(&self, deadline: Deadline) -> BodyLimits {
         if self.enabled {
             BodyLimits {
-                first: self.first,
-                idle: self.idle,
+                first: *self.first,
+                idle: *self.idle,
                 total: self.total,
                 deadline,
             }

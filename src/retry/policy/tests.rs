@@ -136,7 +136,7 @@ fn request_without_copy_is_not_retried() {
 fn pushback_wait_is_kept_with_bounded_spread_i4() {
     let now = time::now();
     let config = RetryConfig::default(); // with jitter
-    for wait in [Duration::ZERO, Duration::from_nanos(1), config.max_delay] {
+    for wait in [Duration::ZERO, Duration::from_nanos(1), *config.max_delay] {
         let failure = Failure::transient().with_pushback(Pushback::After(wait));
         let next = state(2).fail(&config, failure, ReplaySafety::Safe, now, &Rng::thread());
         let RetryDecision::RetryAt(at) = next else {
@@ -144,7 +144,7 @@ fn pushback_wait_is_kept_with_bounded_spread_i4() {
         };
         assert!((wait..=wait + wait.min(SECOND)).contains(&(at - now)));
     }
-    for wait in [config.max_delay + Duration::from_nanos(1), Duration::MAX] {
+    for wait in [*config.max_delay + Duration::from_nanos(1), Duration::MAX] {
         let failure = Failure::transient().with_pushback(Pushback::After(wait));
         assert_eq!(
             once(failure, ReplaySafety::Safe),

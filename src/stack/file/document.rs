@@ -21,7 +21,7 @@ pub(super) type Value<'a> = Spanned<DeValue<'a>>;
 /// The settings of stacks as a TOML document, with the place of each key and value.
 #[derive(Debug)]
 pub(super) struct Document<'a> {
-    text: &'a str,
+    pub(super) text: &'a str,
     /// One table for each stack.
     pub(super) stacks: DeTable<'a>,
 }
@@ -66,10 +66,13 @@ impl<'a> Document<'a> {
             }
         }
         let is_in_file = |name: &str| keys.keys().any(|key| present(key.get_ref()) == name);
+        // These stay unset, so that they follow the settings of the file.
+        let unset = base.unset();
         let text = written(base);
-        let base_keys = base_keys(&text)
-            .into_iter()
-            .filter(|(key, _)| !is_in_file(present(key.get_ref())));
+        let base_keys = base_keys(&text).into_iter().filter(|(key, _)| {
+            let name = present(key.get_ref());
+            !is_in_file(name) && !unset.contains(&name)
+        });
         let keys = base_keys.chain(keys.clone()).collect();
         let keys = Spanned::new(part.span(), DeValue::Table(keys));
         let kind = Spanned::new(part.span(), base.kind().into());

@@ -10,7 +10,7 @@ use crate::stack::{Registry, StackHandle};
 use crate::telemetry::{Scope, event};
 
 use super::document::Document;
-use super::plan::{Change, plan};
+use super::plan::plan;
 use super::text;
 use super::{FileWatch, SettingsError};
 
@@ -23,8 +23,9 @@ impl Registry {
     /// the file to editors.
     ///
     /// - **A setting that the file leaves out has its value from the code.** When a setting is
-    ///   removed from the file, that value returns. Parts that the file does not mention are not
-    ///   changed.
+    ///   removed from the file, that value returns. For a [`PerKeyLayer`](crate::stack::PerKeyLayer),
+    ///   each key has its own value. Settings that are set nowhere
+    ///   [follow](crate::stack#defaults) those of the file.
     /// - `preset` replaces the settings of the parts that the [`Preset`](crate::stack::Preset)
     ///   names. It skips parts that the stack does not have.
     /// - The whole file is checked before anything changes. Then the settings change in place:
@@ -117,18 +118,20 @@ impl Registry {
 
     /// Returns true if these contents were the last ones, and no stack was built since.
     pub(super) fn has_seen(&self, contents: &Contents) -> bool {
-        let is_new = |stack: &StackHandle| stack.before_file.lock().is_none();
+        let is_new = |stack: &StackHandle| stack.sources.lock().before_file.is_none();
         self.file.lock().as_ref() == Some(contents) && !self.stacks().iter().any(is_new)
     }
 
     fn change(&self, text: Result<String, SettingsError>) -> Result<(), SettingsError> {
         let stacks = self.stacks();
         for stack in &stacks {
-            stack.before_file.lock().get_or_insert_default();
+            stack.sources.lock().before_file.get_or_insert_default();
         }
         let text = text?;
-        let changes = plan(&Document::parse(&text)?, stacks)?;
-        changes.into_iter().for_each(Change::apply);
+        let document = Document::parse(&text)?;
+        for change in plan(&document, stacks)? {
+            change.apply(&document);
+        }
         Ok(())
     }
 }

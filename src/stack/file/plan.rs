@@ -1,6 +1,9 @@
 //! Decides which settings each stack gets, and changes none before all are checked.
 
-use crate::stack::{Part, PartConfig, Preset, StackHandle};
+use crate::name::Name;
+use crate::stack::changes::{ApplyFile, of_kind};
+use crate::stack::handle::Sources;
+use crate::stack::{Part, PartConfig, Preset, StackHandle, defaults};
 
 use super::SettingsError;
 use super::document::{Document, Value};
@@ -13,9 +16,12 @@ const PRESET: &str = "preset";
 pub(super) struct Change {
     stack: StackHandle,
     configs: Vec<PartConfig>,
-    /// The code's settings of the parts that the document mentions.
-    before_file: Vec<PartConfig>,
+    sources: Sources,
+    /// The parts that the document's table was put over, each with the result.
+    merged: Vec<Merged>,
 }
+
+type Merged = (PartConfig, PartConfig);
 
 /// Plans the changes of all stacks.
 ///
@@ -26,7 +32,12 @@ pub(super) fn plan(
     stacks: Vec<StackHandle>,
 ) -> Result<Vec<Change>, SettingsError> {
     check_names(document, &stacks)?;
-    let changes = stacks.into_iter().map(|stack| Change::new(document, stack));
+    let changes = stacks.into_iter().map(|stack| {
+        let change = Change::new(document, stack.name(), &stack, &[])?;
+        let checked = stack.check(&change.configs, &change.sources);
+        checked.map_err(|error| document.out_of_range(stack.name(), &error))?;
+        Ok(change)
+    });
     changes.collect()
 }
 
@@ -51,49 +62,121 @@ fn check_names(document: &Document<'_>, stacks: &[StackHandle]) -> Result<(), Se
 }
 
 impl Change {
-    fn new(document: &Document<'_>, stack: StackHandle) -> Result<Self, SettingsError> {
-        let section = document.stacks.get(&**stack.name());
+    /// Puts the table called `name` over the code's settings of `stack`. `known` has results of
+    /// the same table, so that most keys need no parsing.
+    fn new(
+        document: &Document<'_>,
+        name: &str,
+        stack: &StackHandle,
+        known: &[Merged],
+    ) -> Result<Self, SettingsError> {
+        let section = document.stacks.get(name);
         let key = |name: &str| section.and_then(|section| section.get_ref().get(name));
-        let preset = key(PRESET)
+        let mut sources = stack.sources.lock().clone();
+        sources.file_preset = key(PRESET)
             .map(|preset| document.preset(preset))
             .transpose()?;
-        let preset = preset.map_or_else(Vec::new, Preset::configs);
-        let old = stack.before_file.lock().clone().unwrap_or_default();
+        let preset = sources.file_preset.map_or_else(Vec::new, Preset::configs);
+        let old = sources.before_file.take().unwrap_or_default();
 
-        let (mut configs, mut before_file) = (Vec::new(), Vec::new());
+        let (mut configs, mut before_file, mut merged) = (Vec::new(), Vec::new(), Vec::new());
         for part in stack.parts() {
             let keys: Option<&Value<'_>> = key(part.kind());
             let preset = of_kind(&preset, part.kind());
             let code = of_kind(&old, part.kind());
             if keys.is_some() || preset.is_some() {
                 let code = code.cloned().unwrap_or_else(|| part.config());
-                let base = preset.unwrap_or(&code);
-                configs.push(match keys {
-                    Some(keys) => document.over(base, keys)?,
-                    None => base.clone(),
-                });
+                let base = preset.map_or_else(|| code.clone(), PartConfig::cleared);
+                let config = match (keys, known.iter().find(|(each, _)| each.is_same(&base))) {
+                    (None, _) => base.clone(),
+                    (Some(_), Some((_, config))) => config.clone(),
+                    (Some(keys), None) => document.over(&base, keys)?,
+                };
+                configs.push(config.clone());
+                merged.push((base, config));
                 before_file.push(code);
             } else {
                 // The document no longer mentions this part, or never did.
                 configs.extend(code.cloned());
             }
         }
-        let checked = stack.check(&configs);
-        checked.map_err(|error| document.out_of_range(stack.name(), &error))?;
+        sources.before_file = Some(before_file);
         Ok(Self {
-            stack,
+            stack: stack.clone(),
             configs,
-            before_file,
+            sources,
+            merged,
         })
     }
 
-    /// Changes the stack in place.
-    pub(super) fn apply(self) {
-        *self.stack.before_file.lock() = Some(self.before_file);
+    /// Changes the stack in place, and the stacks of its keys.
+    pub(super) fn apply(self, document: &Document<'_>) {
+        let Some(keys) = self.stack.keys.clone() else {
+            return self.store();
+        };
+        let mut changes = keys.changes().lock();
+        let shared = self.stack.clone();
+        let for_keys = ForKeys {
+            name: shared.name().clone(),
+            shared: self.merged.clone(),
+        };
+        // All are planned before any is stored, because keys can share a layer, such as a quota.
+        let stacks = shared.keys();
+        let planned = stacks
+            .iter()
+            .filter_map(|(_, key)| for_keys.plan(document, key));
+        planned
+            .collect::<Vec<_>>()
+            .into_iter()
+            .for_each(Self::store);
+        let last_file = shared.sources.lock().before_file.clone();
+        self.store();
+        for (_, key) in &stacks {
+            key.share_settings(&shared);
+        }
+        let is_named = document.stacks.contains_key(&*for_keys.name);
+        let file = is_named.then(|| for_keys.later(document.text.to_owned()));
+        changes.record_file(file, &last_file.unwrap_or_default());
+    }
+
+    fn store(self) {
+        *self.stack.sources.lock() = self.sources;
         self.stack.apply(&self.configs);
     }
 }
 
-fn of_kind<'a>(configs: &'a [PartConfig], kind: &str) -> Option<&'a PartConfig> {
-    configs.iter().find(|config| config.kind() == kind)
+/// Applies a file that was checked to the keys of a `PerKeyLayer`.
+///
+/// No key can reject the file, because the result would depend on which keys are in use.
+struct ForKeys {
+    name: Name,
+    /// The results for the keys without room. A key gets them for a part in which its own
+    /// settings and those of the file are out of range together.
+    shared: Vec<Merged>,
+}
+
+impl ForKeys {
+    fn plan(&self, document: &Document<'_>, key: &StackHandle) -> Option<Change> {
+        let mut change = Change::new(document, &self.name, key, &self.shared).ok()?;
+        let in_range = |config: PartConfig| match defaults::alone(config.clone()).validate() {
+            Ok(()) => Some(config),
+            Err(_) => {
+                let mut shared = self.shared.iter().map(|(_, shared)| shared);
+                shared
+                    .find(|shared| shared.kind() == config.kind())
+                    .cloned()
+            }
+        };
+        change.configs = change.configs.into_iter().filter_map(in_range).collect();
+        Some(change)
+    }
+
+    fn later(self, text: String) -> ApplyFile {
+        Box::new(move |key| {
+            let document = Document::parse(&text).ok();
+            if let Some(change) = document.and_then(|document| self.plan(&document, key)) {
+                change.store();
+            }
+        })
+    }
 }

@@ -1,0 +1,118 @@
+//! A setting that records whether the user has set it.
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::ops::Deref;
+
+/// A setting whose default can depend on a preset and on the other settings of a stack.
+///
+/// It compares, prints and serializes as its value. A value that is deserialized counts as set.
+#[derive(Clone, Copy)]
+pub(crate) struct Defaulted<T> {
+    value: T,
+    /// The default before it followed other settings. `None` if the user has set the value.
+    default: Option<T>,
+}
+
+impl<T: Copy> Defaulted<T> {
+    pub(crate) const fn unset(default: T) -> Self {
+        Self {
+            value: default,
+            default: Some(default),
+        }
+    }
+
+    pub(crate) const fn set(value: T) -> Self {
+        Self {
+            value,
+            default: None,
+        }
+    }
+
+    pub(crate) const fn get(&self) -> T {
+        self.value
+    }
+
+    pub(crate) const fn is_set(&self) -> bool {
+        self.default.is_none()
+    }
+
+    /// Returns true if the defaults are equal too, which `==` ignores.
+    pub(crate) fn is_same(&self, other: &Self) -> bool
+    where
+        T: PartialEq,
+    {
+        self == other && self.default == other.default
+    }
+
+    /// Takes the value that a preset has set as the default.
+    pub(crate) const fn inherit(&mut self, preset: &Self) {
+        if !self.is_set() && preset.is_set() {
+            *self = Self::unset(preset.value);
+        }
+    }
+
+    /// Computes the value from the default, unless the user has set it.
+    pub(crate) fn follow(&mut self, rule: impl FnOnce(T) -> T) {
+        if let Some(default) = self.default {
+            self.value = rule(default);
+        }
+    }
+}
+
+impl<T: Copy> From<T> for Defaulted<T> {
+    fn from(value: T) -> Self {
+        Self::set(value)
+    }
+}
+
+impl<T> Deref for Defaulted<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> Borrow<T> for Defaulted<T> {
+    fn borrow(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T: PartialEq> PartialEq for Defaulted<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
+    }
+}
+
+impl<T: Eq> Eq for Defaulted<T> {}
+
+impl<T: fmt::Debug> fmt::Debug for Defaulted<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<T: Copy + Default + PartialEq> Defaulted<T> {
+    /// Leaves a newer setting that is not in use out of files, so that earlier releases can read
+    /// them.
+    pub(crate) fn is_unused(&self) -> bool {
+        !self.is_set() && self.value == T::default()
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<T: serde::Serialize> serde::Serialize for Defaulted<T> {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.value.serialize(to)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de, T: Copy + serde::Deserialize<'de>> serde::Deserialize<'de> for Defaulted<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        T::deserialize(from).map(Self::set)
+    }
+}

@@ -1,0 +1,174 @@
+//! Settings that the user has not set follow the preset and the settings that are set.
+
+use std::time::Duration;
+
+use crate::error::ConfigError;
+use crate::settings::Defaulted;
+
+use super::{PartConfig, Preset};
+
+/// The longest wait of a job for a permit. The retry layer then queues the call again.
+const JOB_WAIT: Duration = Duration::from_secs(3600);
+
+/// The calls in flight of a client. It only guards memory: a client that does not know the capacity
+/// of the service must not reject a burst.
+const CLIENT_CONCURRENCY: u32 = 10_000;
+
+/// Lists the settings that are [`Defaulted`].
+macro_rules! defaulted {
+    ($($kind:ident: $($field:ident),+;)*) => {
+        impl PartConfig {
+            /// Returns the names of the settings that can follow others, and are not set.
+            #[cfg(feature = "stack-file")]
+            pub(super) fn unset(&self) -> Vec<&'static str> {
+                let all = match self {
+                    $(Self::$kind(own) => vec![$((stringify!($field), own.$field.is_set())),+],)*
+                    _ => Vec::new(),
+                };
+                all.into_iter().filter_map(|(name, is_set)| (!is_set).then_some(name)).collect()
+            }
+
+            /// Returns the default settings of a part that a preset can name.
+            #[cfg(feature = "stack-file")]
+            pub(super) fn cleared(&self) -> Self {
+                match self {
+                    $(Self::$kind(_) => Self::$kind(Default::default()),)*
+                    other => other.clone(),
+                }
+            }
+
+            /// Returns true if the values are equal, and would follow others in the same way.
+            pub(super) fn is_same(&self, other: &Self) -> bool {
+                self == other && match (self, other) {
+                    $((Self::$kind(a), Self::$kind(b)) => $(a.$field.is_same(&b.$field))&&+,)*
+                    _ => true,
+                }
+            }
+
+            fn inherit(&mut self, preset: &Self) {
+                match (self, preset) {
+                    $((Self::$kind(own), Self::$kind(preset)) => {
+                        $(own.$field.inherit(&preset.$field);)+
+                    })*
+                    _ => {}
+                }
+            }
+        }
+    };
+}
+
+defaulted! {
+    Timeout: limit;
+    Deadline: total;
+    BodyTimeout: first, idle;
+    Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend;
+    Breaker: probe_lease;
+    Bulkhead: concurrency, queue, max_wait;
+}
+
+/// Computes the unset settings of one part, without regard to other parts.
+pub(super) fn alone(mut config: PartConfig) -> PartConfig {
+    follow(std::slice::from_mut(&mut config), None, false);
+    config
+}
+
+/// Computes the unset settings of all parts of a stack.
+pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_client: bool) {
+    for preset in preset.map_or_else(Vec::new, Preset::configs) {
+        configs.iter_mut().for_each(|own| own.inherit(&preset));
+    }
+    // Each step reads the result of the step before it.
+    let set_limit = Leading::of(configs).set_limit();
+    for config in &mut *configs {
+        if let PartConfig::Deadline(deadline) = config {
+            deadline.total.follow(|total| total.max(set_limit));
+        }
+    }
+    let Leading { total, lease, .. } = Leading::of(configs);
+    for config in &mut *configs {
+        if let PartConfig::Timeout(timeout) = config {
+            timeout.limit.follow(|limit| limit.min(total).min(lease));
+        }
+    }
+    let leading = Leading::of(configs);
+    let at_least_limit = |default: Duration| default.max(leading.limit());
+    let is_job = leading.max_waiting > 0;
+    for config in configs {
+        match config {
+            PartConfig::Breaker(breaker) => breaker.probe_lease.follow(at_least_limit),
+            PartConfig::BodyTimeout(body) => {
+                body.first.follow(at_least_limit);
+                body.idle.follow(at_least_limit);
+            }
+            PartConfig::Bulkhead(bulkhead) => {
+                let is_guard = is_client && !bulkhead.adaptive;
+                let concurrency = &mut bulkhead.concurrency;
+                concurrency.follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
+                bulkhead.queue.follow(|own| own.max(leading.max_waiting));
+                let max_wait = &mut bulkhead.max_wait;
+                max_wait.follow(|own| if is_job { JOB_WAIT } else { own });
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Finds settings that the user has set, and that contradict each other.
+pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> {
+    let leading = Leading::of(configs);
+    let limit = leading.set_limit();
+    let allowed = if limit > leading.total {
+        "at most `deadline.total`, or an attempt could outlast the whole call"
+    } else if limit > leading.lease {
+        "at most `breaker.probe_lease`, or a slow probe could never close the circuit"
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::duration("limit", limit, allowed).of("timeout"))
+}
+
+/// The settings on which others depend. Parts that are off do not count.
+struct Leading {
+    /// `None` if attempts have no limit.
+    timeout: Option<Defaulted<Duration>>,
+    total: Duration,
+    /// [`Duration::MAX`] unless the user has set it.
+    lease: Duration,
+    max_waiting: u32,
+}
+
+impl Leading {
+    fn of(configs: &[PartConfig]) -> Self {
+        let mut leading = Self {
+            timeout: None,
+            total: Duration::MAX,
+            lease: Duration::MAX,
+            max_waiting: 0,
+        };
+        for config in configs {
+            match config {
+                PartConfig::Timeout(own) if own.enabled && *own.limit != Duration::MAX => {
+                    leading.timeout = Some(own.limit);
+                }
+                PartConfig::Deadline(own) if own.enabled => leading.total = *own.total,
+                PartConfig::Breaker(own) if own.enabled && own.probe_lease.is_set() => {
+                    leading.lease = *own.probe_lease
+                }
+                PartConfig::Retry(own) if own.enabled => leading.max_waiting = *own.max_waiting,
+                _ => {}
+            }
+        }
+        leading
+    }
+
+    /// Returns the limit of an attempt, or zero if there is none.
+    fn limit(&self) -> Duration {
+        self.timeout.map_or(Duration::ZERO, |limit| *limit)
+    }
+
+    /// Returns the limit of an attempt, or zero if the user has set none.
+    fn set_limit(&self) -> Duration {
+        let set = self.timeout.filter(Defaulted::is_set);
+        set.map_or(Duration::ZERO, |limit| *limit)
+    }
+}

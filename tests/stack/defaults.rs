@@ -1,0 +1,187 @@
+//! Settings that are not set follow those that are.
+
+use std::time::Duration;
+
+use mainstay::breaker::BreakerConfig;
+use mainstay::bulkhead::BulkheadConfig;
+use mainstay::deadline::DeadlineConfig;
+use mainstay::http::BodyTimeoutConfig;
+use mainstay::retry::RetryConfig;
+use mainstay::stack::{PartConfig, Preset, Registry, Stack, StackHandle};
+use mainstay::timeout::TimeoutConfig;
+use serde_json::{Value, json};
+
+use crate::file::settings;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a setting as a file has it. `path` is like `timeout.limit`.
+pub(crate) fn value(stack: &StackHandle, path: &str) -> Value {
+    let (kind, name) = path.split_once('.').unwrap();
+    serde_json::to_value(settings(stack, kind)).unwrap()[kind][name].clone()
+}
+
+fn times(stack: &StackHandle) -> Value {
+    let paths = ["deadline.total", "timeout.limit", "breaker.probe_lease"];
+    let paths = paths
+        .into_iter()
+        .chain(["body_timeout.first", "body_timeout.idle"]);
+    paths.map(|path| value(stack, path)).collect()
+}
+
+fn client(preset: Option<Preset>) -> mainstay::stack::StackBuilder<Layers> {
+    match preset {
+        Some(preset) => Stack::preset(preset, "a"),
+        None => Stack::client("a").deadline(DeadlineConfig::default()),
+    }
+}
+
+type Layers =
+    mainstay::stack::HttpClient<mainstay::stack::Outer<mainstay::deadline::DeadlineLayer>>;
+
+#[test]
+fn one_time_gives_the_same_in_code_by_handle_and_by_file() {
+    use Preset::{Batch, Interactive, LanguageModel};
+    for (preset, part, seconds, expected) in [
+        (None, "timeout", 120, ["never", "2m", "2m", "2m", "2m"]),
+        (None, "timeout", 1, ["never", "1s", "30s", "30s", "30s"]),
+        (None, "deadline", 5, ["5s", "5s", "30s", "30s", "30s"]),
+        (None, "deadline", 120, ["2m", "30s", "30s", "30s", "30s"]),
+        (
+            Some(Batch),
+            "timeout",
+            300,
+            ["never", "5m", "5m", "5m", "5m"],
+        ),
+        (
+            Some(Batch),
+            "timeout",
+            30,
+            ["never", "30s", "30s", "30s", "30s"],
+        ),
+        (
+            Some(Interactive),
+            "timeout",
+            20,
+            ["20s", "20s", "30s", "30s", "30s"],
+        ),
+        (
+            Some(Interactive),
+            "deadline",
+            2,
+            ["2s", "2s", "30s", "30s", "30s"],
+        ),
+        (
+            Some(LanguageModel),
+            "deadline",
+            120,
+            ["2m", "2m", "2m", "2m", "2m"],
+        ),
+    ] {
+        let (time, expected) = (seconds * SECOND, json!(expected));
+        let (code, config, name): (_, PartConfig, _) = match part {
+            "timeout" => (
+                client(preset).timeout(time),
+                TimeoutConfig::from(time).into(),
+                "limit",
+            ),
+            _ => (
+                client(preset).deadline(time),
+                DeadlineConfig::from(time).into(),
+                "total",
+            ),
+        };
+        assert_eq!(times(code.build().unwrap().handle()), expected);
+
+        let stack = client(preset).build().unwrap();
+        stack.handle().reconfigure([config]).unwrap();
+        assert_eq!(times(stack.handle()), expected);
+
+        let registry = Registry::new();
+        let stack = client(preset).registry(&registry).build().unwrap();
+        let before = times(stack.handle());
+        // The other keys make sure that a part which the file mentions still follows.
+        let on = json!({ "enabled": true });
+        let mut file = json!({ "timeout": on, "deadline": on, "breaker": on, "body_timeout": on });
+        file[part][name] = json!(format!("{seconds}s"));
+        registry.apply(json!({ "a": file })).unwrap();
+        assert_eq!(times(stack.handle()), expected);
+        registry.apply(json!({})).unwrap();
+        assert_eq!(times(stack.handle()), before);
+    }
+}
+
+#[test]
+fn setting_that_is_set_does_not_follow() {
+    let body = BodyTimeoutConfig::default().idle(30 * SECOND);
+    let stack = client(None).body_timeout(body).timeout(60 * SECOND);
+    let stack = stack.build().unwrap();
+    assert_eq!(
+        times(stack.handle()),
+        json!(["never", "1m", "1m", "1m", "30s"])
+    );
+}
+
+#[test]
+fn timeout_follows_a_shorter_lease() {
+    let lease = BreakerConfig::default().probe_lease(5 * SECOND);
+    let stack = client(None).breaker(lease).build().unwrap();
+    assert_eq!(
+        times(stack.handle()),
+        json!(["never", "5s", "5s", "30s", "30s"])
+    );
+}
+
+#[test]
+fn only_a_fixed_limit_of_a_client_has_room_for_bursts() {
+    let limit = |stack: &StackHandle| value(stack, "bulkhead.concurrency");
+    let client = |config| Stack::plain_client("a").bulkhead(config).build().unwrap();
+    let default = BulkheadConfig::default;
+    assert_eq!(limit(client(default().queue(5)).handle()), 10_000);
+    assert_eq!(limit(client(default().concurrency(1000)).handle()), 1000);
+    assert_eq!(limit(client(default().adaptive(true)).handle()), 1000);
+    assert_eq!(limit(Stack::server("a").build().unwrap().handle()), 1000);
+}
+
+#[test]
+fn setting_on_a_preset_changes_only_itself() {
+    let plain = client(Some(Preset::Batch)).build().unwrap();
+    let PartConfig::Retry(retry) = settings(plain.handle(), "retry") else {
+        unreachable!()
+    };
+    // 3 and 0 are also the defaults of the layers.
+    let stack = client(Some(Preset::Batch))
+        .retry(RetryConfig::default().attempts(3))
+        .breaker(BreakerConfig::default().min_calls(50))
+        .bulkhead(BulkheadConfig::default().queue(0));
+    let stack = stack.build().unwrap();
+    let stack = stack.handle();
+    assert_eq!(settings(stack, "retry"), retry.clone().attempts(3).into());
+    assert_eq!(value(stack, "bulkhead.queue"), 0);
+    assert_eq!(times(stack), times(plain.handle()));
+
+    stack
+        .reconfigure([RetryConfig::default().factor(3).into()])
+        .unwrap();
+    assert_eq!(settings(stack, "retry"), retry.factor(3).into());
+}
+
+#[test]
+fn settings_that_were_read_and_written_back_still_follow() {
+    let stack = client(None).timeout(60 * SECOND).build().unwrap();
+    let stack = stack.handle();
+    stack.reconfigure([settings(stack, "breaker")]).unwrap();
+    stack
+        .reconfigure([TimeoutConfig::from(120 * SECOND).into()])
+        .unwrap();
+    assert_eq!(value(stack, "breaker.probe_lease"), "2m");
+}
+
+#[test]
+fn timeout_follows_over_the_preset_of_a_file() {
+    let registry = Registry::new();
+    let stack = client(None).registry(&registry).build().unwrap();
+    let file = json!({ "a": { "preset": "interactive", "timeout": { "limit": "1m" } } });
+    registry.apply(file).unwrap();
+    assert_eq!(times(stack.handle()), json!(["1m", "1m", "1m", "1m", "1m"]));
+}
