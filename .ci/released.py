@@ -112,7 +112,7 @@ def targets(taken: list[str], package: str) -> list[str]:
 def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
     """Builds in the copy. Returns the tests and examples."""
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
-    apart = f"profile.dev.package.mainstay.codegen-units={3 + COMMITS.index(commit)}"
+    apart = f"profile.dev.package.mainstay.codegen-units={2 + COMMITS.index(commit)}"
     command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
     environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0"}
     built = subprocess.run(command, cwd=copy, env=environment, stdout=subprocess.PIPE, text=True, check=False)
