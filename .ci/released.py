@@ -197,7 +197,9 @@ def check(commit: str) -> None:
     check_kept(commit)
     copy, taken = take_out(commit)
     flags = targets(taken, r"(?:stores/\w+/)?")
-    cargo(commit, copy, "check", "--workspace", "--all-features", "--bins", *flags)
+    # The programs in stores/examples include files of examples/, so both must be of one commit.
+    bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
+    cargo(commit, copy, "check", "--workspace", "--all-features", *bins, *flags)
     print(f"{len(flags)} test binaries and examples of {commit} compile")
 
 
