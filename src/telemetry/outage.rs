@@ -102,10 +102,14 @@ pub(crate) struct Causes<'a>(pub(crate) &'a (dyn StdError + 'static));
 
 impl fmt::Display for Causes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        let sources = successors(self.0.source(), |&error| error.source());
-        sources
-            .take(DEPTH)
-            .try_for_each(|source| write!(f, ": {source}"))
+        let mut line = self.0.to_string();
+        for source in successors(self.0.source(), |&error| error.source()).take(DEPTH) {
+            // Some errors already display their source.
+            let text = source.to_string();
+            if !line.ends_with(&text) {
+                line = format!("{line}: {text}");
+            }
+        }
+        f.write_str(&line)
     }
 }

@@ -152,3 +152,14 @@ async fn outage_logs_one_warning_for_each_cause() {
     app.call(with_key("next", "")).await.unwrap();
     assert_eq!(logged(Level::WARN).len(), 3, "a new outage");
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_renewal_logs_its_cause() {
+    let events = Events::capture();
+    let app = App::new(config(), [Act::RespondAfter(SECOND * 11)]);
+    app.node.next(Op::Renew, Fault::Error);
+    app.call(pay()).await.unwrap();
+    let lines = events.lines();
+    assert_eq!(lines[0].level, Level::WARN);
+    assert!(lines[0].fields.ends_with("the store is unavailable"));
+}

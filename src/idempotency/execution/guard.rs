@@ -173,7 +173,7 @@ impl<T: Store> Drop for ClaimGuard<T> {
     }
 }
 
-/// The cause of a rejection whose claim was not sent.
+/// The reason why a claim was not sent.
 #[derive(Debug)]
 struct Backlog;
 

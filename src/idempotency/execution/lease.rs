@@ -154,7 +154,9 @@ impl<T: Store> Heartbeat<'_, T> {
                         _ => config.store_timeout,
                     };
                     let renewing = || self.sent.shared.store.renew(&self.sent.claim);
-                    match call_store_once(timeout, renewing).await {
+                    let response = call_store_once(timeout, renewing).await;
+                    self.sent.shared.observe(&response);
+                    match response {
                         Ok(Fenced::Applied) => {
                             lease.renewed(sent_at);
                             self.execution.set_lease_end(lease.ends);
