@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::keyed::{AtRest, Keyed};
-use crate::sync::Lock;
+use crate::sync::{Lock, Switch};
 use crate::telemetry::Counter;
 use crate::time::{self, Instant};
 
-use super::RateKey;
 use super::policy::{Admission, Arrivals, Limits, Payment};
+use super::{Meter, RateKey};
 
 /// The buckets of all keys of a layer.
 #[derive(Debug)]
@@ -27,6 +27,8 @@ pub(super) struct Bucket {
     /// The clock of the arrival times.
     start: Instant,
     arrivals: Lock<Arrivals>,
+    /// Is on if calls have paid here since the last response of the store of a shared limit.
+    pub(super) is_ahead: Switch,
 }
 
 impl Buckets {
@@ -61,6 +63,11 @@ impl Buckets {
         self.keyed.peek(&key).unwrap_or_else(new)
     }
 
+    /// Returns true for the bucket that all keys without room share.
+    pub(super) fn is_without_room(&self, bucket: &Arc<Bucket>) -> bool {
+        Arc::ptr_eq(bucket, self.keyed.shared())
+    }
+
     pub(super) fn keys(&self) -> usize {
         self.keyed.len()
     }
@@ -86,6 +93,7 @@ impl Bucket {
         Self {
             start,
             arrivals: Lock::new(Arrivals::default()),
+            is_ahead: Switch::new(false),
         }
     }
 
@@ -106,6 +114,12 @@ impl Bucket {
         let admission = limits.admit(&mut arrivals, cost, now, deadline);
         let after = *arrivals;
         (admission, Payment { before, after })
+    }
+
+    /// Takes over the state that a store has reported for a request sent at `now`.
+    pub(super) fn follow(&self, meters: &[Meter], now: u64) {
+        *self.arrivals.lock() = Arrivals::of(meters, now);
+        self.is_ahead.turn(false);
     }
 
     pub(super) fn undo(&self, payment: Payment) {

@@ -10,15 +10,17 @@ use tower::Service;
 
 use crate::context::{Deadline, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::sync::ShardedRef;
+use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Tally};
 use crate::time::{self, Instant};
 use crate::timer::Timer;
 
-use super::Report;
 use super::bucket::Bucket;
 use super::layer::Shared;
 use super::policy::Payment;
+use super::remote::{Exceeded, Verdict};
+use super::store::BoxFuture;
+use super::{RateExceeded, Report};
 
 /// The response future of a [`RateLimit`](super::RateLimit).
 ///
@@ -46,13 +48,20 @@ pub(super) struct WaitingCall<S, Req, R> {
     pub(super) inner: S,
     pub(super) request: Req,
     /// `None` once the limits allow the call. Then it waits for the inner service.
-    pub(super) turn: Option<Box<Turn>>,
+    pub(super) wait: Option<Box<Wait>>,
     pub(super) started: Instant,
     pub(super) deadline: Deadline,
     pub(super) admitted: Admitted<R>,
 }
 
-/// A call that has paid.
+/// The reason why the limits do not allow a call yet.
+pub(super) enum Wait {
+    /// The call asks the store of a shared limit. The lock keeps the response future `Sync`.
+    Store(Lock<BoxFuture<'static, Verdict>>),
+    Turn(Turn),
+}
+
+/// A call that has paid, or that asks a store.
 pub(super) struct Admitted<R> {
     pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
     pub(super) report: R,
@@ -71,7 +80,7 @@ pub(super) struct Turn {
 impl Turn {
     pub(super) fn new(
         bucket: Arc<Bucket>,
-        payment: Payment,
+        payment: Option<Payment>,
         shared: ShardedRef<Shared>,
         at: Option<Instant>,
     ) -> Self {
@@ -79,7 +88,7 @@ impl Turn {
         Self {
             timer: Box::pin(Timer::armed("rate", at)),
             bucket,
-            payment: Some(payment),
+            payment,
             shared,
         }
     }
@@ -168,10 +177,19 @@ where
         timer: &mut Option<Pin<Box<Timer>>>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), S::Error>> {
-        if let Some(turn) = &mut self.turn {
-            ready!(turn.timer.as_mut().poll_fired(cx));
-            turn.payment = None;
-            self.turn = None;
+        while let Some(wait) = self.wait.as_deref_mut() {
+            let verdict = match wait {
+                Wait::Store(asking) => ready!(asking.lock().as_mut().poll(cx)),
+                Wait::Turn(turn) => {
+                    ready!(turn.timer.as_mut().poll_fired(cx));
+                    turn.payment = None;
+                    Ok(None)
+                }
+            };
+            match verdict {
+                Ok(turn) => self.wait = turn.map(|turn| Box::new(Wait::Turn(turn))),
+                Err(exceeded) => return Poll::Ready(Err(self.reject(exceeded).into())),
+            }
         }
         match self.inner.poll_ready(cx) {
             Poll::Ready(Ok(())) if !self.deadline.has_passed(time::now()) => {
@@ -189,6 +207,17 @@ where
             }
         }
         Poll::Ready(Err(self.expire(time::now()).into()))
+    }
+
+    fn reject(&mut self, exceeded: Exceeded) -> Rejection {
+        let Admitted { tally, bucket, .. } = &mut self.admitted;
+        let rejection = tally.reject(Kind::RateLimited, Executed::No);
+        let rejection = rejection.with_retry_after(exceeded.retry_after);
+        let Some(bucket) = bucket else {
+            return rejection;
+        };
+        let limits = RateExceeded::new(tally.remaining(bucket), exceeded.cost);
+        rejection.with_source(Arc::new(limits))
     }
 
     fn expire(&mut self, now: Instant) -> Rejection {

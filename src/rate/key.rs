@@ -1,16 +1,20 @@
 //! The keys of requests: each key has limits of its own.
 
 use std::fmt;
-use std::hash::{BuildHasher, Hash, RandomState};
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
 
 /// The key of a request, such as its tenant. Two requests with equal keys share their limits.
 ///
 /// It is a hash that differs between processes. So keys of any length take the same memory, and
-/// none can be read from it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct RateKey(u64);
+/// none can be read from it. For a [shared](super::RateLayer::shared) limit, it has a second hash
+/// that is the same in all processes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct RateKey {
+    own: u64,
+    common: u64,
+}
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
@@ -24,7 +28,14 @@ impl RateKey {
     /// assert_ne!(RateKey::of(&("acme", "/search")), RateKey::of(&("acme", "/orders")));
     /// ```
     pub fn of<K: Hash + ?Sized>(key: &K) -> Self {
-        Self(HASHER.hash_one(key))
+        Self {
+            own: HASHER.hash_one(key),
+            common: common_hash(key),
+        }
+    }
+
+    pub(super) const fn common(self) -> u64 {
+        self.common
     }
 
     /// Returns the key for the address of a client. An IPv6 client can use all addresses of its
@@ -44,9 +55,26 @@ impl RateKey {
     }
 }
 
+/// Returns a hash that is the same in all processes.
+#[expect(
+    deprecated,
+    reason = "the algorithm of `DefaultHasher` may change with Rust"
+)]
+pub(super) fn common_hash<K: Hash + ?Sized>(key: &K) -> u64 {
+    let mut hasher = std::hash::SipHasher::new();
+    key.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Hash for RateKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.own.hash(state);
+    }
+}
+
 impl fmt::Debug for RateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RateKey({:016x})", self.0)
+        write!(f, "RateKey({:016x})", self.own)
     }
 }
 

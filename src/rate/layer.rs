@@ -1,5 +1,7 @@
 //! The layer that creates rate limits, and its handle.
 
+use std::sync::Arc;
+
 use tower::Layer;
 
 use crate::context::Ambient;
@@ -11,7 +13,8 @@ use crate::time::{self, Instant};
 
 use super::bucket::{Bucket, Buckets};
 use super::policy::Limits;
-use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Unkeyed};
+use super::remote::Remote;
+use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Sharing, Unkeyed};
 
 /// Creates [`RateLimit`] services.
 ///
@@ -31,6 +34,8 @@ pub(super) struct Shared {
     pub(super) settings: Settings<Current>,
     pub(super) buckets: Buckets,
     pub(super) waiting: Gauge,
+    /// Only for a limit that several processes share.
+    pub(super) remote: Option<Arc<Remote>>,
     calls: Calls,
 }
 
@@ -73,14 +78,36 @@ impl RateLayer {
     /// # Errors
     /// If a setting is out of range.
     pub fn new(name: impl Into<Name>, config: impl Into<RateConfig>) -> Result<Self, ConfigError> {
-        let config = config.into();
+        Self::build(name.into(), config.into(), None)
+    }
+
+    /// Creates a layer that shares its limits with all processes that have the same `name`, limits
+    /// and store. See [the page of this module](super#a-limit-for-several-processes).
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn shared(
+        name: impl Into<Name>,
+        config: impl Into<RateConfig>,
+        sharing: Sharing,
+    ) -> Result<Self, ConfigError> {
+        sharing.validate()?;
+        Self::build(name.into(), config.into(), Some(sharing))
+    }
+
+    fn build(
+        name: Name,
+        config: RateConfig,
+        sharing: Option<Sharing>,
+    ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let scope = Scope::new("rate", name.into());
+        let scope = Scope::new("rate", name);
         let without_room = scope.counter("mainstay_keys_without_room_total");
         let kinds = [Kind::RateLimited, Kind::CostTooHigh, Kind::DeadlineExceeded];
         let shared = Shared {
             buckets: Buckets::new(time::now(), config.keys, without_room),
             waiting: scope.gauge("mainstay_rate_waiting"),
+            remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
             calls: Calls::new(scope, &kinds),
             settings: Settings::new(Current::new(config)),
         };

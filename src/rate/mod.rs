@@ -9,7 +9,8 @@
 //!
 //! - to protect a service from overload: how many calls a second it can handle changes with each
 //!   call. A [`bulkhead`](crate::bulkhead) limits the calls in flight instead.
-//! - to share one limit between several processes: each process counts for itself.
+//! - to share one limit between several processes without a [store](RateLayer::shared): each
+//!   process then counts for itself.
 //!
 //! ```
 //! use mainstay::rate::{Rate, RateLayer};
@@ -92,6 +93,19 @@
 //! flood of them cannot reset the limits of a known key. `mainstay_keys_without_room_total` counts
 //! these calls.
 //!
+//! # A limit for several processes
+//! [`RateLayer::shared`] keeps the limits in a [`RateStore`], such as that of `mainstay-redis`.
+//! Each call asks the store once, and waits at most for the [`timeout`](Sharing::timeout).
+//!
+//! - While the store fails, each process admits its share: the limits divided by the number of
+//!   processes. Calls do not wait then, except for one probe every 100 ms.
+//! - When the store is back, it continues from the shares that were used. This assumes that the
+//!   calls of a key are spread evenly over the processes.
+//! - A call waits for the store at most half of the time to its deadline, and then uses the share.
+//! - A caller that leaves does not get its units back from the store.
+//! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
+//! - The store holds at most [`keys`](RateConfig::keys) keys for each process.
+//!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
@@ -114,6 +128,7 @@
 //! | [`key`](RateLayer::key) | none: all calls share the limits | |
 //! | [`cost`](RateLayer::cost) | one unit | 0 always passes |
 //! | [`report`](RateLayer::report) | off | |
+//! | [`timeout`](Sharing::timeout) of a shared limit | 50 ms | above zero |
 //!
 //! # Telemetry
 //! | Metric | Meaning |
@@ -121,6 +136,7 @@
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
+//! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed |
 //! | `mainstay_keys_without_room_total` | calls whose key had no limits of its own |
 //!
 //! # In a stack
@@ -138,8 +154,10 @@ mod layer;
 mod policy;
 #[cfg(all(test, not(mainstay_loom)))]
 mod policy_tests;
+mod remote;
 mod report;
 mod service;
+mod store;
 
 pub use crate::frequency::Rate;
 pub use config::RateConfig;
@@ -149,3 +167,4 @@ pub use layer::{RateHandle, RateLayer, RateSnapshot};
 pub use policy::Remaining;
 pub use report::{NoReport, RateExceeded, Report};
 pub use service::RateLimit;
+pub use store::{Meter, RateStore, Sharing};

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 use crate::time;
 
-use super::Rate;
 use super::config::{LIMITS_MAX, RateConfig};
+use super::key::common_hash;
+use super::{Meter, Rate};
 
 /// The arrival times of one key, one for each limit, in nanoseconds since the layer was made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +26,15 @@ impl Arrivals {
     /// Returns true if a new key would be treated in the same way.
     pub(super) fn are_over(&self, now: u64) -> bool {
         self.0.iter().all(|arrival| *arrival <= now)
+    }
+
+    /// Returns the arrival times that a store has reported at `now`.
+    pub(super) fn of(meters: &[Meter], now: u64) -> Self {
+        let mut arrivals = Self::default();
+        for (arrival, meter) in arrivals.0.iter_mut().zip(meters) {
+            *arrival = now.saturating_add(time::nanos(meter.used));
+        }
+        arrivals
     }
 }
 
@@ -60,6 +70,8 @@ pub(super) struct Limits {
     all: [Limit; LIMITS_MAX],
     count: usize,
     max_wait: u64,
+    /// Calls draw on one of this many equal parts of the limits.
+    shares: u64,
 }
 
 /// The result of asking for a call.
@@ -88,7 +100,15 @@ impl Limits {
             all: limits,
             count: config.limits.len(),
             max_wait: time::nanos(config.max_wait),
+            shares: 1,
         }
+    }
+
+    /// Returns one of `shares` equal parts of the limits. A call that is larger than the burst of
+    /// that part passes when the limit is full, and leaves a debt.
+    pub(super) fn share(self, shares: u32) -> Self {
+        let shares = shares.into();
+        Self { shares, ..self }
     }
 
     /// Charges a call that may pass within the longest wait, and before `deadline`.
@@ -103,6 +123,7 @@ impl Limits {
         if cost == 0 {
             return Admission::At(now);
         }
+        let shares = self.shares;
         let latest = now.saturating_add(self.max_wait);
         let mut at = now;
         for (limit, arrival) in self.of(arrivals) {
@@ -111,16 +132,47 @@ impl Limits {
                 return Admission::NeverPasses;
             }
             // It is later only after a change of the settings.
-            *arrival = (*arrival).min(latest.saturating_add(limit.capacity));
+            *arrival = (*arrival).min(latest.saturating_add(limit.capacity.saturating_mul(shares)));
+            let price = price.saturating_mul(shares).min(limit.capacity);
             at = at.max(arrival.saturating_add(price).saturating_sub(limit.capacity));
         }
         if at > latest || at >= deadline {
             return Admission::Exceeded(Duration::from_nanos(at.saturating_sub(now)));
         }
         for (limit, arrival) in self.of(arrivals) {
-            *arrival = at.max(*arrival).saturating_add(limit.price(cost));
+            let price = limit.price(cost).saturating_mul(shares);
+            *arrival = at.max(*arrival).saturating_add(price);
         }
         Admission::At(at)
+    }
+
+    /// Returns true if the state of a key decides about a call: it is neither free nor above a
+    /// burst.
+    pub(super) fn needs_state(&self, cost: u32) -> bool {
+        let mut limits = self.all.iter().take(self.count);
+        cost > 0 && limits.all(|limit| limit.price(cost) <= limit.capacity)
+    }
+
+    pub(super) const fn max_wait(&self) -> Duration {
+        Duration::from_nanos(self.max_wait)
+    }
+
+    /// Returns a number that is the same in all processes with these limits.
+    pub(super) fn id(&self) -> u64 {
+        common_hash(&self.all.map(|limit| (limit.interval, limit.capacity)))
+    }
+
+    /// Returns the request to a store for a call, with the use of each limit at `now`.
+    pub(super) fn meters(&self, mut arrivals: Arrivals, cost: u32, now: u64) -> Vec<Meter> {
+        let meters = self.of(&mut arrivals).map(|(limit, arrival)| {
+            let most = limit.capacity.saturating_add(self.max_wait);
+            Meter {
+                price: Duration::from_nanos(limit.price(cost)),
+                capacity: Duration::from_nanos(limit.capacity),
+                used: Duration::from_nanos(arrival.saturating_sub(now).min(most)),
+            }
+        });
+        meters.collect()
     }
 
     #[inline]

@@ -10,14 +10,15 @@ use tower::Service;
 use crate::context::{Ambient, CallContext, Deadline, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::ready::{CallIfReady, call_if_ready};
-use crate::sync::{ShardedArc, ShardedRef};
+use crate::sync::{Lock, ShardedArc, ShardedRef};
 use crate::telemetry::{End, Tally};
-use crate::time;
+use crate::time::{self, Instant};
 
 use super::bucket::Bucket;
-use super::future::{Admitted, Turn, WaitingCall};
+use super::future::{Admitted, Turn, Wait, WaitingCall};
 use super::layer::Shared;
 use super::policy::Admission;
+use super::remote::{Applicant, Owner};
 use super::{Cost, FindKey, NoReport, OneUnit, RateExceeded, Report, ResponseFuture, Unkeyed};
 
 /// Limits the rate of calls, for each key; created by [`RateLayer`](super::RateLayer).
@@ -85,8 +86,24 @@ where
             let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
             return ResponseFuture::ended(rejection.into());
         }
-        let bucket = self.shared.buckets.get(self.key.key(&request), now);
+        let key = self.key.key(&request);
+        let bucket = self.shared.buckets.get(key, now);
         let cost = self.cost.cost(&request);
+        let remote = self.shared.remote.as_ref();
+        if let Some(remote) = remote.filter(|_| settings.limits.needs_state(cost)) {
+            let applicant = Applicant {
+                shared: self.shared.hold(),
+                remote: Arc::clone(remote),
+                limits: settings.limits,
+                owner: Owner::of(key, self.shared.buckets.is_without_room(&bucket)),
+                bucket: Arc::clone(&bucket),
+                cost,
+                deadline,
+            };
+            let wait = Wait::Store(Lock::new(Box::pin(applicant.apply())));
+            let admitted = self.admitted(tally.hand_to(self.shared.hold()), Some(bucket));
+            return self.wait(request, wait, now, deadline, admitted);
+        }
         let arrival = bucket.nanos(now);
         let ends = deadline.instant().map_or(u64::MAX, |at| bucket.nanos(at));
         let (admission, payment) = bucket.admit(&settings.limits, cost, arrival, ends);
@@ -99,15 +116,9 @@ where
                 let wait = Duration::from_nanos(at.saturating_sub(arrival));
                 let shared = self.shared.hold();
                 let at = time::after(now, wait);
-                let turn = Turn::new(Arc::clone(&bucket), payment, shared, at);
-                ResponseFuture::waiting(WaitingCall {
-                    inner: self.inner.clone(),
-                    request,
-                    turn: Some(Box::new(turn)),
-                    started: now,
-                    deadline,
-                    admitted: self.admitted(tally.hand_to(self.shared.hold()), Some(bucket)),
-                })
+                let turn = Turn::new(Arc::clone(&bucket), Some(payment), shared, at);
+                let admitted = self.admitted(tally.hand_to(self.shared.hold()), Some(bucket));
+                self.wait(request, Wait::Turn(turn), now, deadline, admitted)
             }
             Admission::Exceeded(wait) => {
                 let rejection = tally.reject(Kind::RateLimited, Executed::No);
@@ -136,6 +147,27 @@ impl<S: Clone, K, C, R: Clone, X> RateLimit<S, K, C, R, X> {
             bucket: bucket.filter(|_| self.report.is_on()).map(Cow::into_owned),
             report: self.report.clone(),
         }
+    }
+
+    fn wait<Req>(
+        &self,
+        request: Req,
+        wait: Wait,
+        started: Instant,
+        deadline: Deadline,
+        admitted: Admitted<R>,
+    ) -> ResponseFuture<S, Req, R>
+    where
+        S: Service<Req>,
+    {
+        ResponseFuture::waiting(WaitingCall {
+            inner: self.inner.clone(),
+            request,
+            wait: Some(Box::new(wait)),
+            started,
+            deadline,
+            admitted,
+        })
     }
 
     /// Adds the exceeded limits to a rejection, if the layer reports them.
@@ -172,7 +204,7 @@ impl<S: Clone, K, C, R: Clone, X> RateLimit<S, K, C, R, X> {
             CallIfReady::NotReady(inner, request) => ResponseFuture::waiting(WaitingCall {
                 inner,
                 request,
-                turn: None,
+                wait: None,
                 started: time::now(),
                 deadline,
                 admitted,

@@ -270,6 +270,12 @@ const METRICS: &[(&str, Kind, Unit, &str)] = &[
         "Calls that wait for their quota.",
     ),
     (
+        "mainstay_rate_local_total",
+        Counter,
+        Unit::Count,
+        "Calls of a shared rate limit that were decided without its store.",
+    ),
+    (
         "mainstay_rate_waiting",
         Gauge,
         Unit::Count,

@@ -4,6 +4,7 @@ mod admission;
 mod fairness;
 mod http;
 mod keys;
+mod shared;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;

@@ -1,0 +1,119 @@
+//! The store of a limit that several processes share, and its settings.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tower::BoxError;
+
+use crate::error::ConfigError;
+
+/// Keeps the limits that several processes share. `mainstay-redis` has an implementation.
+pub trait RateStore: Send + Sync + 'static {
+    /// The error of a store that cannot respond.
+    type Error: Into<BoxError>;
+
+    /// Charges a call to all limits of `key` or to none, in one atomic step on the store's clock.
+    /// Returns the time that the call must wait, and sets the `used` of each meter.
+    ///
+    /// 1. A limit's use is the larger of its stored use and the meter's `used`. A stored use
+    ///    shrinks as time passes, and is zero for an unknown key.
+    /// 2. The wait is the largest `use + price - capacity` of all limits, and at least zero.
+    /// 3. If the wait is at most `max_wait`, each use becomes `max(use, wait) + price`.
+    ///
+    /// A key always comes with the same limits in the same order. The store may forget a key when
+    /// all its uses are zero.
+    fn charge(
+        &self,
+        key: &str,
+        meters: &mut [Meter],
+        max_wait: Duration,
+    ) -> impl Future<Output = Result<Duration, Self::Error>> + Send;
+}
+
+/// One limit of a key in a request to a [`RateStore`]. Units are measured by the time in which they
+/// come back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Meter {
+    /// The cost of the call.
+    pub price: Duration,
+    /// The burst of the limit.
+    pub capacity: Duration,
+    /// The time until the limit is full again. In a request, it is the least that this process
+    /// knows of. So a store that has lost its data does not grant a new burst.
+    pub used: Duration,
+}
+
+/// Settings of a limit that several processes share; see
+/// [`RateLayer::shared`](super::RateLayer::shared).
+#[derive(Clone)]
+#[must_use]
+pub struct Sharing {
+    pub(super) store: Arc<dyn AnyStore>,
+    pub(super) processes: u32,
+    pub(super) timeout: Duration,
+}
+
+impl Sharing {
+    /// Shares the limits through `store`. While the store fails, this process admits one of
+    /// `processes` equal parts of each limit. Range: from 1.
+    pub fn new(store: impl RateStore, processes: u32) -> Self {
+        Self {
+            store: Arc::new(store),
+            processes,
+            timeout: Duration::from_millis(50),
+        }
+    }
+
+    /// The longest time that a call waits for the store. Default: 50 ms. Range: above zero.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        if self.processes == 0 {
+            return Err(ConfigError::new("processes", 0, "at least 1"));
+        }
+        if self.timeout.is_zero() {
+            return Err(ConfigError::duration("timeout", self.timeout, "above zero"));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Sharing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sharing")
+            .field("processes", &self.processes)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A store without its type, so that a shared layer has the same type as a local one.
+pub(super) trait AnyStore: Send + Sync {
+    fn charge<'a>(
+        &'a self,
+        key: &'a str,
+        meters: &'a mut [Meter],
+        max_wait: Duration,
+    ) -> BoxFuture<'a, Result<Duration, BoxError>>;
+}
+
+impl<T: RateStore> AnyStore for T {
+    fn charge<'a>(
+        &'a self,
+        key: &'a str,
+        meters: &'a mut [Meter],
+        max_wait: Duration,
+    ) -> BoxFuture<'a, Result<Duration, BoxError>> {
+        Box::pin(async move {
+            let wait = RateStore::charge(self, key, meters, max_wait).await;
+            wait.map_err(Into::into)
+        })
+    }
+}

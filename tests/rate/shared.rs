@@ -1,0 +1,273 @@
+//! Limits that several processes share through a store.
+
+use std::collections::HashMap;
+use std::error::Error as _;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mainstay::http::RateLimitFields;
+use mainstay::rate::{Meter, Rate, RateConfig, RateExceeded, RateLayer, RateStore, Sharing};
+use mainstay::{Deadline, Kind, Rng};
+use tokio::time::{Instant, sleep};
+use tower::{BoxError, Layer as _, ServiceExt as _};
+
+use crate::support::{Events, MS, Metrics, SECOND, rejection};
+use crate::{
+    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, desk, layer, order, pass, rejected,
+};
+
+/// A store that follows the page of `RateStore`.
+#[derive(Clone, Default)]
+struct MapStore(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The times at which the limits of each key are full.
+    keys: HashMap<String, Vec<Instant>>,
+    health: Health,
+    requests: u32,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Health {
+    #[default]
+    Works,
+    Fails,
+    Hangs,
+}
+
+impl MapStore {
+    fn set(&self, health: Health) {
+        self.0.lock().unwrap().health = health;
+    }
+
+    fn requests(&self) -> u32 {
+        std::mem::take(&mut self.0.lock().unwrap().requests)
+    }
+
+    /// Creates the layer of one of three processes.
+    fn layer(&self, config: impl Into<RateConfig>) -> OrderLayer {
+        let layer = RateLayer::shared("desk", config, Sharing::new(self.clone(), 3)).unwrap();
+        layer.key(by_tenant as OrderKey).cost(cost as OrderCost)
+    }
+}
+
+impl RateStore for MapStore {
+    type Error = BoxError;
+
+    async fn charge(
+        &self,
+        key: &str,
+        meters: &mut [Meter],
+        max_wait: Duration,
+    ) -> Result<Duration, BoxError> {
+        let health = {
+            let mut state = self.0.lock().unwrap();
+            state.requests += 1;
+            state.health
+        };
+        match health {
+            Health::Works => {}
+            Health::Fails => return Err("connection refused".into()),
+            Health::Hangs => std::future::pending().await,
+        }
+        let (now, mut state) = (Instant::now(), self.0.lock().unwrap());
+        let full = state.keys.entry(key.to_owned()).or_default();
+        full.resize(meters.len(), now);
+        let mut wait = Duration::ZERO;
+        for (meter, full) in meters.iter_mut().zip(&*full) {
+            meter.used = meter.used.max(*full - now);
+            wait = wait.max((meter.used + meter.price).saturating_sub(meter.capacity));
+        }
+        for (meter, full) in meters.iter_mut().zip(full) {
+            if wait <= max_wait {
+                meter.used = meter.used.max(wait) + meter.price;
+            }
+            *full = now + meter.used;
+        }
+        Ok(wait)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_processes_decide_like_one_layer() {
+    for seed in 0..20 {
+        let limits = [Rate::per_second(10), Rate::per_minute(200).burst(25)];
+        let config = RateConfig::from(limits).max_wait(MS * 150 * (seed % 2));
+        let (store, rng) = (MapStore::default(), Rng::seeded(seed.into()));
+        let processes = [(); 3].map(|()| desk(&store.layer(config.clone())));
+        let one = desk(&layer(config));
+        for _ in 0..200 {
+            let below = |end| u32::try_from(rng.bits() % end).unwrap();
+            sleep(MS * below(100)).await;
+            let (tenant, cost) = (below(3).into(), below(13));
+            let order = Order { tenant, cost };
+            let started = Instant::now();
+            let outcome = |result: Result<u64, BoxError>| {
+                let result = result.map_err(|error| rejection::<(), BoxError>(Err(error)));
+                let result =
+                    result.map_err(|rejection| (rejection.kind(), rejection.retry_after()));
+                (result, started.elapsed())
+            };
+            let process = processes[below(3) as usize].clone();
+            let (shared, local) =
+                tokio::join!(async { outcome(process.oneshot(order).await) }, async {
+                    outcome(one.clone().oneshot(order).await)
+                });
+            assert_eq!(shared, local, "seed {seed}");
+            assert_eq!(store.requests(), u32::from((1..=10).contains(&cost)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn share_continues_from_the_store_and_the_store_from_it() {
+    let (store, events) = (MapStore::default(), Events::capture());
+    let metrics = Metrics::of("rate", "desk");
+    let desk = desk(&metrics.record(|| store.layer(Rate::per_hour(90))));
+    desk.clone()
+        .oneshot(Order {
+            tenant: 1,
+            cost: 30,
+        })
+        .await
+        .unwrap();
+
+    store.set(Health::Fails);
+    assert_eq!(pass(&desk, order(1)).await, 20, "a third of the rest");
+    assert_eq!(pass(&desk, order(2)).await, 30);
+    assert_eq!(
+        rejected(&desk, order(2)).await.retry_after(),
+        Some(SECOND * 120)
+    );
+    assert!((metrics.totals()["rate_local_total"] - 53.0).abs() < 0.1);
+    let lines = events.lines().into_iter();
+    let warnings: Vec<_> = lines
+        .filter(|line| line.level == tracing::Level::WARN)
+        .collect();
+    assert!(matches!(&*warnings, [only] if only.fields.ends_with("connection refused")));
+
+    // The store is back without its data.
+    *store.0.lock().unwrap() = State::default();
+    sleep(SECOND).await;
+    assert_eq!(pass(&desk, order(1)).await, 0);
+    assert_eq!(pass(&desk, order(3)).await, 90);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_timeout_grants_no_burst_after_an_outage() {
+    let store = MapStore::default();
+    let sharing = Sharing::new(store.clone(), 1).timeout(SECOND * 10);
+    let layer = RateLayer::shared("desk", Rate::per_second(100), sharing).unwrap();
+    let desk = desk(&layer.cost(cost as OrderCost));
+    store.set(Health::Fails);
+    assert_eq!(pass(&desk, order(0)).await, 100);
+    store.set(Health::Works);
+    sleep(MS * 200).await;
+    assert_eq!(pass(&desk, order(0)).await, 20);
+    assert_eq!(store.0.lock().unwrap().keys.len(), 1, "the store decided");
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_above_the_burst_of_a_share_leaves_a_debt() {
+    let store = MapStore::default();
+    store.set(Health::Fails);
+    let desk = desk(&store.layer(Rate::per_second(10)));
+    let large = Order {
+        tenant: 1,
+        cost: 10,
+    };
+    desk.clone().oneshot(large).await.unwrap();
+    assert_eq!(rejected(&desk, order(1)).await.kind(), Kind::RateLimited);
+    assert_eq!(rejected(&desk, large).await.retry_after(), Some(SECOND * 3));
+    sleep(SECOND * 3).await;
+    desk.oneshot(large).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn store_that_hangs_delays_only_probes() {
+    let store = MapStore::default();
+    store.set(Health::Hangs);
+    let desk = desk(&store.layer(Rate::per_second(10_000)));
+    let (began, mut waits) = (Instant::now(), Vec::new());
+    while began.elapsed() < SECOND {
+        let started = Instant::now();
+        desk.clone().oneshot(order(1)).await.unwrap();
+        waits.push(started.elapsed());
+        sleep(MS).await;
+    }
+    waits.retain(|wait| !wait.is_zero());
+    assert_eq!(waits, [MS * 50; 11]);
+    assert_eq!(store.requests(), 11);
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_with_a_short_deadline_uses_the_share_in_time() {
+    let store = MapStore::default();
+    store.set(Health::Hangs);
+    let desk = desk(&store.layer(Rate::per_second(30)));
+    let started = Instant::now();
+    let call = Deadline::within(MS * 20).scope(desk.clone().oneshot(order(1)));
+    call.await.unwrap();
+    assert_eq!(started.elapsed(), MS * 10);
+    store.set(Health::Works);
+    assert_eq!(pass(&desk, order(2)).await, 30, "the store is still asked");
+}
+
+#[tokio::test(start_paused = true)]
+async fn flood_of_keys_is_bounded_in_the_store() {
+    let store = MapStore::default();
+    let desk = desk(&store.layer(RateConfig::from(Rate::per_hour(5)).keys(2)));
+    let mut passed = 0;
+    for tenant in 1..100 {
+        passed += pass(&desk, order(tenant)).await;
+    }
+    assert_eq!((passed, store.0.lock().unwrap().keys.len()), (15, 3));
+}
+
+/// A change would give each key a new burst during an upgrade.
+#[cfg(all(target_endian = "little", target_pointer_width = "64"))]
+#[tokio::test(start_paused = true)]
+async fn names_of_keys_are_the_same_in_every_process() {
+    let store = MapStore::default();
+    desk(&store.layer(Rate::per_second(10)))
+        .oneshot(order(7))
+        .await
+        .unwrap();
+    let keys: Vec<_> = store.0.lock().unwrap().keys.keys().cloned().collect();
+    assert_eq!(keys, ["desk:b24892bb76f24014:b6ea513a7ef62bf0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_show_the_calls_of_other_processes() {
+    let store = MapStore::default();
+    let call = || {
+        let layer = RateLayer::shared("api", Rate::per_minute(2), Sharing::new(store.clone(), 3));
+        let respond = |()| async { Ok::<_, BoxError>(http::Response::new(())) };
+        let layer = layer.unwrap().report(RateLimitFields);
+        layer.layer(tower::service_fn(respond)).oneshot(())
+    };
+    for left in ["a=1;w=30", "a=0;w=30"] {
+        let response = call().await.unwrap();
+        assert_eq!(
+            response.headers()["ratelimit"],
+            format!("\"2 per 60s\";{left}")
+        );
+    }
+    let rejection = rejection(call().await);
+    let exceeded: &RateExceeded = rejection.source().unwrap().downcast_ref().unwrap();
+    assert_eq!(exceeded.to_string(), "2 per 60s has 0 left");
+}
+
+#[test]
+fn settings_are_checked_at_their_edges() {
+    let build = |processes, timeout| {
+        let sharing = Sharing::new(MapStore::default(), processes).timeout(timeout);
+        let layer = RateLayer::shared("desk", Rate::per_second(1), sharing);
+        layer.err().map(|error| error.field())
+    };
+    assert_eq!(build(0, MS), Some("processes"));
+    assert_eq!(build(1, Duration::ZERO), Some("timeout"));
+    assert_eq!(build(1, Duration::from_nanos(1)), None);
+    assert_eq!(build(u32::MAX, Duration::MAX), None);
+}
