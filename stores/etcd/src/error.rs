@@ -78,3 +78,8 @@ impl From<Error> for FenceError {
         Self::Request(source)
     }
 }
+
+/// Returns true if etcd reported this error. Clients recognise errors by these texts.
+pub(crate) fn is(error: &etcd_client::Error, text: &str) -> bool {
+    matches!(error, etcd_client::Error::GRpcStatus(status) if status.message().contains(text))
+}

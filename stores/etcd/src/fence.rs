@@ -41,7 +41,8 @@ impl Fence {
     }
 
     /// Applies `txn` if the term of `token` still lasts. `txn` may have its own conditions: the
-    /// response shows whether they were met.
+    /// response shows whether they were met. Its header has the revision, as that of a plain
+    /// transaction has.
     ///
     /// # Errors
     /// See [`FenceError`]. After one ttl without a response, the result is unknown.

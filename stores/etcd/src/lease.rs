@@ -176,6 +176,6 @@ impl LeaseStore for EtcdLease {
 
     async fn freed(&mut self) {
         let mut observer = self.observer();
-        while observer.next().await.is_some() {}
+        while !matches!(observer.next().await, Ok(None)) {}
     }
 }

@@ -22,6 +22,7 @@ mod error;
 mod fence;
 mod lease;
 mod lock;
+mod login;
 mod observer;
 mod record;
 mod requests;

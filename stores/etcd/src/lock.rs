@@ -15,6 +15,7 @@ use etcd_client::{
 use mainstay::coordination::{FencingToken, Timing};
 use mainstay::{ConfigError, Name};
 
+use crate::error::is;
 use crate::record::{Record, offset_value, parse_offset, token};
 use crate::requests::Requests;
 use crate::{Error, EtcdConfig};
@@ -174,10 +175,17 @@ impl Lock {
             .when([is_held, self.has_offset(seen)])
             .and_then([TxnOp::txn(txn)])
             .or_else(self.get_both());
-        let send = |mut client: Client| async move { client.txn(fenced).await };
+        let send = |mut client: Client| {
+            let fenced = fenced.clone();
+            async move { client.txn(fenced).await }
+        };
         let response = self.requests.once("fenced", send).await?;
         match response.op_responses().pop() {
-            Some(TxnOpResponse::Txn(inner)) => Ok(Ok(inner)),
+            Some(TxnOpResponse::Txn(mut inner)) => {
+                // Only the outer header has the revision.
+                inner.0.header = response.0.header;
+                Ok(Ok(inner))
+            }
             _ => Ok(Err(self.state(&response)?.offset)),
         }
     }
@@ -226,9 +234,4 @@ impl Holder {
             term: term(),
         }
     }
-}
-
-/// Returns true if etcd reported this error. Clients recognise errors by these texts.
-fn is(error: &etcd_client::Error, text: &str) -> bool {
-    matches!(error, etcd_client::Error::GRpcStatus(status) if status.message().contains(text))
 }

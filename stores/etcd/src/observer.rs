@@ -1,5 +1,8 @@
 //! The present leader, for processes that do not campaign.
 
+use std::error::Error as _;
+use std::iter::successors;
+use std::mem;
 use std::time::Duration;
 
 use etcd_client::{Client, Event, EventType, WatchStream};
@@ -51,6 +54,8 @@ pub struct Observer {
     leader: Option<Leader>,
     /// False before the first response.
     has_looked: bool,
+    /// True from a failed request to the next response.
+    is_failing: bool,
     events: Option<WatchStream>,
 }
 
@@ -75,6 +80,7 @@ impl Observer {
             recheck: timing.ttl(),
             leader: None,
             has_looked: false,
+            is_failing: false,
             events: None,
         }
     }
@@ -82,13 +88,21 @@ impl Observer {
     /// Waits until the leader is not the one that was returned last, and returns it. Returns `None`
     /// if there is no leader. The first call returns the present leader.
     ///
-    /// It waits while etcd cannot be reached. Changes in quick succession may be skipped.
+    /// It waits while etcd cannot be reached, and logs one warning. Changes in quick succession may
+    /// be skipped.
     ///
     /// # Cancel safety
     /// If the future is dropped, no change is lost.
     pub async fn changed(&mut self) -> Option<&Leader> {
         loop {
-            let leader = self.next().await.and_then(Leader::of);
+            let leader = match self.next().await {
+                Ok(holder) => holder.and_then(Leader::of),
+                Err(error) => {
+                    self.warn_once(&error);
+                    continue;
+                }
+            };
+            self.is_failing = false;
             if !self.has_looked || leader != self.leader {
                 self.has_looked = true;
                 self.leader = leader;
@@ -97,20 +111,30 @@ impl Observer {
         }
     }
 
-    /// Waits for the next response, which may show the same holder again.
-    pub(crate) async fn next(&mut self) -> Option<Holder> {
+    fn warn_once(&mut self, error: &Error) {
+        if !mem::replace(&mut self.is_failing, true) {
+            let causes = successors(error.source(), |&cause| cause.source());
+            let detail = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
+            let name = &**self.lock.requests.name();
+            tracing::warn!(target: "mainstay", name, detail, "the leader cannot be observed");
+        }
+    }
+
+    /// Waits for the next response, which may show the same holder again. An error comes after a
+    /// pause, so the caller can try again at once.
+    pub(crate) async fn next(&mut self) -> Result<Option<Holder>, Error> {
         loop {
             let Some(events) = &mut self.events else {
-                match self.start().await {
-                    Ok(holder) => return holder,
-                    Err(_) => sleep(self.lock.requests.patience()).await,
+                let found = self.start().await;
+                if found.is_err() {
+                    sleep(self.lock.requests.patience()).await;
                 }
-                continue;
+                return found;
             };
             match timeout(self.recheck, events.message()).await {
                 Ok(Ok(Some(response))) if !response.canceled() => {
                     if let Some(event) = response.events().last() {
-                        return holder_after(event);
+                        return Ok(holder_after(event));
                     }
                 }
                 _ => self.events = None,

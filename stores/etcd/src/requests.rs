@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::pending;
+use std::pin::Pin;
 use std::time::Duration;
 
 use etcd_client::Client;
@@ -12,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::Error;
+use crate::login::Login;
 
 const METRIC: &str = "mainstay_etcd_requests_total";
 
@@ -19,6 +21,7 @@ const METRIC: &str = "mainstay_etcd_requests_total";
 #[derive(Clone)]
 pub(crate) struct Requests {
     client: Client,
+    login: Login,
     name: Name,
     ttl: Duration,
 }
@@ -28,7 +31,13 @@ impl Requests {
         let text = "Requests to etcd by their outcome. Repetitions are not counted.";
         describe_counter!(METRIC, Unit::Count, text);
         let ttl = timing.ttl();
-        Self { client, name, ttl }
+        let login = Login::default();
+        Self {
+            client,
+            login,
+            name,
+            ttl,
+        }
     }
 
     /// How long a request may take that can be repeated. Several of them fit into a lease.
@@ -57,7 +66,7 @@ impl Requests {
         let mut running = JoinSet::new();
         let responded = timeout(limit, async {
             loop {
-                running.spawn(request(self.client.clone()));
+                running.spawn(self.send(&request));
                 let response = first_response(&mut running, &mut failure);
                 if let Ok(response) = timeout(patience, response).await {
                     return response;
@@ -74,15 +83,34 @@ impl Requests {
     pub(crate) async fn once<T, F>(
         &self,
         kind: &'static str,
-        request: impl FnOnce(Client) -> F,
+        request: impl Fn(Client) -> F,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<T, etcd_client::Error>>,
+        T: Send + 'static,
+        F: Future<Output = Result<T, etcd_client::Error>> + Send + 'static,
     {
-        let responded = timeout(self.ttl, request(self.client.clone())).await;
+        let responded = timeout(self.ttl, self.send(&request)).await;
         let result = responded.map_or(Err(Error::TimedOut(self.ttl)), |result| Ok(result?));
         self.count(kind, result.is_ok());
         result
+    }
+
+    /// Sends a request, with a new token if it needs one.
+    fn send<T, F>(
+        &self,
+        request: &impl Fn(Client) -> F,
+    ) -> Pin<Box<dyn Future<Output = Result<T, etcd_client::Error>> + Send>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, etcd_client::Error>> + Send + 'static,
+    {
+        let client = || self.client.clone();
+        let (first, again) = (request(client()), request(client()));
+        Box::pin(self.login.clone().around(client(), first, again))
+    }
+
+    pub(crate) const fn name(&self) -> &Name {
+        &self.name
     }
 
     fn count(&self, kind: &'static str, is_ok: bool) {

@@ -2,13 +2,15 @@
 
 pub mod support;
 
-use etcd_client::{Client, ConnectOptions, Permission, PutOptions};
+use std::error::Error as _;
+
+use etcd_client::{Client, ConnectOptions, Permission, PutOptions, Txn, TxnOp};
 use mainstay::coordination::conformance::check;
 use mainstay::coordination::{AcquireError, LeaseStore as _, NodeId, RenewError};
 use mainstay_etcd::{EtcdConfig, EtcdLease};
 use tokio::time::Instant;
 
-use support::{TTL, connect, eventually, lease, start};
+use support::{Member, TTL, cluster_with, connect, eventually, lease, start};
 
 #[tokio::test]
 async fn every_operation_ends_while_the_server_hangs() {
@@ -98,13 +100,8 @@ async fn token_grows_although_etcd_lost_its_revisions() {
     assert!(next > token, "{next} after {token}");
 }
 
-/// The user of the store may only use keys with its prefix.
-#[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::large_futures, reason = "a test may use stack")]
-async fn user_with_access_to_the_prefix_can_lead() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+/// Turns authentication on, with the role of the page.
+async fn add_users(etcd: &Member) {
     let mut root = connect([etcd.address()]).await;
     let prefix = Permission::read_write("mainstay/").with_prefix();
     root.role_add("billing").await.unwrap();
@@ -115,6 +112,16 @@ async fn user_with_access_to_the_prefix_can_lead() {
         root.user_grant_role(user, role).await.unwrap();
     }
     root.auth_enable().await.unwrap();
+}
+
+/// The user of the store may only use keys with its prefix.
+#[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::large_futures, reason = "a test may use stack")]
+async fn user_with_access_to_the_prefix_can_lead() {
+    let Some(mut etcd) = start().await else {
+        return;
+    };
+    add_users(&etcd).await;
     let options = ConnectOptions::new()
         .with_user("billing", "secret")
         .with_auto_token_refresh(true);
@@ -126,4 +133,71 @@ async fn user_with_access_to_the_prefix_can_lead() {
     etcd.is_ready().await;
     let open = |resource: &str, NodeId(node)| lease(&client, resource, node);
     check(open).await.unwrap();
+}
+
+async fn log_in(etcd: &Member, user: &str) -> Client {
+    let options = ConnectOptions::new().with_user(user, "secret");
+    let client = Client::connect([etcd.address().to_string()], Some(options));
+    client.await.unwrap()
+}
+
+/// Each change of a user outdates all JSON web tokens.
+#[tokio::test]
+async fn every_request_survives_a_change_of_the_users() {
+    let folder = tempfile::tempdir().unwrap();
+    let key = folder.path().join("key");
+    std::fs::write(&key, "a key for this test only").unwrap();
+    let tokens = format!(
+        "--auth-token=jwt,sign-method=HS256,priv-key={},ttl=8h",
+        key.display()
+    );
+    let Some(members) = cluster_with(1, &[&tokens, "--bcrypt-cost=4"]).await else {
+        return;
+    };
+    let etcd = &members[0];
+    add_users(etcd).await;
+    let mut users = 0;
+    let mut add_user = async || {
+        users += 1;
+        let mut root = log_in(etcd, "root").await;
+        root.user_add(users.to_string(), "secret", None)
+            .await
+            .unwrap();
+    };
+    let client = log_in(etcd, "billing").await;
+    let mut holder = EtcdLease::new("a", client, EtcdConfig::default()).unwrap();
+    add_user().await;
+    let token = holder.acquire(None).await.unwrap().token;
+    add_user().await;
+    assert_eq!(holder.renew().await.unwrap().token, token);
+    add_user().await;
+    let write = Txn::new().and_then([TxnOp::put("mainstay/last", "1", None)]);
+    holder.fence().txn(token, write).await.unwrap();
+    add_user().await;
+    let mut observer = holder.observer();
+    assert_eq!(observer.changed().await.unwrap().token(), token);
+    add_user().await;
+    holder.release().await;
+    let mut root = log_in(etcd, "root").await;
+    assert_eq!(root.get("mainstay/lock/a", None).await.unwrap().count(), 0);
+    let written = root.get("mainstay/last", None).await.unwrap();
+    assert_eq!(written.kvs()[0].version(), 1);
+}
+
+/// The election logs this chain.
+#[tokio::test]
+async fn full_server_is_named_in_the_causes() {
+    let Some(members) = cluster_with(1, &["--quota-backend-bytes=500000"]).await else {
+        return;
+    };
+    let mut client = connect([members[0].address()]).await;
+    while client.put("other", vec![0; 200_000], None).await.is_ok() {}
+    eventually(async || {
+        let error = lease(&client, "a", 1).acquire(None).await.err();
+        let error = error.ok_or("the alarm is not raised yet")?;
+        let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+        let is_named = causes.any(|cause| cause.to_string().contains("space exceeded"));
+        is_named.then_some(()).ok_or("the cause is missing")
+    })
+    .await;
 }

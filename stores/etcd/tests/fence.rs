@@ -99,3 +99,22 @@ async fn observer_follows_the_leader_through_a_restart() {
         assert_eq!(observer.changed().await, None);
     }
 }
+
+#[tokio::test]
+async fn response_has_the_revision_of_the_write() {
+    let Some(etcd) = start().await else { return };
+    let mut client = connect([etcd.address()]).await;
+    let mut holder = lease(&client, "a", 1);
+    let (token, fence) = (holder.acquire(None).await.unwrap().token, holder.fence());
+    let plain = client.txn(put("1")).await.unwrap();
+    let fenced = fence.txn(token, put("2")).await.unwrap();
+    let (plain, fenced) = (plain.header().unwrap(), fenced.header().unwrap());
+    assert_eq!(fenced.revision(), plain.revision() + 1);
+    assert_eq!(fenced.cluster_id(), plain.cluster_id());
+    // Also if the transaction's own condition fails.
+    let changed = Compare::mod_revision("balance", CompareOp::NotEqual, fenced.revision());
+    let skipped = fence.txn(token, Txn::new().when([changed])).await;
+    let skipped = skipped.unwrap();
+    assert!(!skipped.succeeded());
+    assert_eq!(skipped.header().unwrap().revision(), fenced.revision());
+}

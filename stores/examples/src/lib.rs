@@ -29,10 +29,7 @@ impl Engine {
                 database.migrate().await?;
                 Ok(Self::Postgres(database))
             }
-            Some(("redis", _)) => {
-                let client = redis::Client::open(url)?;
-                Ok(Self::Redis(client.get_connection_manager().await?))
-            }
+            Some(("redis", _)) => Ok(Self::Redis(mainstay_redis::connect(url).await?)),
             Some(("etcd", address)) => {
                 let client = etcd_client::Client::connect([address], None).await?;
                 Ok(Self::Etcd(Box::new(client)))

@@ -69,9 +69,29 @@ pub async fn redis(settings: &[&str]) -> Option<Engine> {
     Some(Engine::start(command, port, folder).await)
 }
 
+/// Starts a Sentinel that watches the Redis server at `port` under the name `keys`. Returns `None`
+/// if Redis is not installed.
+pub async fn sentinel(port: u16) -> Option<Engine> {
+    let program = program("redis-server", &[])?;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (file, own_port) = (folder.path().join("sentinel.conf"), free_port());
+    let settings = format!(
+        "port {own_port}\nbind 127.0.0.1\nsentinel monitor keys 127.0.0.1 {port} 1\n\
+         sentinel down-after-milliseconds keys 1000\nsentinel failover-timeout keys 3000\n"
+    );
+    fs::write(&file, settings).expect("the folder can be written");
+    let command = Command::new(program).args([file]).args(["--sentinel"]);
+    Some(Engine::start(command, own_port, folder).await)
+}
+
 /// Starts a cluster of etcd. Returns `None` if it is not installed. It has a leader shortly after
 /// its ports are open.
 pub async fn etcd(members: usize) -> Option<Vec<Engine>> {
+    etcd_with(members, &[]).await
+}
+
+/// Starts a cluster of etcd with more arguments, such as `--quota-backend-bytes=1000000`.
+pub async fn etcd_with(members: usize, more: &[&str]) -> Option<Vec<Engine>> {
     let program = program("etcd", &["/usr/local/bin"])?;
     let url = |port| format!("http://127.0.0.1:{port}");
     let ports: Vec<_> = (0..members).map(|_| (free_port(), free_port())).collect();
@@ -93,7 +113,7 @@ pub async fn etcd(members: usize) -> Option<Vec<Engine>> {
         let arguments = settings.map(|(name, value)| format!("--{name}={value}"));
         // A busy disk would make the tests depend on luck. A killed process loses nothing by this.
         let command = Command::new(&program).args(arguments);
-        let command = command.args(["--unsafe-no-fsync"]);
+        let command = command.args(["--unsafe-no-fsync"]).args(more);
         cluster.push(Engine::start(command, *client, folder).await);
     }
     Some(cluster)

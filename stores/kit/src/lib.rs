@@ -15,7 +15,7 @@ mod skew;
 mod terms;
 
 pub use claims::{Contest, Won, claim_to_one_key};
-pub use engines::{Engine, etcd, postgres, redis};
+pub use engines::{Engine, etcd, etcd_with, postgres, redis, sentinel};
 pub use faults::{Disturb, disturb};
 pub use proxy::Proxy;
 pub use server::{Command, Server, free_port, program, rounds};

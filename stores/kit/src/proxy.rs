@@ -1,8 +1,8 @@
 //! A proxy between a client and its server that delays, cuts and loses what it forwards.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -22,6 +22,7 @@ pub struct Proxy {
 
 #[derive(Debug)]
 struct Faults {
+    server: Mutex<SocketAddr>,
     delay_micros: AtomicU64,
     lost_percent: AtomicU32,
     /// Each change closes all connections.
@@ -34,6 +35,7 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound address");
         let faults = Arc::new(Faults {
+            server: Mutex::new(server),
             delay_micros: AtomicU64::new(0),
             lost_percent: AtomicU32::new(0),
             cuts: watch::Sender::new(0),
@@ -41,6 +43,7 @@ impl Proxy {
         let shared = Arc::clone(&faults);
         let accepts = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
+                let server = *shared.server.lock().expect("no panic");
                 tokio::spawn(forward(client, server, Arc::clone(&shared)));
             }
         });
@@ -54,6 +57,11 @@ impl Proxy {
     /// Returns the address that clients connect to.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Sends new connections to another server, as a changed DNS name does.
+    pub fn redirect(&self, server: SocketAddr) {
+        *self.faults.server.lock().expect("no panic") = server;
     }
 
     /// Delays every reply.

@@ -29,8 +29,11 @@ pub fn program(name: &str, folders: &[&str]) -> Option<PathBuf> {
     found
 }
 
-/// Returns the number of rounds of a long test: `MAINSTAY_ROUNDS` if it is set.
+/// Returns the number of rounds of a long test: `MAINSTAY_ROUNDS` if it is set, or ten times the
+/// default with `MAINSTAY_THOROUGH=1`.
 pub fn rounds(default: usize) -> usize {
+    let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some_and(|set| set == "1");
+    let default = if is_thorough { default * 10 } else { default };
     let set = std::env::var("MAINSTAY_ROUNDS").ok();
     set.map_or(default, |set| {
         set.parse().expect("MAINSTAY_ROUNDS is a number")

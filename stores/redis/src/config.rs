@@ -36,8 +36,9 @@ impl RedisConfig {
 
     /// The number of replicas that must confirm each write, with the command `WAIT`. Default: 0.
     ///
-    /// If too few replicas confirm a write within 300 ms, the request fails. The command blocks its
-    /// connection, so give this store a connection of its own.
+    /// If too few replicas confirm a write within 300 ms, the request fails. One command confirms
+    /// many writes. It blocks its connection, so give this store a connection of its own. Releases
+    /// of idempotency keys and rate limits do not wait for replicas.
     ///
     /// This makes it less likely that a failover loses a claim, and does not exclude it.
     pub const fn replicas(mut self, replicas: u32) -> Self {

@@ -1,30 +1,63 @@
-//! A connection with suitable settings.
+//! The settings of connections, and a `ConnectionManager` that has them.
 
+use std::io;
 use std::time::Duration;
 
 use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use redis::io::tcp::TcpSettings;
-use redis::{Client, IntoConnectionInfo, RedisResult};
+use redis::{Client, ConnectionInfo, IntoConnectionInfo, RedisError, RedisResult};
+use tokio::time::timeout;
 
 /// The longest pause before the next attempt to connect.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The limit for connecting to a server that responded a moment ago.
+const SECOND_ATTEMPT: Duration = Duration::from_secs(10);
 
-/// Connects to a server, and connects again whenever the connection breaks.
+/// Returns a `ConnectionManager` that connects again whenever the connection breaks.
+///
+/// Prefer [`RedisConnection`](crate::RedisConnection). While this connection cannot connect,
+/// requests wait until their callers give up, so the log does not show the cause. It has no time
+/// limit for responses.
 ///
 /// `server` is a URL, or a `ConnectionInfo` with the password and the certificates.
-///
-/// The TCP settings are replaced, because the defaults of the client delay small requests, and may
-/// wait for a quarter of an hour for a server that has vanished from the network. Here, requests
-/// are sent at once, and on Linux such a server is noticed after 3 s.
 ///
 /// # Errors
 /// If the address is malformed, or if the server cannot be reached.
 pub async fn connect(server: impl IntoConnectionInfo) -> RedisResult<ConnectionManager> {
-    let tcp = limited(TcpSettings::default().set_nodelay(true));
-    let server = server.into_connection_info()?.set_tcp_settings(tcp);
+    let client = tuned(server.into_connection_info()?)?;
     let config = ConnectionManagerConfig::new().set_max_delay(PAUSE);
-    let client = Client::open(server)?;
-    client.get_connection_manager_with_config(config).await
+    // This manager gives up, so a wrong address or password is an error.
+    client
+        .get_connection_manager_with_config(config.clone())
+        .await?;
+    // A manager that gives up after a rejected login never connects again.
+    let config = config
+        .set_number_of_retries(usize::MAX)
+        .set_response_timeout(None);
+    let manager = client.get_connection_manager_with_config(config);
+    timeout(SECOND_ATTEMPT, manager)
+        .await
+        .map_err(|_| timed_out())?
+}
+
+/// Replaces the TCP settings, because the defaults of the client delay small requests, and may wait
+/// for a quarter of an hour for a server that has vanished from the network.
+pub(crate) fn tuned(server: ConnectionInfo) -> RedisResult<Client> {
+    let tcp = limited(TcpSettings::default().set_nodelay(true));
+    Client::open(server.set_tcp_settings(tcp))
+}
+
+pub(crate) fn timed_out() -> RedisError {
+    io::Error::new(io::ErrorKind::TimedOut, "no connection to Redis in time").into()
+}
+
+/// Returns true if the server rejected a request because it is a replica.
+pub(crate) fn is_demoted(error: &RedisError) -> bool {
+    // Redis 6 reports the error of a command in a script as `ERR`.
+    matches!(error.code(), Some("READONLY" | "MASTERDOWN"))
+        || error
+            .detail()
+            .is_some_and(|text| text.contains("-READONLY "))
 }
 
 #[cfg(any(target_os = "android", target_os = "linux"))]

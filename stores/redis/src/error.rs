@@ -23,6 +23,9 @@ pub enum Error {
     },
     /// The key has a value that this version cannot read. A newer version may have written it.
     Unreadable,
+    /// The request was not sent, because too many writes are waiting for
+    /// [replicas](crate::RedisConfig::replicas).
+    Overloaded,
 }
 
 impl fmt::Display for Error {
@@ -34,6 +37,9 @@ impl fmt::Display for Error {
                 write!(f, "only {replicas} replicas of Redis confirmed the write")
             }
             Self::Unreadable => f.write_str("the value in Redis is unknown to this version"),
+            Self::Overloaded => {
+                f.write_str("too many writes are waiting for the replicas of Redis")
+            }
         }
     }
 }
@@ -42,7 +48,9 @@ impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
             Self::Redis(source) => Some(source),
-            Self::TimedOut(_) | Self::Unconfirmed { .. } | Self::Unreadable => None,
+            Self::TimedOut(_) | Self::Unconfirmed { .. } | Self::Unreadable | Self::Overloaded => {
+                None
+            }
         }
     }
 }

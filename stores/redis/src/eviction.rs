@@ -10,22 +10,19 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use crate::Connection;
+use crate::interval::Interval;
 
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(300);
+/// The limit of a check, and the time until the next one if it has not found the policy.
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Checks the server with the first request, and later now and then.
 #[derive(Debug)]
 pub(crate) struct EvictionWatch {
     prefix: Arc<str>,
-    state: Mutex<State>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    last_check: Option<Instant>,
-    last_event: Option<Finding>,
+    interval: Interval,
+    last_event: Mutex<Option<Finding>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,13 +37,14 @@ impl EvictionWatch {
     pub(crate) fn new(prefix: Arc<str>) -> Self {
         Self {
             prefix,
-            state: Mutex::default(),
+            interval: Interval::default(),
+            last_event: Mutex::default(),
         }
     }
 
     /// Starts a check in the background if the last one was long ago.
     pub(crate) fn check_if_due(self: &Arc<Self>, connection: &impl Connection) {
-        if !self.is_due(Instant::now()) {
+        if !self.interval.start(Instant::now(), LIMIT) {
             return;
         }
         let Ok(runtime) = Handle::try_current() else {
@@ -58,6 +56,9 @@ impl EvictionWatch {
             let Ok(found) = timeout(LIMIT, eviction_policy(connection)).await else {
                 return;
             };
+            if found.is_ok() {
+                watch.interval.restart(Instant::now(), INTERVAL);
+            }
             match found {
                 Ok(Some(policy)) => watch.report(Finding::Evicts(policy)),
                 Ok(None) => watch.report(Finding::KeepsKeys),
@@ -67,26 +68,13 @@ impl EvictionWatch {
         });
     }
 
-    fn is_due(&self, now: Instant) -> bool {
-        // Another request is looking at the same time.
-        let Ok(mut state) = self.state.try_lock() else {
-            return false;
-        };
-        let is_due = state
-            .last_check
-            .is_none_or(|last| now.saturating_duration_since(last) >= INTERVAL);
-        if is_due {
-            state.last_check = Some(now);
-        }
-        is_due
-    }
-
     fn report(&self, finding: Finding) {
-        let may_evict = f64::from(u8::from(matches!(finding, Finding::Evicts(_))));
+        let may_evict = f64::from(u8::from(finding != Finding::KeepsKeys));
         gauge!("mainstay_redis_may_evict", "prefix" => Arc::clone(&self.prefix)).set(may_evict);
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let last_event = state.last_event.replace(finding.clone());
-        drop(state);
+        let last_event = self.last_event.lock();
+        let last_event = last_event
+            .unwrap_or_else(PoisonError::into_inner)
+            .replace(finding.clone());
         if last_event.as_ref() == Some(&finding) {
             return;
         }
@@ -176,15 +164,5 @@ mod tests {
         let cluster = Value::Map(vec![node("127.0.0.1:1"), node("127.0.0.1:2")]);
         assert_eq!(nodes(&cluster), [found(), found()]);
         assert_eq!(nodes(&Value::BulkString(b"# Memory\r\n".into())), []);
-    }
-
-    #[test]
-    fn check_is_due_at_first_and_after_the_interval() {
-        let watch = EvictionWatch::new("test:".into());
-        let start = Instant::now();
-        assert!(watch.is_due(start));
-        assert!(!watch.is_due(start));
-        assert!(!watch.is_due(start + INTERVAL - Duration::from_nanos(1)));
-        assert!(watch.is_due(start + INTERVAL));
     }
 }

@@ -17,13 +17,18 @@
     )
 )]
 
+mod batch;
 mod config;
 mod connect;
+mod connection;
 mod error;
 mod eviction;
+mod interval;
 mod lease;
+mod rate;
 mod script;
 mod server;
+mod slots;
 mod store;
 
 use mainstay::coordination::{ElectionConfig, LeaderElection};
@@ -31,6 +36,7 @@ use mainstay::{ConfigError, Name};
 
 pub use config::RedisConfig;
 pub use connect::connect;
+pub use connection::RedisConnection;
 pub use error::Error;
 pub use lease::RedisLease;
 pub use server::Connection;

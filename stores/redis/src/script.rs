@@ -34,6 +34,7 @@ scripts! {
     ACQUIRE_LEASE: "acquire_lease", "acquire_lease.lua";
     RENEW_LEASE: "renew_lease", "renew_lease.lua";
     RELEASE_LEASE: "release_lease", "release_lease.lua";
+    CHARGE: "charge", "charge.lua";
 }
 
 fn hash(code: &str) -> String {

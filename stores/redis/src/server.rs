@@ -1,23 +1,29 @@
 //! Requests to the server, and their metrics.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::histogram;
-use redis::aio::ConnectionLike;
-use redis::{Cmd, ErrorKind, RedisResult, ServerErrorKind, Value};
-use tokio::time::Instant;
+use redis::aio::{ConnectionLike, ConnectionManager};
+use redis::{Cmd, ErrorKind, ServerErrorKind, Value};
+use tokio::time::{Instant, timeout};
 
+use crate::batch::Batches;
+use crate::connect::is_demoted;
 use crate::eviction::{EvictionWatch, eviction_policy};
+use crate::interval::Interval;
 use crate::script::Script;
 use crate::{Error, RedisConfig};
 
-/// How long replicas may take to confirm a write. Less than the response timeout of the client.
-const CONFIRMATION: Duration = Duration::from_millis(300);
+/// The limit of the requests that no layer limits.
+const LIMIT: Duration = Duration::from_secs(10);
+/// The shortest time between two attempts to leave a server that has become a replica.
+const LEAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A connection that all requests share, such as `ConnectionManager`, `MultiplexedConnection` or
-/// `ClusterConnection` of the crate `redis`. Every suitable type implements this trait.
+/// A connection that all requests share: a [`RedisConnection`](crate::RedisConnection), or one of
+/// the crate `redis`, such as `ClusterConnection`. Every suitable type implements this trait.
 pub trait Connection: ConnectionLike + Clone + Send + Sync + 'static {}
 
 impl<C: ConnectionLike + Clone + Send + Sync + 'static> Connection for C {}
@@ -28,12 +34,18 @@ pub(crate) struct Server<C> {
     connection: C,
     prefix: Arc<str>,
     replicas: u32,
+    /// Only if replicas must confirm writes.
+    batches: Option<Arc<Batches<C>>>,
     evictions: Arc<EvictionWatch>,
+    leaving: Arc<Interval>,
 }
 
 impl<C: Connection> Server<C> {
     pub(crate) fn new(connection: C, config: &RedisConfig) -> Self {
+        let batches = || Arc::new(Batches::new(connection.clone(), config.replicas));
         Self {
+            batches: (config.replicas > 0).then(batches),
+            leaving: Arc::default(),
             connection,
             prefix: Arc::clone(&config.prefix),
             replicas: config.replicas,
@@ -46,57 +58,95 @@ impl<C: Connection> Server<C> {
         [self.prefix.as_bytes(), kind.as_bytes(), b":", id].concat()
     }
 
-    /// Runs a script, and sends it to the server if it is missing there.
+    /// Runs a script, and waits until the replicas have confirmed it.
     pub(crate) async fn run(
         &self,
         script: &Script,
         key: &[u8],
         arguments: impl Fn(&mut Cmd) + Send + Sync,
     ) -> Result<Value, Error> {
-        let mut timer = RequestTimer::start(self, script.request);
-        let reply = match self.send(script.by_hash(key, &arguments)).await {
-            Err(Error::Redis(error))
-                if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) =>
-            {
-                self.send(script.by_code(key, &arguments)).await
+        self.evictions.check_if_due(&self.connection);
+        match &self.batches {
+            None => self.run_unconfirmed(script, key, arguments).await,
+            // With its code, because a missing script would cost another wait for the replicas.
+            Some(batches) => {
+                let request = batches.send(key, || script.by_code(key, &arguments));
+                self.observe(script.request, request).await
             }
-            reply => reply,
+        }
+    }
+
+    /// Runs a script, and sends it to the server if it is missing there.
+    pub(crate) async fn run_unconfirmed(
+        &self,
+        script: &Script,
+        key: &[u8],
+        arguments: impl Fn(&mut Cmd) + Send + Sync,
+    ) -> Result<Value, Error> {
+        let request = async {
+            match self.send(script.by_hash(key, &arguments)).await {
+                Err(Error::Redis(error))
+                    if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) =>
+                {
+                    self.send(script.by_code(key, &arguments)).await
+                }
+                reply => reply,
+            }
         };
-        timer.end(reply)
+        self.observe(script.request, request).await
     }
 
     /// Deletes a key, and returns true if it existed.
     pub(crate) async fn delete(&self, key: &[u8]) -> Result<bool, Error> {
-        let mut timer = RequestTimer::start(self, "purge");
-        let mut command = redis::cmd("DEL");
-        command.arg(key);
-        let reply = timer.end(self.send(command).await)?;
+        let command = || redis::cmd("DEL").arg(key).clone();
+        let request = async {
+            match &self.batches {
+                Some(batches) => batches.send(key, command).await,
+                None => self.send(command()).await,
+            }
+        };
+        let reply = self.observe("purge", limited(request)).await?;
         Ok(reply == Value::Int(1))
     }
 
     pub(crate) async fn eviction_policy(&self) -> Result<Option<String>, Error> {
-        Ok(eviction_policy(self.connection.clone()).await?)
+        limited(async { Ok(eviction_policy(self.connection.clone()).await?) }).await
     }
 
     async fn send(&self, command: Cmd) -> Result<Value, Error> {
-        self.evictions.check_if_due(&self.connection);
-        let mut connection = self.connection.clone();
-        if self.replicas == 0 {
-            return Ok(command.query_async(&mut connection).await?);
-        }
-        // One pipeline, so that a cluster sends both commands to the node of the key.
-        let mut pipeline = redis::pipe();
-        pipeline.add_command(command).ignore_errors();
-        let timeout = u64::try_from(CONFIRMATION.as_millis()).unwrap_or(u64::MAX);
-        pipeline.cmd("WAIT").arg(self.replicas).arg(timeout);
-        let replies = pipeline.query_async(&mut connection).await?;
-        let (reply, replicas): (RedisResult<Value>, RedisResult<u32>) = replies;
-        let (reply, replicas) = (reply?, replicas?);
-        if replicas < self.replicas {
-            return Err(Error::Unconfirmed { replicas });
-        }
-        Ok(reply)
+        Ok(command.query_async(&mut self.connection.clone()).await?)
     }
+
+    /// Measures a request, and reacts to its error.
+    async fn observe(
+        &self,
+        name: &'static str,
+        request: impl Future<Output = Result<Value, Error>>,
+    ) -> Result<Value, Error> {
+        let mut timer = RequestTimer::start(self, name);
+        let reply = timer.end(request.await);
+        if matches!(&reply, Err(Error::Redis(error)) if is_demoted(error)) {
+            self.leave_replica().await;
+        }
+        reply
+    }
+
+    /// Makes a `ConnectionManager` connect again, so that it finds the new primary behind its
+    /// address. It does so only when the server closes the connection.
+    async fn leave_replica(&self) {
+        let is_manager = (&self.connection as &dyn Any).is::<ConnectionManager>();
+        if is_manager && self.leaving.start(Instant::now(), LEAVE_INTERVAL) {
+            // The second command finds the connection closed.
+            _ = self.send(redis::cmd("QUIT")).await;
+            _ = self.send(redis::cmd("PING")).await;
+        }
+    }
+}
+
+async fn limited<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(LIMIT, request)
+        .await
+        .unwrap_or(Err(Error::TimedOut(LIMIT)))
 }
 
 impl<C> fmt::Debug for Server<C> {

@@ -13,17 +13,18 @@ use crate::script::{CLAIM, FINISH, RELEASE, RENEW, Script, micros, millis};
 use crate::server::Server;
 use crate::{Connection, Error, RedisConfig};
 
-/// Keeps claims and results in Redis or Valkey, for all processes that use the same server.
+/// Keeps claims, results and rate limits in Redis or Valkey, for all processes that use the same
+/// server.
 ///
 /// Clones share the connection. See the [page of this crate](crate) for its guarantees.
 #[derive(Clone)]
 pub struct RedisStore<C> {
-    server: Server<C>,
+    pub(crate) server: Server<C>,
 }
 
 impl<C: Connection> RedisStore<C> {
     /// Creates a store that sends all its requests through `connection`. Use a connection that
-    /// reconnects by itself.
+    /// reconnects by itself, such as a [`RedisConnection`](crate::RedisConnection).
     pub fn new(connection: C, config: RedisConfig) -> Self {
         let server = Server::new(connection, &config);
         Self { server }
@@ -46,16 +47,7 @@ impl<C: Connection> RedisStore<C> {
         key: &StoreKey,
         arguments: impl Fn(&mut Cmd) + Send + Sync,
     ) -> Result<Fenced, Error> {
-        let reply = self.server.run(script, &self.key(key), arguments).await?;
-        let Value::BulkString(reply) = reply else {
-            return Err(Error::Unreadable);
-        };
-        match &*reply {
-            b"applied" => Ok(Fenced::Applied),
-            b"superseded" => Ok(Fenced::Superseded),
-            b"gone" => Ok(Fenced::Gone),
-            _ => Err(Error::Unreadable),
-        }
+        fenced(self.server.run(script, &self.key(key), arguments).await?)
     }
 
     fn key(&self, key: &StoreKey) -> Vec<u8> {
@@ -110,11 +102,30 @@ impl<C: Connection> Store for RedisStore<C> {
         let arguments = |command: &mut Cmd| {
             command.arg(&claim.owner.number().to_be_bytes());
         };
-        self.update(&RELEASE, &claim.key, arguments).await
+        // Without a confirmation, so that keys are freed while the replicas are away.
+        let key = self.key(&claim.key);
+        fenced(
+            self.server
+                .run_unconfirmed(&RELEASE, &key, arguments)
+                .await?,
+        )
     }
 
     async fn purge(&self, key: &StoreKey) -> Result<bool, Error> {
         self.server.delete(&self.key(key)).await
+    }
+}
+
+/// Reads the response to an update of a claim.
+fn fenced(reply: Value) -> Result<Fenced, Error> {
+    let Value::BulkString(reply) = reply else {
+        return Err(Error::Unreadable);
+    };
+    match &*reply {
+        b"applied" => Ok(Fenced::Applied),
+        b"superseded" => Ok(Fenced::Superseded),
+        b"gone" => Ok(Fenced::Gone),
+        _ => Err(Error::Unreadable),
     }
 }
 

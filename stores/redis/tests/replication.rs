@@ -1,53 +1,26 @@
-//! Failover to a replica, and a cluster.
+//! Writes that replicas confirm, failover to a replica, and a cluster.
 
+mod primary;
 mod support;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::Rng;
-use mainstay::idempotency::{
-    Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored,
-};
-use mainstay_redis::{Error, RedisConfig, RedisStore};
+use mainstay::idempotency::{Claim, Claimed, Fenced, Owner, Store, Stored};
+use mainstay_redis::{Connection, Error, RedisConfig, RedisStore};
 use mainstay_store_tests::{Command, Contest, Engine, Proxy, program, redis, rounds};
 use redis::aio::ConnectionManager;
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use primary::{claim, confirming, eventually, replica_of, tell};
 use support::connect;
-
-fn claim() -> Claim {
-    Claim {
-        key: StoreKey::from_bytes(rand::random()),
-        fingerprint: Fingerprint::from_bytes(rand::random()),
-        owner: Owner::random(&Rng::thread()),
-        lease: Duration::from_secs(60),
-        retention: Duration::from_secs(3600),
-        on_lapse: OnLeaseExpired::Indeterminate,
-    }
-}
 
 fn store(connection: ConnectionManager, replicas: u32) -> RedisStore<ConnectionManager> {
     RedisStore::new(connection, RedisConfig::default().replicas(replicas))
-}
-
-/// Starts a replica of the server at `port`, and waits until it has all data.
-async fn replica_of(port: u16) -> Engine {
-    let replica = redis(&["--replicaof", "127.0.0.1", &port.to_string()]).await;
-    let replica = replica.expect("the primary was started");
-    let mut connection = connect(replica.server.address()).await;
-    loop {
-        let mut info = redis::cmd("INFO");
-        let info = info.arg("replication").query_async(&mut connection).await;
-        let info: String = info.unwrap();
-        if info.contains("master_link_status:up") {
-            return replica;
-        }
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 async fn promote(replica: &Engine) -> ConnectionManager {
@@ -100,9 +73,7 @@ async fn lost_claims(replicas: u32) -> Option<(usize, usize)> {
     let proxy = Proxy::new(primary.server.address()).await;
     let replica = replica_of(proxy.address().port()).await;
     proxy.delay(Duration::from_millis(5));
-    // The primary may not have noticed yet that the replica is ready.
-    let confirming = store(connect(primary.server.address()).await, 1);
-    while confirming.claim(&claim()).await.is_err() {}
+    confirming(connect(primary.server.address()).await).await;
     let granted = Arc::new(Mutex::new(Vec::new()));
     let mut clients = JoinSet::new();
     for _ in 0..16 {
@@ -198,4 +169,167 @@ async fn cluster_grants_each_key_once() {
     };
     let won = contest.each_key_is_won_once(&[store]).await;
     assert_eq!(won.claims, 200);
+}
+
+/// Returns how often a server has run a command.
+async fn calls(server: &Engine, command: &str) -> u32 {
+    let stats = tell(server, "INFO commandstats").await;
+    let calls = stats.split_once(&format!("cmdstat_{command}:calls="));
+    calls.map_or(0, |(_, rest)| {
+        rest.split(',').next().unwrap().parse().unwrap()
+    })
+}
+
+/// Claims 500 keys at once. Each caller must get the reply to its own request.
+async fn claim_at_once(store: &RedisStore<impl Connection>) {
+    let mut clients = JoinSet::new();
+    for client in 0..500 {
+        let (store, claim) = (store.clone(), claim());
+        clients.spawn(async move {
+            let granted = store.claim(&claim).await.unwrap();
+            assert_eq!(granted, Claimed::Acquired { attempt: 1 });
+            let result = Stored::Record(client.to_string().into());
+            store.finish(&claim, result.clone()).await.unwrap();
+            assert_eq!(store.claim(&claim).await.unwrap(), Claimed::Done(result));
+        });
+    }
+    clients.join_all().await;
+}
+
+#[tokio::test]
+async fn one_wait_confirms_many_writes() {
+    let Some(primary) = redis(&["--appendonly", "no"]).await else {
+        return;
+    };
+    let proxy = Proxy::new(primary.server.address()).await;
+    let _replica = replica_of(proxy.address().port()).await;
+    proxy.delay(Duration::from_millis(5));
+    let store = confirming(connect(primary.server.address()).await).await;
+    tell(&primary, "CONFIG RESETSTAT").await;
+    tell(&primary, "SCRIPT FLUSH").await;
+    claim_at_once(&store).await;
+    let waits = calls(&primary, "wait").await;
+    assert!((3..30).contains(&waits), "{waits} for 1500 requests");
+}
+
+#[tokio::test]
+async fn writes_that_were_given_up_are_not_sent() {
+    let Some(primary) = redis(&["--appendonly", "no"]).await else {
+        return;
+    };
+    let store = store(connect(primary.server.address()).await, 1);
+    // No replica confirms this claim, so it keeps the others waiting.
+    let first = claim();
+    let mut blocking = std::pin::pin!(store.claim(&first));
+    primary.server.pause();
+    timeout(Duration::from_millis(10), &mut blocking)
+        .await
+        .unwrap_err();
+    let claims: Vec<_> = (0..4097).map(|_| claim()).collect();
+    let mut waiting: Vec<_> = claims
+        .iter()
+        .map(|claim| Box::pin(store.claim(claim)))
+        .collect();
+    let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+    let mut polled: Vec<_> = waiting
+        .iter_mut()
+        .map(|claim| claim.as_mut().poll(&mut cx))
+        .collect();
+    let last = polled.pop().unwrap();
+    assert!(matches!(
+        last,
+        std::task::Poll::Ready(Err(Error::Overloaded))
+    ));
+    assert!(polled.iter().all(std::task::Poll::is_pending));
+    drop(waiting);
+    primary.server.resume();
+    assert!(matches!(
+        blocking.await,
+        Err(Error::Unconfirmed { replicas: 0 })
+    ));
+    // A release needs no replica.
+    assert_eq!(store.release(&first).await.unwrap(), Fenced::Applied);
+    assert_eq!(tell(&primary, "DBSIZE").await, "0");
+}
+
+/// Starts a cluster of two primaries with a replica each: the nodes 0 and 1, then their replicas.
+async fn replicated_cluster() -> Option<Vec<Engine>> {
+    let mut nodes = Vec::new();
+    for _ in 0..4 {
+        let settings = ["--cluster-enabled", "yes", "--appendonly", "no"];
+        nodes.push(redis(&settings).await?);
+    }
+    for (node, slots) in nodes.iter().zip([0..8192, 8192..16384]) {
+        let slots: Vec<_> = slots.map(|slot| slot.to_string()).collect();
+        tell(node, &format!("CLUSTER ADDSLOTS {}", slots.join(" "))).await;
+    }
+    for (at, node) in nodes.iter().enumerate() {
+        tell(node, &format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1)).await;
+        for other in &nodes[..at] {
+            let port = other.server.address().port();
+            tell(node, &format!("CLUSTER MEET 127.0.0.1 {port}")).await;
+        }
+    }
+    for (primary, replica) in nodes.iter().zip(&nodes[2..]) {
+        let follow = format!("CLUSTER REPLICATE {}", tell(primary, "CLUSTER MYID").await);
+        eventually(async || tell(replica, &follow).await == "OK").await;
+    }
+    for node in &nodes {
+        eventually(async || tell(node, "CLUSTER INFO").await.contains("state:ok")).await;
+    }
+    for primary in &nodes[..2] {
+        eventually(async || {
+            tell(primary, "INFO replication")
+                .await
+                .contains("state=online")
+        })
+        .await;
+    }
+    Some(nodes)
+}
+
+/// With the user of the page.
+#[tokio::test]
+async fn cluster_confirms_the_writes_of_each_node_together() {
+    let Some(nodes) = replicated_cluster().await else {
+        return;
+    };
+    let page = include_str!("../README.md").lines();
+    for rule in page.filter(|line| line.starts_with("ACL ")) {
+        for node in &nodes {
+            assert_eq!(tell(node, rule).await, "OK");
+        }
+    }
+    let url = format!("redis://billing:password@{}/", nodes[0].server.address());
+    let connection = ClusterClient::new([url])
+        .unwrap()
+        .get_async_connection()
+        .await;
+    let store = confirming(connection.unwrap()).await;
+    // Both nodes, because the keys are random.
+    for _ in 0..20 {
+        eventually(async || store.claim(&claim()).await.is_ok()).await;
+    }
+    let before = calls(&nodes[0], "wait").await;
+    claim_at_once(&store).await;
+    let waits = calls(&nodes[0], "wait").await - before;
+    assert!((3..150).contains(&waits), "{waits} for about 750 requests");
+
+    // Slots move to the other node, so that batches have keys of both.
+    let target = tell(&nodes[1], "CLUSTER MYID").await;
+    tell(&nodes[0], "FLUSHALL").await;
+    for node in [&nodes[1], &nodes[0]] {
+        let mut moves = redis::pipe();
+        for slot in 100..600 {
+            moves
+                .cmd("CLUSTER")
+                .arg("SETSLOT")
+                .arg(slot)
+                .arg("NODE")
+                .arg(&target);
+        }
+        let mut admin = connect(node.server.address()).await;
+        moves.exec_async(&mut admin).await.unwrap();
+    }
+    claim_at_once(&store).await;
 }

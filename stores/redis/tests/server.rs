@@ -312,9 +312,10 @@ async fn server_that_hides_its_policy_causes_one_warning() {
         "CONFIG",
         "",
     ];
-    let Some((_, log)) = warnings(&hides).await else {
+    let Some((gauge, log)) = warnings(&hides).await else {
         return;
     };
+    assert!(gauge > 0.0, "an unknown policy is not safe");
     assert_eq!(
         log.matches("does not return its maxmemory-policy").count(),
         1,

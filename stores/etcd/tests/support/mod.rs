@@ -53,7 +53,14 @@ pub async fn start() -> Option<Member> {
 
 /// Starts a cluster.
 pub async fn cluster(size: usize) -> Option<Vec<Member>> {
-    let engines = mainstay_store_tests::etcd(size).await?.into_iter();
+    cluster_with(size, &[]).await
+}
+
+/// Starts a cluster with more arguments.
+pub async fn cluster_with(size: usize, arguments: &[&str]) -> Option<Vec<Member>> {
+    let engines = mainstay_store_tests::etcd_with(size, arguments)
+        .await?
+        .into_iter();
     let member = |Engine { server, folder }| Member {
         server,
         _folder: folder,

@@ -1,0 +1,214 @@
+//! Sends many writes with one `WAIT`.
+//!
+//! `WAIT` blocks its connection until the replicas have confirmed all earlier writes of that
+//! connection. With one for each write, a connection would carry one write for each round trip to
+//! the replicas. So writes collect in a lane while its last batch is waiting.
+//!
+//! A batch is one pipeline, so its writes and its `WAIT` use the same connection to the same node.
+
+use std::any::Any;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use redis::cluster_async::ClusterConnection;
+use redis::cluster_routing::{Route, SingleNodeRoutingInfo, Slot, SlotAddr};
+use redis::{Cmd, Pipeline, RedisError, Value};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+
+use crate::slots::{self, Slots};
+use crate::{Connection, Error};
+
+/// How long replicas may take to confirm a batch, in milliseconds. Less than the default response
+/// timeout of the client.
+const CONFIRMATION: u64 = 300;
+/// The most writes in one batch.
+const BATCH: usize = 512;
+/// The most writes that wait in one lane.
+const WAITING: usize = 4096;
+/// The most batches in flight, if a cluster has more lanes.
+const IN_FLIGHT: usize = 32;
+/// The shortest wait for a batch, even if its callers have left. So batches do not pile up.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The writes of one store that replicas must confirm.
+pub(crate) struct Batches<C> {
+    connection: C,
+    replicas: u32,
+    slots: Arc<Slots>,
+    /// A lane exists while a task sends its writes.
+    lanes: Mutex<HashMap<Option<Slot>, VecDeque<Write>>>,
+    in_flight: Semaphore,
+}
+
+struct Write {
+    command: Cmd,
+    reply: Reply,
+}
+
+type Reply = oneshot::Sender<Result<Value, Error>>;
+
+impl<C: Connection> Batches<C> {
+    pub(crate) fn new(connection: C, replicas: u32) -> Self {
+        Self {
+            slots: Arc::new(Slots::new(as_cluster(&connection))),
+            connection,
+            replicas,
+            lanes: Mutex::default(),
+            in_flight: Semaphore::new(IN_FLIGHT),
+        }
+    }
+
+    /// Returns the reply to a command for `key` when the replicas have confirmed it. If this future
+    /// is dropped before the command's batch is sent, the command is not sent.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        key: &[u8],
+        command: impl Fn() -> Cmd,
+    ) -> Result<Value, Error> {
+        match self.queue(key, command()).await {
+            Err(Error::Redis(error)) if slots::is_misrouted(&error) => {
+                self.slots.forget();
+                self.queue(key, command()).await
+            }
+            reply => reply,
+        }
+    }
+
+    async fn queue(self: &Arc<Self>, key: &[u8], command: Cmd) -> Result<Value, Error> {
+        let lane = self.slots.lane(key);
+        let (reply, response) = oneshot::channel();
+        let is_new = {
+            let mut lanes = self.lanes();
+            let is_new = !lanes.contains_key(&lane);
+            let writes = lanes.entry(lane).or_default();
+            if writes.len() >= WAITING {
+                writes.retain(|write| !write.reply.is_closed());
+            }
+            if writes.len() >= WAITING {
+                return Err(Error::Overloaded);
+            }
+            writes.push_back(Write { command, reply });
+            is_new
+        };
+        if is_new {
+            let sender = LaneSender {
+                batches: Arc::clone(self),
+                lane,
+                is_done: false,
+            };
+            tokio::spawn(sender.run());
+        }
+        // Without a reply, the runtime of the lane has ended.
+        let ended = || RedisError::from(std::io::Error::from(std::io::ErrorKind::Interrupted));
+        response.await.unwrap_or_else(|_| Err(ended().into()))
+    }
+
+    /// Sends one batch, and passes the replies on.
+    async fn send_batch(&self, lane: Option<Slot>, writes: Vec<Write>) {
+        let mut pipeline = Pipeline::with_capacity(writes.len());
+        let mut callers = Vec::with_capacity(writes.len());
+        for Write { command, reply } in writes {
+            pipeline.add_command(command);
+            callers.push(reply);
+        }
+        pipeline.cmd("WAIT").arg(self.replicas).arg(CONFIRMATION);
+        let mut response = std::pin::pin!(self.exchange(lane, pipeline));
+        let response = loop {
+            match timeout(PATIENCE, &mut response).await {
+                Ok(response) => break response,
+                Err(_) if callers.iter().all(Reply::is_closed) => return,
+                Err(_) => {}
+            }
+        };
+        let mut replies = response.map(Vec::into_iter);
+        let confirmed = replies.as_mut().map_err(|error| error.clone());
+        let confirmed = confirmed.and_then(|replies| {
+            let count = replies.next_back().unwrap_or(Value::Nil).extract_error()?;
+            Ok(redis::from_redis_value::<u32>(count)?)
+        });
+        for caller in callers {
+            let reply = replies.as_mut().ok().and_then(Iterator::next);
+            let reply = reply.unwrap_or(Value::Nil).extract_error();
+            _ = caller.send(match (reply, confirmed.clone()) {
+                (Err(error), _) | (_, Err(error)) => Err(error.into()),
+                (_, Ok(replicas)) if replicas < self.replicas => {
+                    Err(Error::Unconfirmed { replicas })
+                }
+                (Ok(reply), Ok(_)) => Ok(reply),
+            });
+        }
+    }
+
+    async fn exchange(
+        &self,
+        lane: Option<Slot>,
+        pipeline: Pipeline,
+    ) -> Result<Vec<Value>, RedisError> {
+        let count = pipeline.len();
+        if let (Some(mut cluster), Some(slot)) = (as_cluster(&self.connection), lane) {
+            // The usual way rejects a pipeline with several slots, even if one node has them all.
+            let node = Route::with_slot(slot, SlotAddr::Master);
+            let node = SingleNodeRoutingInfo::SpecificNode(node);
+            return cluster.route_pipeline(pipeline, 0, count, node).await;
+        }
+        self.connection
+            .clone()
+            .req_packed_commands(&pipeline, 0, count)
+            .await
+    }
+}
+
+impl<C> Batches<C> {
+    fn lanes(&self) -> MutexGuard<'_, HashMap<Option<Slot>, VecDeque<Write>>> {
+        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn as_cluster(connection: &dyn Any) -> Option<ClusterConnection> {
+    connection.downcast_ref().cloned()
+}
+
+/// The task of a lane.
+struct LaneSender<C> {
+    batches: Arc<Batches<C>>,
+    lane: Option<Slot>,
+    is_done: bool,
+}
+
+impl<C: Connection> LaneSender<C> {
+    async fn run(mut self) {
+        let batches = Arc::clone(&self.batches);
+        while let Ok(_turn) = batches.in_flight.acquire().await {
+            let Some(writes) = self.next_batch() else {
+                return;
+            };
+            batches.send_batch(self.lane, writes).await;
+        }
+    }
+
+    /// Takes the writes that callers still wait for. Removes the lane if there are none.
+    fn next_batch(&mut self) -> Option<Vec<Write>> {
+        let mut lanes = self.batches.lanes();
+        let waiting = lanes.get_mut(&self.lane)?;
+        let writes = std::iter::from_fn(|| waiting.pop_front());
+        let wanted = writes.filter(|write| !write.reply.is_closed());
+        let batch: Vec<_> = wanted.take(BATCH).collect();
+        if batch.is_empty() {
+            lanes.remove(&self.lane);
+            self.is_done = true;
+            return None;
+        }
+        Some(batch)
+    }
+}
+
+/// A task that ends with its runtime must not leave a lane behind that no task sends.
+impl<C> Drop for LaneSender<C> {
+    fn drop(&mut self) {
+        if !self.is_done {
+            self.batches.lanes().remove(&self.lane);
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! A connection that finds its server again.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use redis::aio::{ConnectionLike, MultiplexedConnection};
+use redis::sentinel::SentinelClient;
+use redis::{
+    AsyncConnectionConfig, Client, Cmd, IntoConnectionInfo, Pipeline, RedisError, RedisFuture,
+    RedisResult, Value,
+};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::connect::{is_demoted, timed_out, tuned};
+
+/// The shortest and the longest pause between two attempts to connect.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The limit of one attempt to find the server and to connect.
+const ATTEMPT: Duration = Duration::from_secs(5);
+/// The server is looked up again if it has not responded to any request for this long.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// A connection to the primary that recovers by itself. Clones share it.
+///
+/// It looks the server up and connects again:
+///
+/// - if the connection breaks, until a login succeeds;
+/// - if the server has become a replica;
+/// - if the server has not responded to any request for 3 s.
+///
+/// While it cannot connect, requests fail at once with the cause. It has no time limit for
+/// responses: the layers set their own. It runs on the runtime that created it.
+#[derive(Clone)]
+pub struct RedisConnection {
+    state: watch::Sender<State>,
+    db: i64,
+    _task: Arc<Task>,
+}
+
+#[derive(Clone)]
+enum State {
+    Up(Arc<Link>),
+    /// The link has just failed. Requests wait for the first attempt to replace it.
+    Connecting,
+    Down(RedisError),
+}
+
+/// One connection to one server.
+struct Link {
+    connection: MultiplexedConnection,
+    /// The time of the first request since the last response.
+    silent_since: Mutex<Option<Instant>>,
+}
+
+/// Ends the task that connects when the last clone is dropped.
+struct Task(AbortHandle);
+
+impl RedisConnection {
+    /// Connects to `server`: a URL, or a `ConnectionInfo` with the password and the certificates.
+    /// A DNS name is resolved for each attempt.
+    ///
+    /// # Errors
+    /// If the address is malformed, or if the first attempt to connect fails.
+    pub async fn open(server: impl IntoConnectionInfo) -> RedisResult<Self> {
+        let client = Client::open(server)?;
+        Self::open_with(move || std::future::ready(Ok(client.clone()))).await
+    }
+
+    /// Connects to the primary that Sentinel returns, and follows its failovers. Build `client`
+    /// with `SentinelServerType::Master`.
+    ///
+    /// # Errors
+    /// If the first attempt to find the primary and to connect fails.
+    pub async fn sentinel(client: SentinelClient) -> RedisResult<Self> {
+        let client = Arc::new(tokio::sync::Mutex::new(client));
+        let find = move || {
+            let client = Arc::clone(&client);
+            async move { client.lock().await.async_get_client().await }
+        };
+        Self::open_with(find).await
+    }
+
+    /// Calls `find` before each attempt to connect. Use it for a password or an address that
+    /// changes.
+    ///
+    /// # Errors
+    /// If the first attempt fails.
+    pub async fn open_with<F, R>(mut find: F) -> RedisResult<Self>
+    where
+        F: FnMut() -> R + Send + 'static,
+        R: Future<Output = RedisResult<Client>> + Send + 'static,
+    {
+        let link = Link::open(find()).await?;
+        let db = link.connection.get_db();
+        let state = watch::Sender::new(State::Up(link));
+        let task = tokio::spawn(keep_connected(state.clone(), find));
+        Ok(Self {
+            state,
+            db,
+            _task: Arc::new(Task(task.abort_handle())),
+        })
+    }
+
+    /// Returns the link for a request.
+    async fn link(&self) -> RedisResult<Arc<Link>> {
+        let mut changes = self.state.subscribe();
+        loop {
+            let state = changes.borrow_and_update().clone();
+            match state {
+                State::Up(link) => {
+                    link.silence().get_or_insert_with(Instant::now);
+                    return Ok(link);
+                }
+                State::Down(error) => return Err(error),
+                // The limit is for a task that has ended with its runtime.
+                State::Connecting => match timeout(ATTEMPT, changes.changed()).await {
+                    Ok(_) => {}
+                    Err(_) => return Err(timed_out()),
+                },
+            }
+        }
+    }
+
+    /// Replaces the link if the response shows that it is of no more use.
+    fn observe(&self, link: &Arc<Link>, response: Result<&[Value], &RedisError>) {
+        *link.silence() = None;
+        let is_lost = match response {
+            Ok(replies) => replies.iter().any(|reply| match reply {
+                Value::ServerError(error) => {
+                    error.code() == "NOAUTH" || is_demoted(&error.clone().into())
+                }
+                _ => false,
+            }),
+            Err(error) => error.is_io_error() || error.is_unrecoverable_error(),
+        };
+        if is_lost {
+            self.state.send_if_modified(|state| {
+                let is_current = matches!(state, State::Up(current) if Arc::ptr_eq(current, link));
+                if is_current {
+                    *state = State::Connecting;
+                }
+                is_current
+            });
+        }
+    }
+}
+
+impl ConnectionLike for RedisConnection {
+    fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
+        Box::pin(async move {
+            let link = self.link().await?;
+            let response = link.connection.clone().send_packed_command(command).await;
+            self.observe(&link, response.as_ref().map(std::slice::from_ref));
+            response
+        })
+    }
+
+    fn req_packed_commands<'a>(
+        &'a mut self,
+        pipeline: &'a Pipeline,
+        offset: usize,
+        count: usize,
+    ) -> RedisFuture<'a, Vec<Value>> {
+        Box::pin(async move {
+            let link = self.link().await?;
+            let mut connection = link.connection.clone();
+            let response = connection
+                .send_packed_commands(pipeline, offset, count)
+                .await;
+            self.observe(&link, response.as_deref());
+            response
+        })
+    }
+
+    fn get_db(&self) -> i64 {
+        self.db
+    }
+}
+
+impl fmt::Debug for RedisConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_connected = matches!(*self.state.borrow(), State::Up(_));
+        f.debug_struct("RedisConnection")
+            .field("is_connected", &is_connected)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Link {
+    async fn open(client: impl Future<Output = RedisResult<Client>>) -> RedisResult<Arc<Self>> {
+        let attempt = async {
+            let client = tuned(client.await?.get_connection_info().clone())?;
+            let config = AsyncConnectionConfig::new()
+                .set_connection_timeout(Some(SILENCE))
+                .set_response_timeout(None);
+            client
+                .get_multiplexed_async_connection_with_config(&config)
+                .await
+        };
+        let connection = timeout(ATTEMPT, attempt).await.map_err(|_| timed_out())??;
+        Ok(Arc::new(Self {
+            connection,
+            silent_since: Mutex::default(),
+        }))
+    }
+
+    fn silence(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.silent_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_silent(&self) -> bool {
+        self.silence()
+            .is_some_and(|since| since.elapsed() >= SILENCE)
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Replaces each link that has failed or is silent.
+async fn keep_connected<R>(state: watch::Sender<State>, mut find: impl FnMut() -> R)
+where
+    R: Future<Output = RedisResult<Client>>,
+{
+    let mut changes = state.subscribe();
+    let mut pause = PAUSE_MIN;
+    loop {
+        let is_well = matches!(&*changes.borrow_and_update(), State::Up(link) if !link.is_silent());
+        if is_well {
+            _ = timeout(PAUSE_MAX, changes.changed()).await;
+            continue;
+        }
+        match Link::open(find()).await {
+            Ok(link) => {
+                // Requests on a silent link go on waiting, because its server may only be slow.
+                state.send_replace(State::Up(link));
+                pause = PAUSE_MIN;
+            }
+            Err(error) => {
+                state.send_modify(|state| {
+                    if !matches!(state, State::Up(_)) {
+                        *state = State::Down(error);
+                    }
+                });
+                pause = pause.saturating_mul(2).min(PAUSE_MAX);
+            }
+        }
+        // Also after a success, because the address may still lead to a replica.
+        sleep(pause).await;
+    }
+}

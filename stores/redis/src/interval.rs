@@ -1,0 +1,46 @@
+//! Limits how often some work starts.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The time before which some work must not start again.
+#[derive(Debug, Default)]
+pub(crate) struct Interval(Mutex<Option<Instant>>);
+
+impl Interval {
+    /// Starts an interval of this length, and returns true, if the last one is over.
+    pub(crate) fn start(&self, now: Instant, length: Duration) -> bool {
+        // Another request is looking at the same time.
+        let Ok(mut ends) = self.0.try_lock() else {
+            return false;
+        };
+        let is_over = ends.is_none_or(|ends| ends <= now);
+        if is_over {
+            *ends = now.checked_add(length);
+        }
+        is_over
+    }
+
+    /// Replaces the current interval.
+    pub(crate) fn restart(&self, now: Instant, length: Duration) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now.checked_add(length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_starts_at_first_and_after_each_interval() {
+        let (interval, start, second) =
+            (Interval::default(), Instant::now(), Duration::from_secs(1));
+        assert!(interval.start(start, second));
+        assert!(!interval.start(start + second - Duration::from_nanos(1), second));
+        assert!(interval.start(start + second, second));
+        interval.restart(start, second * 5);
+        assert!(!interval.start(start + second * 4, second));
+    }
+}

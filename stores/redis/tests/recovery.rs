@@ -1,0 +1,153 @@
+//! Connections that recover without a restart: from failovers, rejected logins and pauses.
+
+mod primary;
+mod support;
+
+use std::error::Error as _;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mainstay::idempotency::{Claimed, Store as _};
+use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisStore};
+use mainstay_store_tests::{Engine, Proxy, redis, sentinel};
+use redis::sentinel::{SentinelClient, SentinelServerType};
+use tokio::time::{sleep, timeout};
+
+use primary::{claim, confirming, eventually, replica_of, tell};
+use support::connect;
+
+fn store<C: Connection>(connection: C) -> RedisStore<C> {
+    RedisStore::new(connection, RedisConfig::default())
+}
+
+async fn serves(store: &RedisStore<impl Connection>) {
+    eventually(async || store.claim(&claim()).await.is_ok()).await;
+}
+
+/// The old primary keeps its connections open.
+#[tokio::test]
+async fn stores_leave_a_primary_that_became_a_replica() {
+    let Some(old) = redis(&[]).await else { return };
+    let new = replica_of(old.server.address().port()).await;
+    let name = Proxy::new(old.server.address()).await;
+    let url = format!("redis://{}/", name.address());
+    let own = store(RedisConnection::open(&*url).await.unwrap());
+    let confirmed = confirming(RedisConnection::open(&*url).await.unwrap()).await;
+    let manager = store(connect(name.address()).await);
+
+    assert_eq!(tell(&old, "FAILOVER").await, "OK");
+    eventually(async || tell(&new, "INFO replication").await.contains("role:master")).await;
+    // The name changes later than the roles.
+    own.claim(&claim()).await.unwrap_err();
+    manager.claim(&claim()).await.unwrap_err();
+    name.redirect(new.server.address());
+    tokio::join!(serves(&own), serves(&confirmed), serves(&manager));
+}
+
+#[tokio::test]
+async fn stores_log_in_when_their_user_is_back() {
+    const USER: &str = "ACL SETUSER billing on >password ~* +@all";
+    let Some(mut server) = redis(&[]).await else {
+        return;
+    };
+    let url = format!("redis://billing:password@{}/", server.server.address());
+    RedisConnection::open(&*url).await.unwrap_err();
+    tell(&server, USER).await;
+    let own = store(RedisConnection::open(&*url).await.unwrap());
+    let manager = store(mainstay_redis::connect(&*url).await.unwrap());
+
+    // The server forgets the user.
+    server.server.kill();
+    server.server.restart().await;
+    manager.claim(&claim()).await.unwrap_err();
+    eventually(async || {
+        let error = own.claim(&claim()).await.unwrap_err();
+        error.source().unwrap().to_string().contains("WRONGPASS")
+    })
+    .await;
+    // A manager with the default settings gives up after its seventh attempt.
+    sleep(Duration::from_secs(5)).await;
+    tell(&server, USER).await;
+    tokio::join!(serves(&own), serves(&manager));
+}
+
+#[tokio::test]
+async fn changed_password_is_read_for_the_next_login() {
+    let Some(server) = redis(&[]).await else {
+        return;
+    };
+    tell(&server, "ACL SETUSER billing on >first ~* +@all").await;
+    let password = Arc::new(Mutex::new("first"));
+    let (current, address) = (Arc::clone(&password), server.server.address());
+    let find = move || {
+        let url = format!("redis://billing:{}@{address}/", current.lock().unwrap());
+        async { redis::Client::open(url) }
+    };
+    let store = store(RedisConnection::open_with(find).await.unwrap());
+    tell(&server, "ACL SETUSER billing resetpass >second").await;
+    tell(&server, "CLIENT KILL USER billing").await;
+    store.claim(&claim()).await.unwrap_err();
+    *password.lock().unwrap() = "second";
+    serves(&store).await;
+
+    // The last clone takes the connection and its task with it.
+    drop(store);
+    eventually(async || Arc::strong_count(&password) == 1).await;
+    eventually(async || !tell(&server, "CLIENT LIST").await.contains("user=billing")).await;
+}
+
+async fn follows_sentinel(fail: impl FnOnce(&mut Engine)) {
+    let Some(mut old) = redis(&[]).await else {
+        return;
+    };
+    let _new = replica_of(old.server.address().port()).await;
+    let watcher = sentinel(old.server.address().port()).await.unwrap();
+    let knows_replica = async || {
+        tell(&watcher, "SENTINEL replicas keys")
+            .await
+            .contains("\"ok\"")
+    };
+    eventually(knows_replica).await;
+    let sentinels = vec![format!("redis://{}/", watcher.server.address())];
+    let client = SentinelClient::build(sentinels, "keys".into(), None, SentinelServerType::Master);
+    let connection = RedisConnection::sentinel(client.unwrap()).await.unwrap();
+    let before = claim();
+    let confirmed = confirming(connection.clone()).await;
+    eventually(async || confirmed.claim(&before).await.is_ok()).await;
+
+    fail(&mut old);
+    let store = store(connection);
+    serves(&store).await;
+    assert!(store.purge(&before.key).await.unwrap(), "the claim is kept");
+}
+
+#[tokio::test]
+async fn store_follows_sentinel_from_a_dead_primary() {
+    follows_sentinel(|old| old.server.kill()).await;
+}
+
+/// The connection stays open, and no request fails.
+#[tokio::test]
+async fn store_follows_sentinel_from_a_primary_that_hangs() {
+    follows_sentinel(|old| old.server.pause()).await;
+}
+
+/// The pause is long enough for the connection to be replaced.
+#[tokio::test]
+async fn request_waits_as_long_as_its_caller() {
+    let Some(server) = redis(&[]).await else {
+        return;
+    };
+    let url = format!("redis://{}/", server.server.address());
+    let own = store(RedisConnection::open(url).await.unwrap());
+    let manager = store(connect(server.server.address()).await);
+    tell(&server, "CLIENT PAUSE 4000 WRITE").await;
+    let (first, second) = (claim(), claim());
+    let both = async { tokio::join!(own.claim(&first), manager.claim(&second)) };
+    let (first, second) = timeout(Duration::from_secs(60), both).await.unwrap();
+    let granted = Claimed::Acquired { attempt: 1 };
+    assert_eq!(
+        (first.unwrap(), second.unwrap()),
+        (granted.clone(), granted)
+    );
+}
