@@ -22,12 +22,15 @@ use crate::sync::{Lock, MutexGuard};
 use crate::time::{self, Instant};
 
 use super::config::BreakerConfig;
+use super::evidence::Failed;
 use super::half_open::{ProbeId, ProbeResult};
+use super::hung_calls::Cancellation;
 use super::open_duration::BadResult;
-use super::policy::{AdmittedAs, Policy};
+use super::permit::{Age, Permit, Role};
+use super::policy::Policy;
 use super::report::Reports;
-use super::shards::{Age, Permit, Role, Shards};
-use super::state::{BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
+use super::shards::Shards;
+use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
 use super::window::Counts;
 
 pub(super) struct Circuit {
@@ -102,11 +105,12 @@ impl Circuit {
         let (admission, admitted) = policy.admit(now);
         let epoch = policy.phase().epoch;
         self.publish(policy, [opened.or(expired), admitted]);
-        let role = match admission? {
-            AdmittedAs::Call => Role::Call(self.shards.begin(epoch)),
+        let (epoch, role) = match admission? {
+            AdmittedAs::Call => (epoch, Role::Call(self.shards.begin(epoch))),
+            AdmittedAs::Companion => (epoch.previous(), Role::Call(None)),
             AdmittedAs::Probe(probe) => {
                 self.reports.probe_began();
-                Role::Probe(probe)
+                (epoch, Role::Probe(probe))
             }
         };
         Ok(Permit {
@@ -128,23 +132,40 @@ impl Circuit {
 
     /// Records the result of an admitted call.
     pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
+        self.settle_as(permit, failure, false, now);
+    }
+
+    /// Records the failure of a call that a timeout has ended.
+    pub(super) fn time_out(&self, permit: &Permit, failure: Failure, now: Instant) {
+        self.settle_as(permit, Some(failure), true, now);
+    }
+
+    #[inline]
+    fn settle_as(&self, permit: &Permit, failure: Option<Failure>, is_timeout: bool, now: Instant) {
+        let failed = failure.map(|_| Failed {
+            began: permit.began(self.shards.nanos(now)),
+            took: self.age(permit, now),
+            is_timeout,
+        });
         if let Role::Probe(probe) = permit.role {
-            return self.settle_probe(permit, probe, failure, now);
+            return self.settle_probe(permit, probe, failure.zip(failed), now);
         }
         let Some(sample) = self.shards.record(permit, failure.is_some(), now) else {
-            return self.count_stale();
+            return self.settle_late(permit, failure.is_none(), now);
         };
         if let Some(bad) = BadResult::new(failure, sample.slow) {
-            self.evaluate(permit.epoch, bad, now);
+            self.evaluate(permit.epoch, bad, failed, now);
         }
     }
 
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
-    pub(super) fn cancel(&self, permit: &Permit, now: Instant) {
-        let age = permit.age(self.shards.nanos(now));
-        let successes = self.shards.take_successes();
-        let is_failure = self.policy.lock().is_failure(age, successes);
+    pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
+        let mut policy = self.policy.lock();
+        policy.evidence.observe(self.shards.take_activity());
+        let mean = policy.evidence.mean_success;
+        let is_failure = how.is_failure(policy.config(), self.age(permit, now), mean);
+        drop(policy);
         if is_failure {
             self.settle(permit, Some(Failure::transient()), now);
         } else {
@@ -154,29 +175,27 @@ impl Circuit {
 
     /// Ends an admitted call without a result.
     pub(super) fn release(&self, permit: &Permit, now: Instant) {
-        let probe = match permit.role {
-            Role::Probe(probe) => probe,
-            Role::Call(Some(period)) => return self.shards.leave(permit.epoch, period),
-            Role::Call(None) => return,
+        let Role::Probe(probe) = permit.role else {
+            return self.shards.release(permit);
         };
         self.reports.probe_ended();
         let draw = self.draw();
         let mut policy = self.policy.lock();
         let expired = policy.expire(now, draw);
-        let is_slot_free = policy.release(permit.epoch, probe);
+        let is_slot_free = policy.release(permit.epoch, probe, now);
         self.publish(policy, [expired, None]);
         if is_slot_free {
             self.reports.wake();
         }
     }
 
-    /// Fixes the age of a call at its response, which does not settle the call yet. The call no
-    /// longer counts as in flight.
+    /// Fixes the age of a call at its response, which does not settle the call yet. The call
+    /// can no longer become slow.
     pub(super) fn defer_settlement(&self, permit: &mut Permit, now: Instant) {
         let age = permit.age(self.shards.nanos(now));
         permit.age = Age::Fixed(time::nanos(age));
         if let Role::Call(Some(period)) = permit.role {
-            self.shards.leave(permit.epoch, period);
+            self.shards.respond(permit.epoch, period);
             permit.role = Role::Call(None);
         }
     }
@@ -191,13 +210,21 @@ impl Circuit {
         &self,
         permit: &Permit,
         probe: ProbeId,
-        failure: Option<Failure>,
+        failure: Option<(Failure, Failed)>,
         now: Instant,
     ) {
         self.reports.probe_ended();
         let took = self.age(permit, now);
         let draw = self.draw();
         let mut policy = self.policy.lock();
+        let (failure, failed) = failure.unzip();
+        match failed {
+            Some(failed) if permit.epoch == policy.phase().epoch => {
+                policy.evidence.record_failure(failed, now);
+            }
+            Some(_) => {}
+            None => policy.evidence.mean_success.record(1, time::nanos(took)),
+        }
         let bad = BadResult::new(failure, policy.config().is_slow(took));
         let expired = policy.expire(now, draw);
         let (result, settled) = policy.settle(permit.epoch, probe, bad, now, draw);
@@ -207,12 +234,29 @@ impl Circuit {
         }
     }
 
+    /// Records the result of an ordinary call of an earlier epoch.
+    #[cold]
+    fn settle_late(&self, permit: &Permit, is_success: bool, now: Instant) {
+        // The start of a stream is not known.
+        if is_success && matches!(permit.age, Age::Started(_)) {
+            let mut policy = self.policy.lock();
+            if let Some(closed) = policy.succeed_late(self.age(permit, now), now) {
+                return self.publish(policy, [None, Some(closed)]);
+            }
+        }
+        self.count_stale();
+    }
+
     /// Opens the circuit if a bad result of `epoch` exceeds a limit.
     #[cold]
-    fn evaluate(&self, epoch: Epoch, bad: BadResult, now: Instant) {
+    fn evaluate(&self, epoch: Epoch, bad: BadResult, failed: Option<Failed>, now: Instant) {
         let draw = self.draw();
         let mut policy = self.policy.lock();
         if policy.may_open(epoch) {
+            policy.evidence.observe(self.shards.take_activity());
+            if let Some(failed) = failed {
+                policy.evidence.record_failure(failed, now);
+            }
             let opened = self.evaluate_locked(&mut policy, bad, now, draw);
             self.publish(policy, [None, opened]);
         }

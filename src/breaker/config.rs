@@ -97,12 +97,15 @@ pub(super) const CONSECUTIVE_MAX: u32 = 16_777_215;
 /// recover long before a longer time ends.
 const PUSHBACK_MAX: Duration = Duration::from_secs(10);
 
+/// From this ratio up, the circuit opens only for an outage.
+const OUTAGE_RATIO: Ratio = Ratio::hundredths(90);
+
 impl Default for BreakerConfig {
     fn default() -> Self {
         Self {
             window: Window::default(),
             min_calls: 20,
-            failure_ratio: Some(Ratio::hundredths(90)),
+            failure_ratio: Some(OUTAGE_RATIO),
             slow_ratio: None,
             slow_duration: Duration::from_secs(5),
             consecutive_failures: None,
@@ -145,8 +148,8 @@ impl BreakerConfig {
     /// The share of failed calls that opens the circuit. Default: 90 %. Range: above 0; `None`
     /// turns it off.
     ///
-    /// The default is high because a service that still answers some calls helps its callers more
-    /// than an open circuit does.
+    /// From 90 % up, the circuit opens only [for an outage](super#outages), because a service that
+    /// answers some calls helps its callers more than an open circuit does.
     pub fn failure_ratio(mut self, ratio: impl Into<Option<Ratio>>) -> Self {
         self.failure_ratio = ratio.into();
         self
@@ -189,7 +192,7 @@ impl BreakerConfig {
     /// least [`open_base`](Self::open_base).
     ///
     /// Default: `open_base` for doubling, so the duration does not grow; 10 s for requested times,
-    /// or `open_base` if that is longer.
+    /// or `open_base` if that is longer. In an [outage](super#outages), requested times are shorter.
     pub const fn open_max(mut self, max: Duration) -> Self {
         self.open_max = Some(max);
         self
@@ -262,9 +265,9 @@ impl BreakerConfig {
     /// Impatient callers of a healthy service do not open it.
     ///
     /// - It applies only with [`Cancelled::Ignore`].
-    /// - No call is overdue before 100 ms, or before a first call has succeeded.
-    /// - With 0, [slow](Self::slow_duration) calls also count only when they end, not while in
-    ///   flight.
+    /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
+    /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
+    /// - With 0, the ratios also count calls only when they end, not while in flight.
     pub const fn overdue_factor(mut self, factor: u32) -> Self {
         self.overdue_factor = factor;
         self
@@ -274,6 +277,16 @@ impl BreakerConfig {
     pub(super) fn used_window(&self) -> Option<Window> {
         let is_used = self.failure_ratio.is_some() || self.slow_ratio.is_some();
         is_used.then_some(self.window)
+    }
+
+    /// Returns true if the failure ratio opens the circuit only with the evidence of an outage.
+    pub(super) fn detects_outages(&self) -> bool {
+        self.failure_ratio >= Some(OUTAGE_RATIO)
+    }
+
+    /// Returns true if no setting asks for more than one sign of life to end an outage.
+    pub(super) fn closes_at_first_sign(&self) -> bool {
+        self.detects_outages() && self.probe_successes == 1 && self.slow_ratio.is_none()
     }
 
     /// Returns true if a call of this duration is slow.

@@ -16,7 +16,8 @@ use crate::telemetry::End;
 use crate::time::{self, Instant};
 
 use super::circuit::Circuit;
-use super::shards::Permit;
+use super::hung_calls::Cancellation;
+use super::permit::{Permit, Role};
 
 /// The response future of a [`Breaker`](super::Breaker).
 ///
@@ -109,10 +110,7 @@ where
                 };
                 admitted.responded(End::classified(&result, classified), now);
                 let unsettled = if is_settled {
-                    match outcome {
-                        Outcome::Ignored if ended_by_deadline(&result) => admitted.cancelled(now),
-                        outcome => admitted.settle(outcome, now),
-                    }
+                    admitted.settle_result(outcome, running_call_ended_by(&result), now);
                     None
                 } else {
                     call.admitted
@@ -231,6 +229,11 @@ impl Unsettled {
         self.admitted.run(inner)
     }
 
+    /// Returns true if the circuit waits for this call to close.
+    pub(crate) const fn is_probe(&self) -> bool {
+        matches!(self.admitted.permit.role, Role::Probe(_))
+    }
+
     /// Ends the call with `outcome`. [`Outcome::Ignored`] is not counted.
     pub fn settle(mut self, outcome: Outcome) {
         self.admitted.settle(of_service(outcome, true), time::now());
@@ -294,7 +297,7 @@ impl AdmittedCall {
         self.circuit.reports.calls.finish_after(end, age);
     }
 
-    /// Fixes the call's age at its response. The call no longer counts as in flight.
+    /// Fixes the call's age at its response. The call can no longer become slow.
     fn defer_settlement(&mut self, now: Instant) {
         self.circuit.defer_settlement(&mut self.permit, now);
     }
@@ -309,26 +312,39 @@ impl AdmittedCall {
         }
     }
 
-    /// Settles a call that ended because its caller stopped waiting.
-    fn cancelled(&mut self, now: Instant) {
+    /// Settles the call with the outcome of its result, which an inner layer may have caused.
+    #[inline]
+    fn settle_result(&mut self, outcome: Outcome, ended_by: Option<Kind>, now: Instant) {
         self.stage = Stage::Settled;
-        self.circuit.cancel(&self.permit, now);
+        match (outcome, ended_by) {
+            (Outcome::Ignored, Some(Kind::DeadlineExceeded)) => {
+                self.circuit
+                    .cancel(&self.permit, Cancellation::Deadline, now);
+            }
+            (Outcome::Failure(failure), Some(Kind::Timeout)) => {
+                self.circuit.time_out(&self.permit, failure, now);
+            }
+            _ => self.settle(outcome, now),
+        }
     }
 }
 
 impl Drop for AdmittedCall {
     fn drop(&mut self) {
-        match self.stage {
+        let how = match self.stage {
             Stage::Settled => return,
-            Stage::Responded => {}
-            Stage::Waiting => self.circuit.reports.calls.count(End::Cancelled),
-        }
+            Stage::Responded => Cancellation::Responded,
+            Stage::Waiting => {
+                self.circuit.reports.calls.count(End::Cancelled);
+                Cancellation::Dropped
+            }
+        };
         if self.is_running {
             self.settle(Outcome::Failure(Failure::transient()), time::now());
         } else if is_superseded() {
             self.settle(Outcome::Ignored, time::now());
         } else {
-            self.cancelled(time::now());
+            self.circuit.cancel(&self.permit, how, time::now());
         }
     }
 }
@@ -343,12 +359,10 @@ fn of_service(outcome: Outcome, has_response: bool) -> Outcome {
     }
 }
 
-/// Returns true if the caller's deadline ended the running call. This counts like a dropped call.
-fn ended_by_deadline<T, E: StackError>(result: &Result<T, E>) -> bool {
-    let rejection = result.as_ref().err().and_then(StackError::rejection);
-    rejection.is_some_and(|rejection| {
-        rejection.kind() == Kind::DeadlineExceeded && rejection.executed() != Executed::No
-    })
+/// Returns the kind of the rejection with which an inner layer ended the running call.
+fn running_call_ended_by<T, E: StackError>(result: &Result<T, E>) -> Option<Kind> {
+    let rejection = result.as_ref().err()?.rejection()?;
+    (rejection.executed() != Executed::No).then(|| rejection.kind())
 }
 
 #[cfg(test)]

@@ -17,7 +17,11 @@ use crate::time::{self, Instant};
 pub(super) const PROBES_MAX: u8 = 64;
 
 /// Limits the slots, because hung probes keep theirs while new probes are admitted.
-const SLOTS_MAX: u8 = 2 * PROBES_MAX;
+const SLOTS_MAX: usize = 255;
+
+/// Above this number of probes in flight, the time between probes doubles with every 16 of them.
+/// So the slots last for half an hour of a hang, and not only for a minute.
+const CROWDED: usize = 112;
 
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
@@ -34,12 +38,26 @@ pub(super) struct HalfOpen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Slot {
     Free,
-    /// A probe is in flight. It fails at `lease_ends`; `None` means no limit.
-    InFlight {
-        started: Instant,
-        lease_ends: Option<Instant>,
-    },
+    InFlight(Running),
     Settled,
+}
+
+/// A probe in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Running {
+    pub(super) id: ProbeId,
+    started: Instant,
+    /// The probe blocks others until then, and fails at `lease_ends`. `None` means no limit.
+    blocks_until: Option<Instant>,
+    lease_ends: Option<Instant>,
+}
+
+impl Running {
+    /// Returns the age of the probe, or `None` if its lease has ended.
+    pub(super) fn age(&self, now: Instant) -> Option<Duration> {
+        let has_lease = self.lease_ends.is_none_or(|ends| now < ends);
+        has_lease.then(|| now.saturating_duration_since(self.started))
+    }
 }
 
 /// The index of a probe's slot. It is reused after the slot was released.
@@ -77,17 +95,22 @@ impl HalfOpen {
     /// Admits a call as a probe.
     pub(super) fn admit(&mut self, now: Instant, lease: Duration) -> Result<ProbeId, Full> {
         self.would_admit(now)?;
-        let in_flight = Slot::InFlight {
-            started: now,
-            lease_ends: time::after(now, lease),
-        };
         let free = self.slots.iter().position(|slot| *slot == Slot::Free);
         let number = free.unwrap_or(self.slots.len());
+        let id = u8::try_from(number).map(ProbeId).map_err(|_| Full(None))?;
+        let doublings = self.in_flight().saturating_sub(CROWDED) / 16;
+        let blocks = self.hang_after.saturating_mul(1 << doublings);
+        let in_flight = Slot::InFlight(Running {
+            id,
+            started: now,
+            blocks_until: time::after(now, blocks.min(lease)),
+            lease_ends: time::after(now, lease),
+        });
         match self.slots.get_mut(number) {
             Some(slot) => *slot = in_flight,
             None => self.slots.push(in_flight),
         }
-        u8::try_from(number).map(ProbeId).map_err(|_| Full(None))
+        Ok(id)
     }
 
     /// Returns whether a call would be admitted as a probe.
@@ -95,11 +118,8 @@ impl HalfOpen {
         let blocks_until = |slot: &Slot| match slot {
             Slot::Free => None,
             Slot::Settled => Some(None),
-            Slot::InFlight {
-                started,
-                lease_ends,
-            } => {
-                let until = time::sooner(time::after(*started, self.hang_after), *lease_ends);
+            Slot::InFlight(probe) => {
+                let until = probe.blocks_until;
                 until.is_none_or(|until| now < until).then_some(until)
             }
         };
@@ -107,7 +127,8 @@ impl HalfOpen {
         let (count, earliest) = taken.fold((0, None), |(count, earliest), until| {
             (u8::saturating_add(count, 1), time::sooner(earliest, until))
         });
-        if count < self.allowed && self.slots.len() <= usize::from(SLOTS_MAX) {
+        let has_slot = self.slots.len() < SLOTS_MAX || self.slots.contains(&Slot::Free);
+        if count < self.allowed && has_slot {
             return Ok(());
         }
         Err(Full(earliest))
@@ -115,7 +136,7 @@ impl HalfOpen {
 
     /// Records the result of a probe.
     pub(super) fn settle(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
-        let Some(slot @ Slot::InFlight { .. }) = self.slots.get_mut(usize::from(probe.0)) else {
+        let Some(slot @ Slot::InFlight(_)) = self.slots.get_mut(usize::from(probe.0)) else {
             return ProbeResult::Late;
         };
         *slot = Slot::Settled;
@@ -126,7 +147,7 @@ impl HalfOpen {
     #[must_use]
     pub(super) fn release(&mut self, probe: ProbeId) -> bool {
         match self.slots.get_mut(usize::from(probe.0)) {
-            Some(slot @ Slot::InFlight { .. }) => {
+            Some(slot @ Slot::InFlight(_)) => {
                 *slot = Slot::Free;
                 true
             }
@@ -142,10 +163,10 @@ impl HalfOpen {
         let mut expired = 0_u8;
         for slot in &mut self.slots {
             match *slot {
-                Slot::InFlight {
+                Slot::InFlight(Running {
                     lease_ends: Some(lease_ends),
                     ..
-                } if lease_ends <= now => {
+                }) if lease_ends <= now => {
                     *slot = Slot::Settled;
                     expired = expired.saturating_add(1);
                     last = last.max(Some(lease_ends));
@@ -162,8 +183,22 @@ impl HalfOpen {
 
     /// Returns the number of probes in flight.
     pub(super) fn in_flight(&self) -> usize {
-        let in_flight = |slot: &&Slot| matches!(slot, Slot::InFlight { .. });
-        self.slots.iter().filter(in_flight).count()
+        self.running().count()
+    }
+
+    pub(super) fn running(&self) -> impl Iterator<Item = Running> {
+        self.slots.iter().filter_map(|slot| match slot {
+            Slot::InFlight(probe) => Some(*probe),
+            Slot::Free | Slot::Settled => None,
+        })
+    }
+
+    pub(super) const fn hang_after(&self) -> Duration {
+        self.hang_after
+    }
+
+    pub(super) const fn successes(&self) -> u8 {
+        self.successes
     }
 
     fn count(&mut self, success: bool) -> ProbeResult {
@@ -279,15 +314,17 @@ mod tests {
     }
 
     #[test]
-    fn hung_probe_slots_are_bounded() {
-        let mut now = time::now();
-        let mut half_open = HalfOpen::new(64, 1, Duration::from_nanos(1));
-        let mut taken = 0;
+    fn slots_of_hung_probes_last_long_and_are_used_again() {
+        let start = time::now();
+        let mut now = start;
+        let mut half_open = HalfOpen::new(1, 1, Duration::from_millis(250));
         while half_open.admit(now, Duration::MAX).is_ok() {
-            now += Duration::from_nanos(1);
-            taken += 1;
+            now = half_open.would_admit(now).unwrap_err().0.unwrap();
         }
-        assert!((64..=u32::from(u8::MAX)).contains(&taken), "{taken}");
+        assert_eq!(half_open.in_flight(), SLOTS_MAX);
+        assert!(now - start > Duration::from_secs(1800));
+        assert!(half_open.release(ProbeId(7)));
+        assert_eq!(half_open.admit(now, Duration::MAX), Ok(ProbeId(7)));
     }
 
     #[test]

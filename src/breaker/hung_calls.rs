@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::time::nanos;
 
+use super::config::{BreakerConfig, Cancelled};
+
 /// The number of a period. It wraps after 2^64 periods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Period(u64);
@@ -67,8 +69,40 @@ impl InFlight {
 
 /// Younger calls are never overdue, because a fast service may pause briefly.
 const OVERDUE_MIN: Duration = Duration::from_millis(100);
+/// A call that is dropped at this age or later is taken for a long poll. A caller that expects a
+/// quick response leaves sooner.
+const LONG_POLL: Duration = Duration::from_secs(8);
 /// Above this number of calls the sums are halved, so that recent calls dominate the mean.
 const SAMPLES_MAX: u64 = 1000;
+
+/// The way in which a caller ended its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cancellation {
+    /// The call was dropped before its response.
+    Dropped,
+    /// The caller's deadline passed before the response.
+    Deadline,
+    /// The call had its response, but was not settled.
+    Responded,
+}
+
+impl Cancellation {
+    /// Returns true if a call that was cancelled at this age counts as a failure.
+    pub(super) fn is_failure(
+        self,
+        config: &BreakerConfig,
+        age: Duration,
+        mean: MeanDuration,
+    ) -> bool {
+        match (config.cancelled, self) {
+            (Cancelled::Failure, _) => true,
+            (Cancelled::FailureAfter(least), _) => least != Duration::MAX && age >= least,
+            (Cancelled::Ignore, Self::Responded) => false,
+            (Cancelled::Ignore, Self::Dropped) if age >= LONG_POLL => false,
+            (Cancelled::Ignore, _) => mean.is_overdue(config.overdue_factor, age),
+        }
+    }
+}
 
 /// The mean duration of recent successful calls.
 #[derive(Clone, Copy, Debug, Default)]
@@ -89,14 +123,18 @@ impl MeanDuration {
         }
     }
 
-    /// Returns true if `age` is at least `factor` times the mean. Before the first success there is
-    /// no mean, and no call is overdue.
-    pub(super) fn is_overdue(self, factor: u32, age: Duration) -> bool {
-        let mean = self.took.checked_div(self.successes);
-        factor != 0
-            && age >= OVERDUE_MIN
-            && mean
-                .is_some_and(|mean| age >= Duration::from_nanos(mean.saturating_mul(factor.into())))
+    /// Returns `None` before the first success.
+    pub(super) fn get(self) -> Option<Duration> {
+        self.took
+            .checked_div(self.successes)
+            .map(Duration::from_nanos)
+    }
+
+    /// Returns true if `age` is at least `factor` times the mean. Before the first success, only
+    /// the minimum age applies, because the service may hang from the start.
+    fn is_overdue(self, factor: u32, age: Duration) -> bool {
+        let limit = self.get().unwrap_or_default().saturating_mul(factor);
+        factor != 0 && age >= limit.max(OVERDUE_MIN)
     }
 }
 
@@ -145,7 +183,7 @@ mod tests {
         let is_overdue = |mean_duration: MeanDuration, millis| {
             mean_duration.is_overdue(5, Duration::from_millis(millis))
         };
-        assert!(!is_overdue(MeanDuration::default(), 1_000_000));
+        assert!(!is_overdue(after(0, 0), 99) && is_overdue(after(0, 0), 100));
         assert!(!is_overdue(after(1, 200), 999) && is_overdue(after(1, 200), 1000));
         assert!(!is_overdue(after(1, 0), 99) && is_overdue(after(1, 0), 100));
         assert!(!after(1, 200).is_overdue(0, Duration::MAX));

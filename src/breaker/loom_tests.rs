@@ -11,8 +11,9 @@ use crate::classify::Failure;
 use crate::time::{self, Instant};
 
 use super::circuit::Circuit;
+use super::permit::{Age, Permit, Role};
 use super::policy::Policy;
-use super::shards::{Age, Permit, Role, Shards};
+use super::shards::Shards;
 use super::state::{Epoch, Mode, Phase};
 use super::{BreakerConfig, State, Window};
 

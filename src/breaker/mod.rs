@@ -82,6 +82,8 @@
 //!   counted, such as a rejection by an inner layer.
 //! - An [uncounted](crate::Failure::with_counted) failure, such as an exhausted quota, counts as a
 //!   success if there was a response.
+//! - Calls in flight that are older than a failure count as not failed. So the quick failures of a
+//!   burst of slow calls do not open the circuit.
 //!
 //! **Open.** Calls are rejected for `min(open_base · 2^f, open_max)`, less the jitter. Here `f` is
 //! the number of half-open states that failed since the circuit was last closed.
@@ -89,23 +91,45 @@
 //! - The default is 250 ms each time. A probe costs the service little. A recovery that is noticed
 //!   late costs every caller, and in a chain of services once per breaker.
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
-//!   at least that time, but at most 10 s. See [`OnPushback`].
+//!   at least that time, within a limit. See [`OnPushback`].
 //!
 //! **Half-open.** The circuit admits `probes` calls, and `probe_successes` of them must succeed.
 //!
 //! - A probe that is dropped or has an ignored outcome releases its slot for another call.
 //! - A probe that hangs blocks its slot for one more open duration. It counts as failed when its
 //!   lease ends.
+//! - A probe that succeeds within its lease counts, even if quicker probes have failed meanwhile.
 //!
 //! So neither hung nor dropped probes can keep the circuit half-open without admitting calls.
 //!
 //! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows to 100
 //! %, so that the recovered service does not get the full load at once.
 //!
+//! # Outages
+//! With a `failure_ratio` of 90 % or more, as by default, the circuit opens only if the service is
+//! down. A lower ratio opens it without further evidence. The failures since the last success must
+//!
+//! - be more than bad luck gives at the usual share of failures. A healthy service needs only
+//!   `min_calls`; one that answers 5 % of its calls needs about 400, and none needs over 500.
+//! - be 50 times the calls in flight that may still succeed. This applies for one `probe_lease`.
+//! - have lasted ten times as long as it will take to notice the recovery. That time is the mean
+//!   duration of a success, or four times that of a failure if this is shorter.
+//! - include a call that began after the latest successful one.
+//!
+//! Unless `probe_successes` or a `slow_ratio` is set, the circuit also soon admits calls again:
+//!
+//! - It closes at the success of any call that began during the outage.
+//! - It closes if three probes have run four times as long as a failure, and a success may take
+//!   that long.
+//! - If no call came for a fiftieth of the outage, and for one open duration, a burst passes beside
+//!   the next probe. The limit is twice the calls that were in flight when the service failed.
+//! - Unless `open_max` is set, a time that the service requests is cut to a fiftieth of the outage,
+//!   or to 1 s if that is longer. The retry layer still waits for the whole time.
+//!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
-//! admitted. A result from another epoch is ignored and counted as stale. So a call from before the
-//! circuit opened can neither close it nor open it again.
+//! admitted. A result from another epoch is ignored and counted as stale, except for the successes
+//! above. So a call from before the outage can neither close the circuit nor open it again.
 //!
 //! # Services that hang
 //! A hung service returns no results, and its callers often leave before a timeout ends. Two rules
@@ -113,7 +137,9 @@
 //!
 //! - A cancelled call counts as a failure if it took at least
 //!   [`overdue_factor`](BreakerConfig::overdue_factor) times the mean duration of recent successful
-//!   calls.
+//!   calls, and at least 100 ms. A call that is dropped after 8 s or more is taken for a long poll,
+//!   and does not count. If your callers wait that long, give them a deadline, or set
+//!   [`Cancelled::FailureAfter`]. For shorter polls, set `overdue_factor(0)`.
 //! - With a [`slow_ratio`](BreakerConfig::slow_ratio), a call in flight counts as slow once it is
 //!   older than [`slow_duration`](BreakerConfig::slow_duration).
 //!
@@ -136,8 +162,9 @@
 //! [`settle`](BreakerLayer::settle) that keeps the call [`Unsettled`] until its result is known.
 //!
 //! - The result counts in the epoch in which the call was admitted.
-//! - A probe keeps its slot until it is settled or its lease ends.
-//! - A call that is dropped unsettled counts as cancelled.
+//! - A probe keeps its slot until it is settled or its lease ends. The strategies for HTTP and gRPC
+//!   settle a probe as a success with its first data.
+//! - A call that is dropped unsettled counts as cancelled, and is never overdue.
 //! - The duration of the call is the time until its response, so a long stream is not a slow call.
 //!
 //! # Readiness
@@ -193,9 +220,7 @@
 //! The lease of a probe and the limit of a timeout layer are both 30 s by default. With a timeout
 //! below the breaker, a hung probe therefore ends at about the same time as its lease.
 //!
-//! With these defaults, the breaker worsens none of the ordinary situations in the traffic lab
-//! (`docs/figures.md`). A service that still answers one call in ten helps its callers more than an
-//! open circuit does, and the retry budget limits the load.
+//! `docs/figures.md` shows in which traffic these defaults lose answers, and how rarely.
 //!
 //! # Cost
 //! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only
@@ -228,9 +253,8 @@
 //!   can open the circuit for all.
 //! - **[`OnPushback::Trip`] in front of a service that sheds load** or has limits per tenant. A
 //!   single rejection would then block every caller.
-//! - **A lease shorter than successful calls take.** Every probe then fails, and the circuit never
-//!   closes. If a strategy settles calls at the end of a stream, the lease must cover the whole
-//!   stream.
+//! - **A lease shorter than successful calls take.** Every probe then fails, and the circuit may
+//!   never close.
 //! - **A breaker per request or connection.** It never sees enough calls. Create the layer once,
 //!   and clone the layer or its services.
 //!
@@ -242,16 +266,22 @@
 // `future` holds the permit and returns the result to `circuit` and `shards`, which record it in
 // the `window`.
 //
-// For all other calls, `circuit` asks `policy`, which uses `half_open`, `ramp`, `open_duration` and
-// `hung_calls`. `report` writes metrics and events.
+// For all other calls, `circuit` asks `policy`. It opens by `opening`, `evidence` and `hung_calls`,
+// and closes by `open_duration`, `half_open`, `late_probes`, `outage` and `ramp`. `report` writes
+// metrics and events.
 
 mod circuit;
 mod config;
+mod evidence;
 mod future;
 mod half_open;
 mod hung_calls;
+mod late_probes;
 mod layer;
 mod open_duration;
+mod opening;
+mod outage;
+mod permit;
 mod policy;
 mod ramp;
 mod report;

@@ -2,6 +2,7 @@
 //! `MAINSTAY_SEED=<seed>` runs that schedule alone.
 
 mod model;
+mod probes;
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -11,8 +12,9 @@ use crate::time::{self, Instant};
 use crate::{Ratio, Rng};
 
 use crate::breaker::circuit::Circuit;
+use crate::breaker::hung_calls::Cancellation;
+use crate::breaker::permit::Permit;
 use crate::breaker::policy::Policy;
-use crate::breaker::shards::Permit;
 use crate::breaker::state::Transition;
 use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State, Window};
 
@@ -156,7 +158,8 @@ impl Run {
 
     fn cancel(&mut self) {
         if let Some((permit, call)) = self.take() {
-            self.circuit.cancel(&permit, self.now);
+            self.circuit
+                .cancel(&permit, Cancellation::Dropped, self.now);
             self.model.cancel(call);
         }
     }
@@ -252,7 +255,7 @@ fn random_duration(rng: &Rng) -> Duration {
 fn random_config(rng: &Rng) -> BreakerConfig {
     let below = |end: u64| rng.bits() % end;
     let small = |end: u64| u8::try_from(below(end)).unwrap();
-    let ratio = || Ratio::percent(1 + u8::try_from(rng.bits() % 100).unwrap()).unwrap();
+    let ratio = |most| Ratio::percent(1 + small(most)).unwrap();
     let window = if below(2) == 0 {
         Window::Count {
             calls: 5 + u32::try_from(below(20)).unwrap(),
@@ -271,8 +274,9 @@ fn random_config(rng: &Rng) -> BreakerConfig {
     BreakerConfig::default()
         .window(window)
         .min_calls(1 + u32::try_from(below(5)).unwrap())
-        .failure_ratio((below(4) > 0).then(ratio))
-        .slow_ratio((below(3) == 0).then(ratio))
+        // Higher ratios also need the evidence of an outage, which is statistical.
+        .failure_ratio((below(4) > 0).then(|| ratio(89)))
+        .slow_ratio((below(3) == 0).then(|| ratio(100)))
         .slow_duration(random_duration(rng))
         .consecutive_failures(limit.filter(|_| below(3) == 0))
         .open_base(one.min(other))

@@ -1,7 +1,8 @@
 //! The state machine of a circuit.
 //!
 //! # Invariants
-//! - B1: every transition begins a new epoch. Calls and results of other epochs change nothing.
+//! - B1: every transition begins a new epoch. Results of other epochs never open a circuit.
+//!   They close it only if they are successes from the same outage, and the handle was not used.
 //! - B2: an open circuit admits nothing before its open duration ends. The first admitted call is a
 //!   probe.
 //! - B3: the open duration starts at `open_base` after closing, doubles each time the probes fail,
@@ -14,18 +15,21 @@
 //!
 //! The invariants of the probes are in `half_open`.
 
-use std::num::NonZeroU32;
+mod transitions;
+
 use std::time::Duration;
 
-use crate::time::{self, Instant};
+use crate::time::Instant;
 
-use super::config::{BreakerConfig, Cancelled};
+use super::config::BreakerConfig;
+use super::evidence::Evidence;
 use super::half_open::{Full, HalfOpen, ProbeId, ProbeResult};
-use super::hung_calls::MeanDuration;
-use super::open_duration::{BadResult, backoff_duration, open_duration, trip_duration};
+use super::late_probes::LateProbes;
+use super::open_duration::{BadResult, trip_duration};
+use super::opening::{self, CallStats};
+use super::outage::Outage;
 use super::ramp::{Ramp, RampDecision};
-use super::state::{Cause, Epoch, Mode, Opened, Phase, Rejected, State, Transition};
-use super::window::Counts;
+use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, Transition};
 
 /// Decides transitions and admissions. It owns no clock, lock or random source.
 ///
@@ -38,21 +42,10 @@ pub(super) struct Policy {
     failed_probations: u32,
     last_cause: Option<Cause>,
     opened_by: CallStats,
-    mean_duration: MeanDuration,
-}
-
-/// The statistics that decide whether a circuit opens.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct CallStats {
-    pub(super) counts: Counts,
-    pub(super) consecutive_failures: u32,
-}
-
-/// The role of an admitted call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AdmittedAs {
-    Call,
-    Probe(ProbeId),
+    pub(super) evidence: Evidence,
+    late_probes: LateProbes,
+    /// `Some` while the circuit is open for an outage, which any sign of life ends.
+    outage: Option<Outage>,
 }
 
 #[derive(Debug)]
@@ -79,23 +72,9 @@ impl Policy {
             failed_probations: 0,
             last_cause: None,
             opened_by: CallStats::default(),
-            mean_duration: MeanDuration::default(),
-        }
-    }
-
-    /// Returns true if a call that was cancelled at this age counts as a failure.
-    ///
-    /// `successes` holds the number of calls that succeeded since the last invocation, and their
-    /// total duration in nanoseconds.
-    pub(super) fn is_failure(&mut self, cancelled_at: Duration, successes: (u64, u64)) -> bool {
-        self.mean_duration.record(successes.0, successes.1);
-        match self.config.cancelled {
-            Cancelled::Ignore => {
-                let factor = self.config.overdue_factor;
-                self.mean_duration.is_overdue(factor, cancelled_at)
-            }
-            Cancelled::Failure => true,
-            Cancelled::FailureAfter(age) => age != Duration::MAX && cancelled_at >= age,
+            evidence: Evidence::default(),
+            late_probes: LateProbes::default(),
+            outage: None,
         }
     }
 
@@ -115,6 +94,10 @@ impl Policy {
         &mut self,
         now: Instant,
     ) -> (Result<AdmittedAs, Rejected>, Option<Transition>) {
+        if self.outage.is_some() && self.do_probes_survive(now) {
+            let transition = self.close(now);
+            return (self.admit(now).0, Some(transition));
+        }
         let epoch = self.epoch;
         let reject = |until| Err(Rejected::until(until, epoch, now));
         let admission = match &mut self.state {
@@ -129,9 +112,18 @@ impl Policy {
                 }
             },
             CircuitState::HalfOpen(half_open) => {
+                let outage = self.outage.as_mut();
                 match half_open.admit(now, *self.config.probe_lease) {
-                    Ok(probe) => Ok(AdmittedAs::Probe(probe)),
-                    Err(Full(until)) => reject(until),
+                    Ok(probe) => {
+                        if let Some(outage) = outage {
+                            outage.probe(&self.evidence, half_open.hang_after(), now);
+                        }
+                        Ok(AdmittedAs::Probe(probe))
+                    }
+                    Err(Full(until)) => match outage.map(|it| it.admit_companion(now)) {
+                        Some(true) => Ok(AdmittedAs::Companion),
+                        Some(false) | None => reject(until),
+                    },
                 }
             }
             CircuitState::Open(until) if until.is_some_and(|until| until <= now) => {
@@ -152,6 +144,9 @@ impl Policy {
             CircuitState::ForcedOpen => None,
             CircuitState::HalfOpen(half_open) => match half_open.would_admit(now) {
                 Ok(()) => return Ok(()),
+                Err(_) if self.outage.iter().any(|it| it.would_admit_companion(now)) => {
+                    return Ok(());
+                }
                 Err(Full(until)) => until,
             },
         };
@@ -179,8 +174,10 @@ impl Policy {
         let transition = if let Some(retry_after) = trip_duration(&self.config, bad) {
             self.open(now, Some(retry_after), Cause::Pushback)
         } else {
-            let cause = self.cause(stats)?;
-            let duration = open_duration(&self.config, self.failed_probations, bad, draw);
+            let cause = opening::cause(&self.config, stats, &self.evidence)?;
+            let is_outage = cause == Cause::FailureRatio && self.config.closes_at_first_sign();
+            self.outage = is_outage.then(Outage::default);
+            let duration = self.open_duration(bad, draw);
             self.open(now, Some(duration), cause)
         };
         self.opened_by = stats;
@@ -197,7 +194,7 @@ impl Policy {
         draw: u64,
     ) -> (ProbeResult, Option<Transition>) {
         let Some(half_open) = self.half_open(epoch) else {
-            return (ProbeResult::Late, None);
+            return self.settle_late(epoch, probe, bad.is_none(), now);
         };
         let result = half_open.settle(probe, bad.is_none());
         let trips = bad.is_some_and(|bad| trip_duration(&self.config, bad).is_some());
@@ -210,9 +207,15 @@ impl Policy {
         (result, transition)
     }
 
+    /// Records the success of an ordinary call of an earlier epoch.
+    pub(super) fn succeed_late(&mut self, took: Duration, now: Instant) -> Option<Transition> {
+        (self.outage.is_some() && self.evidence.began_in_run(took, now)).then(|| self.close(now))
+    }
+
     /// Ends a probe of `epoch` without a result. Returns true if this released its slot.
     #[must_use]
-    pub(super) fn release(&mut self, epoch: Epoch, probe: ProbeId) -> bool {
+    pub(super) fn release(&mut self, epoch: Epoch, probe: ProbeId, now: Instant) -> bool {
+        self.late_probes.end(epoch, probe, now);
         self.half_open(epoch)
             .is_some_and(|half_open| half_open.release(probe))
     }
@@ -234,6 +237,7 @@ impl Policy {
     /// Closes the circuit and resets the open duration to `open_base`.
     pub(super) fn reset(&mut self) -> Transition {
         self.failed_probations = 0;
+        self.evidence.reset();
         self.enter(CircuitState::Closed(None), None)
     }
 
@@ -304,73 +308,35 @@ impl Policy {
         }
     }
 
-    fn begin_probation(&mut self) -> Transition {
-        let config = &self.config;
-        let hang_after = backoff_duration(config, self.failed_probations);
-        let half_open = HalfOpen::new(config.probes, config.probe_successes, hang_after);
-        self.enter(CircuitState::HalfOpen(half_open), None)
+    fn settle_late(
+        &mut self,
+        epoch: Epoch,
+        probe: ProbeId,
+        is_good: bool,
+        now: Instant,
+    ) -> (ProbeResult, Option<Transition>) {
+        if !(self.late_probes.end(epoch, probe, now) && is_good) {
+            return (ProbeResult::Late, None);
+        }
+        let current = self.half_open(self.epoch).map_or(0, |it| it.successes());
+        if self.late_probes.count_success().saturating_add(current) < self.config.probe_successes {
+            return (ProbeResult::Undecided, None);
+        }
+        (ProbeResult::Passed, Some(self.close(now)))
     }
 
-    fn close(&mut self, now: Instant) -> Transition {
-        self.failed_probations = 0;
-        let floor = self.config.ramp_floor;
-        let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
-        self.enter(CircuitState::Closed(ramp), None)
-    }
-
-    fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
-        self.failed_probations = self.failed_probations.saturating_add(1);
-        let bad = bad.unwrap_or(BadResult::Failure { retry_after: None });
-        let duration = open_duration(&self.config, self.failed_probations, bad, draw);
-        match trip_duration(&self.config, bad) {
-            // A short requested time must not shorten the doubled open duration.
-            Some(retry_after) => self.open(now, Some(duration.max(retry_after)), Cause::Pushback),
-            None => self.open(now, Some(duration), Cause::Probation),
-        }
-    }
-
-    fn open(&mut self, now: Instant, duration: Option<Duration>, cause: Cause) -> Transition {
-        let until = duration.and_then(|duration| time::after(now, duration));
-        let duration = duration.filter(|_| until.is_some());
-        self.enter(CircuitState::Open(until), Some(Opened { cause, duration }))
-    }
-
-    fn enter(&mut self, state: CircuitState, opened: Option<Opened>) -> Transition {
-        let from = self.phase().mode.state();
-        if !matches!(from, State::Open | State::HalfOpen) {
-            self.opened_by = CallStats::default();
-        }
-        self.state = state;
-        self.epoch = self.epoch.next();
-        self.last_cause = opened.map(|opened| opened.cause).or(self.last_cause);
-        Transition {
-            from,
-            to: self.phase().mode.state(),
-            epoch: self.epoch,
-            opened,
-        }
-    }
-
-    /// Returns the limit that `stats` exceed, if any.
-    fn cause(&self, stats: CallStats) -> Option<Cause> {
-        let config = &self.config;
-        let CallStats {
-            counts,
-            consecutive_failures,
-        } = stats;
-        let limit = config.consecutive_failures.map(NonZeroU32::get);
-        if limit.is_some_and(|limit| consecutive_failures >= limit) {
-            return Some(Cause::ConsecutiveFailures);
-        }
-        if counts.calls < u64::from(config.min_calls) {
-            return None;
-        }
-        let reached = |ratio: Option<_>, part| {
-            ratio.is_some_and(|ratio: crate::Ratio| ratio.is_reached(part, counts.calls))
+    /// Returns true if several probes have outlived the failures, and do not seem to hang. Their
+    /// successes may take minutes, in which all other calls would be rejected.
+    fn do_probes_survive(&self, now: Instant) -> bool {
+        let current = match &self.state {
+            CircuitState::HalfOpen(half_open) => Some(half_open.running()),
+            _ => None,
         };
-        if reached(config.failure_ratio, counts.failures) {
-            return Some(Cause::FailureRatio);
-        }
-        reached(config.slow_ratio, counts.slow).then_some(Cause::SlowRatio)
+        let probes = self
+            .late_probes
+            .running()
+            .chain(current.into_iter().flatten());
+        let ages = probes.filter_map(|probe| probe.age(now));
+        self.evidence.do_calls_survive(ages)
     }
 }

@@ -9,8 +9,9 @@ use crate::time::{self, Instant};
 use super::config::{BreakerConfig, OnPushback};
 use super::half_open::{ProbeId, ProbeResult};
 use super::open_duration::BadResult;
-use super::policy::{AdmittedAs, CallStats, Policy};
-use super::state::{Cause, Epoch, Mode, Opened, State, Transition};
+use super::opening::CallStats;
+use super::policy::Policy;
+use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, State, Transition};
 use super::window::Counts;
 
 const SECOND: Duration = Duration::from_secs(1);

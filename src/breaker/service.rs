@@ -19,7 +19,7 @@ use crate::timer::Timer;
 
 use super::circuit::Circuit;
 use super::future::{AdmittedCall, AtResponse, ResponseFuture, Settle};
-use super::shards::Permit;
+use super::permit::Permit;
 use super::state::Rejected;
 
 /// Rejects calls while the inner service fails. Created by [`BreakerLayer`](super::BreakerLayer).

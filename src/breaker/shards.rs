@@ -4,16 +4,16 @@
 //! has a copy of the circuit's phase and settings, and records calls.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::sync::atomic::{AtomicU32, Ordering};
 use crate::sync::{Lock, MutexGuard, Sharded};
 use crate::time::{self, Instant};
 
 use super::config::{BreakerConfig, CONSECUTIVE_MAX};
-use super::half_open::ProbeId;
+use super::evidence::Activity;
 use super::hung_calls::{InFlight, Period};
-use super::policy::CallStats;
+use super::opening::CallStats;
+use super::permit::{Age, Permit, Role};
 use super::state::{Epoch, Phase, Rejected};
 use super::window::{CountWindow, Counts, Sample, TimeWindow, Window};
 
@@ -36,8 +36,7 @@ struct Shard {
     config: BreakerConfig,
     window: ShardWindow,
     in_flight: InFlight,
-    /// The number of successful calls, and their total duration in nanoseconds.
-    successes: (u64, u64),
+    activity: Activity,
 }
 
 #[derive(Clone, Debug)]
@@ -58,7 +57,7 @@ impl Shards {
             config: config.clone(),
             window: window.clone(),
             in_flight: InFlight::default(),
-            successes: (0, 0),
+            activity: Activity::default(),
         };
         Self {
             by_thread: Sharded::new(|| Lock::new(shard())),
@@ -101,11 +100,19 @@ impl Shards {
         }
     }
 
-    /// Stops tracking a call as in flight.
-    pub(super) fn leave(&self, epoch: Epoch, period: Period) {
+    /// Records that a call has its response, and can no longer become slow.
+    pub(super) fn respond(&self, epoch: Epoch, period: Period) {
         let mut shard = self.by_thread.mine().lock();
         if shard.phase.epoch == epoch {
             shard.in_flight.end(period);
+        }
+    }
+
+    /// Ends a call without a result.
+    pub(super) fn release(&self, permit: &Permit) {
+        let mut shard = self.by_thread.mine().lock();
+        if shard.phase.epoch == permit.epoch {
+            shard.end(permit.role);
         }
     }
 
@@ -122,13 +129,12 @@ impl Shards {
             failed,
             slow: shard.config.is_slow(took),
         };
-        if let Role::Call(Some(period)) = permit.role {
-            shard.in_flight.end(period);
-        }
+        shard.end(permit.role);
         if !failed {
-            let (calls, total) = shard.successes;
-            let total = total.saturating_add(time::nanos(took));
-            shard.successes = (calls.saturating_add(1), total);
+            let activity = &mut shard.activity;
+            activity.successes = activity.successes.saturating_add(1);
+            activity.took = activity.took.saturating_add(time::nanos(took));
+            activity.latest_success = activity.latest_success.max(permit.began(nanos));
         }
         if shard.config.consecutive_failures.is_some() {
             self.count_consecutive(failed);
@@ -182,15 +188,10 @@ impl Shards {
         u64::try_from(slow.fold(0, i64::saturating_add)).unwrap_or(0)
     }
 
-    /// Returns and resets the number of successful calls and their total duration in nanoseconds.
-    pub(super) fn take_successes(&self) -> (u64, u64) {
-        let taken = self
-            .by_thread
-            .iter()
-            .map(|shard| std::mem::take(&mut shard.lock().successes));
-        taken.fold((0, 0), |(calls, took), shard| {
-            (calls.saturating_add(shard.0), took.saturating_add(shard.1))
-        })
+    /// Returns the calls since the last invocation.
+    pub(super) fn take_activity(&self) -> Activity {
+        let shards = self.by_thread.iter();
+        Activity::sum(shards.map(|shard| shard.lock().activity.take()))
     }
 
     /// Begins the next period if the current one is over. Returns true if it did.
@@ -270,53 +271,27 @@ impl Shard {
     }
 
     fn begin(&mut self) -> Option<Period> {
+        self.activity.began = self.activity.began.wrapping_add(1);
+        self.activity.in_flight = self.activity.in_flight.wrapping_add(1);
         let is_tracked = self.config.tracks_in_flight();
         is_tracked.then(|| self.in_flight.begin())
     }
 
+    fn end(&mut self, role: Role) {
+        self.activity.in_flight = self.activity.in_flight.wrapping_sub(1);
+        if let Role::Call(Some(period)) = role {
+            self.in_flight.end(period);
+        }
+    }
+
     fn clear(&mut self) {
+        self.activity.in_flight = 0;
         self.in_flight.clear();
         match &mut self.window {
             ShardWindow::Off => {}
             ShardWindow::Time(window) => window.clear(),
             ShardWindow::Count(window) => window.lock().clear(),
         }
-    }
-}
-
-/// The permit of an admitted call. It is returned to the circuit once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Permit {
-    pub(super) epoch: Epoch,
-    pub(super) role: Role,
-    pub(super) age: Age,
-}
-
-/// The role of an admitted call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
-    /// An ordinary call, with the period in which it began if it is tracked as in flight.
-    Call(Option<Period>),
-    /// A probe. Its result decides whether the circuit closes.
-    Probe(ProbeId),
-}
-
-/// The age of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Age {
-    /// The call is running. It started at this time, in nanoseconds since the circuit's origin.
-    Started(u64),
-    /// The response arrived after this many nanoseconds.
-    Fixed(u64),
-}
-
-impl Permit {
-    /// Returns the age of the call at `now`, or its duration if the response has arrived.
-    pub(super) fn age(&self, now: u64) -> Duration {
-        Duration::from_nanos(match self.age {
-            Age::Started(at) => now.saturating_sub(at),
-            Age::Fixed(nanos) => nanos,
-        })
     }
 }
 
@@ -373,22 +348,5 @@ mod tests {
         record(&shards, FIRST, true);
         assert_eq!(record(&shards, FIRST, true), CONSECUTIVE_MAX);
         assert_eq!(record(&shards, FIRST, false), 0);
-    }
-
-    #[test]
-    fn age_grows_until_it_is_fixed() {
-        let permit = |age| Permit {
-            epoch: Epoch::FIRST,
-            role: Role::Call(None),
-            age,
-        };
-        let nanos = |permit: Permit, now| permit.age(now).as_nanos();
-        assert_eq!(nanos(permit(Age::Started(3)), 5), 2);
-        assert_eq!(
-            nanos(permit(Age::Started(3)), 2),
-            0,
-            "an earlier clock reading"
-        );
-        assert_eq!(nanos(permit(Age::Fixed(10)), 5), 10);
     }
 }

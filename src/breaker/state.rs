@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::ratio::Ratio;
 use crate::time::Instant;
 
+use super::half_open::ProbeId;
 use super::window::Counts;
 
 /// The state of a circuit.
@@ -206,6 +207,10 @@ pub(super) struct Epoch(pub(super) u64);
 impl Epoch {
     pub(super) const FIRST: Self = Self(0);
 
+    pub(super) const fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
     pub(super) const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -229,6 +234,15 @@ pub(super) enum Mode {
     HalfOpen,
     ForcedOpen,
     Disabled,
+}
+
+/// The role of an admitted call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AdmittedAs {
+    Call,
+    Probe(ProbeId),
+    /// A call beside a probe. Like a late call, it counts only if it succeeds.
+    Companion,
 }
 
 /// The circuit rejects calls.

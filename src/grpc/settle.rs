@@ -14,6 +14,7 @@ use super::{ByCode, Code};
 /// | The response | Decided | Outcome |
 /// |---|---|---|
 /// | has a status in its head, or an HTTP status other than 200 | at the head | by the breaker's classifier |
+/// | belongs to a probe, and delivers data | at the first data | success |
 /// | ends with trailers | at the trailers | by [`ByCode`] |
 /// | ends without trailers | at its end | `UNKNOWN` (gRPC's `http-grpc-status-mapping.md`) |
 /// | fails during the stream | at the error | transient failure |
@@ -29,10 +30,9 @@ use super::{ByCode, Code};
 /// [`http::TimedBody`](crate::http::TimedBody). If an error of another type wraps the rejection, it
 /// counts as a failure.
 ///
-/// The whole stream is one call. For streams that last for hours, such as watches, use a separate
-/// breaker with [`AtResponse`](crate::breaker::AtResponse). Their end contains little information
-/// about the service. As probes they outlast their
-/// [lease](crate::breaker::BreakerConfig::probe_lease), which counts as a failure.
+/// A stream is one call. A probe that delivers nothing within its
+/// [lease](crate::breaker::BreakerConfig::probe_lease) counts as a failure. So for watches that are
+/// silent at first, use a separate breaker with [`AtResponse`](crate::breaker::AtResponse).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AtTrailers {
     by: ByCode,

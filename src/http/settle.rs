@@ -23,6 +23,7 @@ use super::BodyEnd;
 /// |---|---|---|
 /// | its head is a failure | with the head | as classified by the breaker |
 /// | has no body, or is read to its end | at the end | success |
+/// | belongs to a probe, and delivers data | with the first data | success |
 /// | fails while it is read | with the error | transient failure |
 /// | is ended by the caller's deadline | then | cancelled |
 /// | is dropped before its body was polled | then | success: the caller needed only the head |
@@ -35,14 +36,8 @@ use super::BodyEnd;
 /// counts as a failure. Above the breaker, the timeout drops the body, and the breaker sees a
 /// cancelled call.
 ///
-/// **Do not use it for endless streams**, such as events. The whole stream is one call:
-///
-/// - The breaker counts the stream only when it ends.
-/// - As a probe, the stream outlasts its [lease](crate::breaker::BreakerConfig::probe_lease), which
-///   is a failure.
-///
-/// Give such paths their own breaker with [`AtResponse`](crate::breaker::AtResponse). Downloads
-/// that take longer than the lease need a longer lease.
+/// A stream is one call. Unless it is a probe, the breaker counts it only when it ends. If most
+/// streams are endless, use [`AtResponse`](crate::breaker::AtResponse).
 ///
 /// ```
 /// use mainstay::breaker::{BreakerConfig, BreakerLayer};
@@ -190,6 +185,8 @@ where
         call.head_suffices = false;
         let item = ready!(unsettled.run(|| inner.as_mut().poll_frame(cx)));
         match BodyEnd::of(item.as_ref(), &*inner) {
+            // A stream may go on for hours, and the circuit would stay half-open until then.
+            None if unsettled.is_probe() => call.settle(Outcome::Success),
             None => {}
             Some(BodyEnd::Complete(trailers)) => call.settle(this.judge.judge(trailers)),
             // Dropping the call records it as cancelled.

@@ -3,6 +3,7 @@
 mod config_serde;
 mod deadlines;
 mod endings;
+mod evidence;
 mod half_open;
 mod handle;
 mod hangs;

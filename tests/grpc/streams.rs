@@ -163,6 +163,34 @@ async fn dropped_stream_is_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn probe_passes_with_its_first_message() {
+    let layer = BreakerLayer::grpc("stock", config()).unwrap();
+    let circuit = layer.handle();
+    circuit.open_for(std::time::Duration::ZERO);
+    let (sender, receiver) = futures::channel::mpsc::unbounded::<Item>();
+    let watch = Response::new(StreamBody::new(receiver).boxed_unsync());
+    let service = layer.layer(Upstream::of([watch]));
+    let response = service.oneshot(request("/shop.Stock/Watch")).await.unwrap();
+    let mut body = response.into_body();
+    assert!(body.frame().now_or_never().is_none());
+    assert_eq!(circuit.state(), State::HalfOpen);
+    sender.unbounded_send(message()).unwrap();
+    assert!(body.frame().await.unwrap().is_ok());
+    assert_eq!(circuit.state(), State::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_that_is_dropped_after_a_late_head_is_not_overdue() {
+    let layer = BreakerLayer::grpc("stock", config()).unwrap();
+    let service = layer.layer(tower::service_fn(async |_: http::Request<Bytes>| {
+        tokio::time::sleep(SECOND).await;
+        Ok::<_, BoxError>(reply("0"))
+    }));
+    drop(service.oneshot(request("/shop.Stock/Watch")).await.unwrap());
+    assert_eq!(counts(&layer.handle()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn panicking_body_is_a_failure() {
     let items = futures::stream::poll_fn(|_| -> std::task::Poll<Option<Item>> {
         panic!("in the body");

@@ -6,6 +6,8 @@ use std::time::Duration;
 use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State, Window};
 use crate::{Pushback, Ratio};
 
+use super::probes::{HalfOpen, Late, Ramp};
+
 /// Nanoseconds since the start.
 pub(super) type Time = u128;
 
@@ -22,6 +24,7 @@ pub(super) struct Model {
     /// The calls, failures, slow calls and consecutive failures that opened the circuit.
     opened_by: ((u64, u64, u64), u32),
     kept: Vec<Kept>,
+    late: Late,
 }
 
 #[derive(Clone, Copy)]
@@ -37,23 +40,6 @@ pub(super) enum Mode {
     HalfOpen(HalfOpen),
     Forced,
     Disabled,
-}
-
-pub(super) struct Ramp {
-    from: Time,
-    length: Time,
-    floor: Ratio,
-    credit: u128,
-}
-
-pub(super) struct HalfOpen {
-    pub(super) allowed: usize,
-    needed: usize,
-    /// For each probe: its id, the end of its blocking time, and the end of its lease.
-    pub(super) live: Vec<(u64, Time, Time)>,
-    hang_after: Duration,
-    pub(super) successes: usize,
-    pub(super) failures: usize,
 }
 
 /// An admitted call.
@@ -77,6 +63,7 @@ impl Model {
             consecutive_failures: 0,
             opened_by: Default::default(),
             kept: Vec::new(),
+            late: Late::default(),
         }
     }
 
@@ -149,16 +136,10 @@ impl Model {
             Mode::Closed(None) | Mode::Disabled | Mode::HalfOpen(_) => {}
             Mode::Forced => return None,
             Mode::Closed(Some(ramp)) => {
-                let elapsed = now - ramp.from;
-                if elapsed >= ramp.length {
+                if now - ramp.from >= ramp.length {
                     self.mode = Mode::Closed(None);
-                } else {
-                    let floor = u128::from(ramp.floor.millionths());
-                    ramp.credit += floor + (1_000_000 - floor) * elapsed / ramp.length;
-                    if ramp.credit < 1_000_000 {
-                        return None;
-                    }
-                    ramp.credit -= 1_000_000;
+                } else if !ramp.admit(now) {
+                    return None;
                 }
             }
             Mode::Open(until) if *until > now => return None,
@@ -241,6 +222,16 @@ impl Model {
     fn settle_probe(&mut self, call: Call, good: bool, retry_after: Option<Duration>, trips: bool) {
         let now = self.now;
         let epoch = self.epoch;
+        if self.late.end(call.id, good, now) {
+            let current = match &self.mode {
+                Mode::HalfOpen(half_open) => half_open.successes,
+                _ => 0,
+            };
+            if self.late.successes + current >= self.config.probe_successes.into() {
+                self.close();
+            }
+            return;
+        }
         let Mode::HalfOpen(half_open) = &mut self.mode else {
             self.stale += 1;
             return;
@@ -254,15 +245,7 @@ impl Model {
         if good {
             half_open.successes += 1;
             if half_open.successes == half_open.needed {
-                self.failed_probations = 0;
-                let floor = self.config.ramp_floor;
-                let ramp = self.config.ramp.map(|length| Ramp {
-                    from: now,
-                    length: length.as_nanos(),
-                    floor,
-                    credit: u128::from(1_000_000 - floor.millionths()),
-                });
-                self.enter(Mode::Closed(ramp));
+                self.close();
             }
             return;
         }
@@ -344,12 +327,31 @@ impl Model {
             && (over(failures, config.failure_ratio) || over(slow, config.slow_ratio))
     }
 
+    fn close(&mut self) {
+        self.failed_probations = 0;
+        let floor = self.config.ramp_floor;
+        let ramp = self.config.ramp.map(|length| Ramp {
+            from: self.now,
+            length: length.as_nanos(),
+            floor,
+            credit: u128::from(1_000_000 - floor.millionths()),
+        });
+        self.enter(Mode::Closed(ramp));
+    }
+
     fn reopen(&mut self, at: Time, retry_after: Option<Duration>) {
         self.failed_probations += 1;
         let backoff = self.open_duration(retry_after);
         let trips = self.config.pushback == OnPushback::Trip;
         let time = backoff.max(retry_after.filter(|_| trips).unwrap_or_default());
+        let mut late = std::mem::take(&mut self.late);
+        if let Mode::HalfOpen(half_open) = &self.mode {
+            late.live.extend(&half_open.live);
+        }
         self.enter(Mode::Open(later(at, time)));
+        if !(trips && retry_after.is_some_and(|wait| !wait.is_zero())) {
+            self.late = late;
+        }
     }
 
     /// Returns the open duration without jitter, which has tests of its own.
@@ -371,18 +373,13 @@ impl Model {
         if !matches!(self.mode, Mode::Open(_) | Mode::HalfOpen(_)) {
             self.opened_by = Default::default();
         }
+        if !matches!(mode, Mode::HalfOpen(_)) {
+            self.late = Late::default();
+        }
         self.mode = mode;
         self.epoch += 1;
         self.kept.clear();
         self.consecutive_failures = 0;
-    }
-}
-
-impl HalfOpen {
-    /// Returns the number of probes that block others.
-    pub(super) fn taken(&self, now: Time) -> usize {
-        let fresh = self.live.iter().filter(|(_, until, _)| *until > now);
-        fresh.count() + self.successes + self.failures
     }
 }
 

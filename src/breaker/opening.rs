@@ -1,0 +1,46 @@
+//! The limits at which a closed circuit opens.
+
+use std::num::NonZeroU32;
+
+use crate::ratio::Ratio;
+
+use super::config::BreakerConfig;
+use super::evidence::Evidence;
+use super::state::Cause;
+use super::window::Counts;
+
+/// The statistics that decide whether a circuit opens.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CallStats {
+    pub(super) counts: Counts,
+    pub(super) consecutive_failures: u32,
+}
+
+/// Returns the limit that `stats` exceed, if any.
+pub(super) fn cause(
+    config: &BreakerConfig,
+    stats: CallStats,
+    evidence: &Evidence,
+) -> Option<Cause> {
+    let limit = config.consecutive_failures.map(NonZeroU32::get);
+    if limit.is_some_and(|limit| stats.consecutive_failures >= limit) {
+        return Some(Cause::ConsecutiveFailures);
+    }
+    let ended = stats.counts;
+    if ended.calls < u64::from(config.min_calls) {
+        return None;
+    }
+    let reached = |ratio: Option<Ratio>, part, whole| {
+        ratio.is_some_and(|ratio| ratio.is_reached(part, whole))
+    };
+    let began = match config.overdue_factor {
+        0 => ended,
+        _ => evidence.with_pending(ended, config.window, *config.probe_lease),
+    };
+    if reached(config.failure_ratio, began.failures, began.calls)
+        && (!config.detects_outages() || evidence.is_outage(*config.probe_lease))
+    {
+        return Some(Cause::FailureRatio);
+    }
+    reached(config.slow_ratio, ended.slow, ended.calls).then_some(Cause::SlowRatio)
+}
