@@ -56,6 +56,7 @@ impl ThrottleConfig {
     }
 
     /// A number that is added to the calls of the window, so that a few calls have little effect.
+    /// It also sets the [evidence](super#the-share-of-rejections) that the first rejection needs.
     /// Default: 8, as in gRPC. Range: at least 1.
     pub const fn padding(mut self, padding: u32) -> Self {
         self.padding = padding;

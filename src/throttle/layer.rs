@@ -6,7 +6,8 @@ use crate::classify::{ByError, Outcome};
 use crate::error::{ConfigError, Kind};
 use crate::name::Name;
 use crate::rng::Rng;
-use crate::sync::{Lock, ShardedArc, Switch};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::{Lock, Sharded, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope, event};
 use crate::time;
 
@@ -30,6 +31,8 @@ pub(super) struct Shared {
     /// Both switches change only under the lock of the policy.
     enabled: Switch,
     may_reject: Switch,
+    /// The number of all calls that passed while the layer was on.
+    began: Sharded<AtomicU64>,
     calls: Calls,
 }
 
@@ -45,8 +48,24 @@ impl Shared {
         if !self.may_reject.is_on() {
             return true;
         }
-        let (draw, now) = (rng.fraction(), time::now());
-        draw >= self.policy.lock().probability(now)
+        rng.fraction() >= self.probability()
+    }
+
+    fn probability(&self) -> f64 {
+        // Ordering: Relaxed suffices; a count that is slightly old changes the share only slightly.
+        let began = self.began.iter().map(|count| count.load(Ordering::Relaxed));
+        let (began, now) = (began.fold(0, u64::saturating_add), time::now());
+        self.policy.lock().probability(began, now)
+    }
+
+    /// Records the start of a call that passes. Returns true if its end must be recorded.
+    pub(super) fn begin(&self) -> bool {
+        let is_counted = self.enabled.is_on();
+        if is_counted {
+            // Ordering: Relaxed suffices; see `probability`.
+            self.began.mine().fetch_add(1, Ordering::Relaxed);
+        }
+        is_counted
     }
 
     pub(super) fn record_rejection(&self) {
@@ -55,12 +74,10 @@ impl Shared {
 
     /// Records the end of a call that passed.
     pub(super) fn record(&self, outcome: Outcome) {
-        if self.enabled.is_on() {
-            let now = time::now();
-            let mut policy = self.policy.lock();
-            policy.record(outcome, now);
-            self.may_reject.turn(policy.may_reject());
-        }
+        let now = time::now();
+        let mut policy = self.policy.lock();
+        policy.record(outcome, now);
+        self.may_reject.turn(policy.may_reject());
     }
 }
 
@@ -81,6 +98,7 @@ impl ThrottleLayer {
         let shared = Shared {
             enabled: Switch::new(config.enabled),
             may_reject: Switch::new(false),
+            began: Sharded::new(AtomicU64::default),
             policy: Lock::new(Policy::new(config, time::now())),
             calls: Calls::new(Scope::new("throttle", name.into()), &[Kind::Throttled]),
         };
@@ -146,9 +164,8 @@ impl ThrottleHandle {
 
     /// Returns the current state.
     pub fn snapshot(&self) -> ThrottleSnapshot {
-        let now = time::now();
         ThrottleSnapshot {
-            probability: self.shared.policy.lock().probability(now),
+            probability: self.shared.probability(),
         }
     }
 

@@ -45,10 +45,14 @@
 //! (calls - accepted / accept_ratio) / (calls + padding)
 //! ```
 //!
-//! - `calls` are those that ended in the window, including the throttle's own rejections.
+//! - `calls` are those in flight and those that ended in the window, including the throttle's own
+//!   rejections.
 //! - `accepted` are those that did not end with an [overload](crate::Failure::overload), such as
-//!   a 503. Other failures count as accepted.
+//!   a 503. Other failures, and calls in flight, count as accepted.
 //! - Cancelled calls, and calls that an inner layer rejects without sending them, are not counted.
+//!
+//! The share is zero while bad luck explains the overloads: until the dividend is `sqrt(padding)`
+//! standard deviations above zero. By default, that takes 8 overloads in 8 calls, or 65 in 100.
 //!
 //! After a second without an overload, each accepted call halves the share. The eighth ends the
 //! throttling. By the formula alone, a recovered service would wait a minute for its full load.

@@ -1,10 +1,11 @@
 //! Computes the share of calls to reject, from the calls that the service accepted recently.
 //!
 //! # Invariants
-//! - I1: a call is counted when it ends, so calls in flight do not look like rejections.
+//! - I1: calls in flight count as accepted, because a rejection is quicker than a success.
 //! - I2: the throttle's own rejections count as calls that were not accepted.
 //! - I3: some calls always pass.
 //! - I4: once the overload has ended, a few accepted calls end the throttling.
+//! - I5: no call is rejected while bad luck explains the overloads.
 
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(super) struct Policy {
     /// `None` if the service has recovered since, or was never overloaded.
     last_overload: Option<Instant>,
     halvings: u8,
+    /// The number of all calls that passed and have ended.
+    ended: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +51,7 @@ impl Policy {
             bucket_ends: now,
             last_overload: None,
             halvings: 0,
+            ended: 0,
         }
     }
 
@@ -64,17 +68,27 @@ impl Policy {
         self.config.enabled && self.last_overload.is_some()
     }
 
-    /// Returns the probability that a call is rejected.
-    pub(super) fn probability(&mut self, now: Instant) -> f64 {
+    /// Returns the probability that a call is rejected, after `began` calls have passed in all.
+    pub(super) fn probability(&mut self, began: u64, now: Instant) -> f64 {
         if !self.may_reject() {
             return 0.0;
         }
         self.advance(now);
         let accepted: f64 = self.buckets.iter().map(|counts| counts.accepted).sum();
+        let in_flight = u32::try_from(began.saturating_sub(self.ended)).unwrap_or(u32::MAX);
+        let accepted = accepted + f64::from(in_flight);
         let rejected: f64 = self.buckets.iter().map(|counts| counts.rejected).sum();
         let calls = accepted + rejected;
-        let excess = calls - accepted / self.config.accept_ratio.as_f64();
-        let share = excess / (calls + f64::from(self.config.padding));
+        let (ratio, padding): (_, f64) = (
+            self.config.accept_ratio.as_f64(),
+            self.config.padding.into(),
+        );
+        let excess = calls - accepted / ratio;
+        // At exactly the accept ratio, the excess has a variance of `calls * (1 - ratio) / ratio`.
+        if excess * excess * ratio < padding * calls * (1.0 - ratio) {
+            return 0.0;
+        }
+        let share = excess / (calls + padding);
         share.clamp(0.0, self.config.max_rejected.as_f64()) * 0.5_f64.powi(self.halvings.into())
     }
 
@@ -85,6 +99,7 @@ impl Policy {
 
     /// Records the end of a call that passed.
     pub(super) fn record(&mut self, outcome: Outcome, now: Instant) {
+        self.ended = self.ended.saturating_add(1);
         self.advance(now);
         match outcome {
             Outcome::Failure(failure)

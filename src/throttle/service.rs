@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::classify::{ByError, Classify};
+use crate::classify::{ByError, Classify, Outcome};
 use crate::error::{Executed, Kind, StackError};
 use crate::rng::Rng;
 use crate::sync::{ShardedArc, ShardedRef};
@@ -79,9 +79,13 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let tally = Tally::by(self.shared.hold());
+        let mut call = Call {
+            tally: Tally::by(self.shared.hold()),
+            is_in_flight: false,
+        };
         let draw = || self.shared.draw(&self.rng);
         let inner = if self.passes.take().unwrap_or_else(draw) {
+            call.is_in_flight = self.shared.begin();
             Some(self.inner.call(request))
         } else {
             self.shared.record_rejection();
@@ -90,7 +94,7 @@ where
         ResponseFuture {
             inner,
             classify: self.classify.clone(),
-            tally,
+            call,
         }
     }
 }
@@ -106,7 +110,28 @@ pub struct ResponseFuture<F, K> {
     #[pin]
     inner: Option<F>,
     classify: K,
+    call: Call,
+}
+
+/// Records the end of a call once, however it ends.
+#[derive(Debug)]
+struct Call {
     tally: Tally<Shared, ShardedRef<Shared>>,
+    is_in_flight: bool,
+}
+
+impl Call {
+    fn end(&mut self, outcome: Outcome) {
+        if std::mem::take(&mut self.is_in_flight) {
+            self.tally.record(outcome);
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.end(Outcome::Ignored);
+    }
 }
 
 impl<F, K, T, E> Future for ResponseFuture<F, K>
@@ -120,12 +145,16 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let Some(inner) = this.inner.as_pin_mut() else {
-            return Poll::Ready(Err(this.tally.reject(Kind::Throttled, Executed::No).into()));
+            return Poll::Ready(Err(this
+                .call
+                .tally
+                .reject(Kind::Throttled, Executed::No)
+                .into()));
         };
         let result = ready!(inner.poll(cx));
         let outcome = this.classify.classify(result.as_ref());
-        this.tally.record(outcome);
-        this.tally.end(End::classified(&result, outcome));
+        this.call.end(outcome);
+        this.call.tally.end(End::classified(&result, outcome));
         Poll::Ready(result)
     }
 }

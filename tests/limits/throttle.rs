@@ -49,20 +49,27 @@ fn config() -> ThrottleConfig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn probability_follows_the_formula_at_few_calls() {
-    let strict = config().accept_ratio(Ratio::percent(80).unwrap());
+async fn probability_follows_the_formula_beyond_bad_luck() {
+    let eager = || config().padding(1);
+    let strict = eager().accept_ratio(Ratio::percent(80).unwrap());
     for (config, statuses, share) in [
         (config(), &[][..], 0.0),
-        (config(), &[503], 1.0 / 9.0),
-        (config(), &[503; 3], 3.0 / 11.0),
-        (config(), &[503, 200], 0.0),
-        (config(), &[503, 503, 503, 200], 2.0 / 12.0),
-        (config(), &[500, 500, 429, 404], 0.0),
+        (config(), &[503; 7], 0.0),
+        (config(), &[503; 8], 0.5),
+        (config(), &[&[503; 60][..], &[200; 40]].concat(), 0.0),
+        (
+            config(),
+            &[&[503; 70][..], &[200; 30]].concat(),
+            40.0 / 108.0,
+        ),
         (config(), &[503; 500], 0.9),
-        (config().padding(1), &[503], 0.5),
-        (config().count_rate_limits(true), &[429], 1.0 / 9.0),
-        (config().enabled(false), &[503], 0.0),
-        (strict, &[503, 200], 0.075),
+        (eager(), &[503], 0.5),
+        (eager(), &[503, 200], 0.0),
+        (eager(), &[503, 503, 503, 200], 2.0 / 5.0),
+        (eager(), &[500, 500, 429, 404], 0.0),
+        (eager().count_rate_limits(true), &[429], 0.5),
+        (eager().enabled(false), &[503], 0.0),
+        (strict, &[503, 200], 0.25),
     ] {
         Bench::after(config, statuses).await.assert_rejects(share);
     }
@@ -85,6 +92,21 @@ async fn own_rejections_count_and_cancelled_calls_do_not() {
     }
     assert!((10..30).contains(&rejected));
     assert_eq!(bench.peer.requests(), 38 - rejected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_in_flight_count_as_accepted_until_they_end() {
+    let bench = Bench::after(config(), &[]).await;
+    let statuses = [[200; 30], [503; 30]].concat();
+    let mut calls = Box::pin(join_all(statuses.iter().map(|status| {
+        let millis = if *status == 200 { 60_000 } else { 1 };
+        bench.peer.then(millis, *status, "");
+        get(&bench.client)
+    })));
+    assert!(timeout(SECOND, &mut calls).await.is_err());
+    bench.assert_rejects(0.0);
+    drop(calls);
+    bench.assert_rejects(30.0 / 38.0);
 }
 
 #[tokio::test(start_paused = true)]
