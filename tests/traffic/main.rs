@@ -1,12 +1,21 @@
-//! Compares the recommended stack with a client that has only a timeout, in ordinary traffic.
+//! Compares the recommended stack with a client that has only a timeout.
 //!
-//! `MAINSTAY_TRAFFIC=hangs cargo test --test traffic -- --nocapture` prints the situations whose
-//! names contain `hangs`. Without it, each preset runs in a third of the situations. With
-//! `MAINSTAY_TRAFFIC=` (empty), it runs in all of them.
+//! | Variable | Effect |
+//! |---|---|
+//! | `MAINSTAY_TRAFFIC=hangs` | runs the named situations whose names contain `hangs`; all, if empty |
+//! | `MAINSTAY_SITUATIONS=300` | runs this many generated situations |
+//! | `MAINSTAY_SEED=7` | runs only the generated situation of this seed |
+//! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated situations |
+//!
+//! `-- --nocapture` prints the results.
 
+mod drawn;
+mod generated;
+mod kinds;
 mod lab;
 mod limits;
 mod optional;
+mod outages;
 
 use std::fmt::Write as _;
 
@@ -18,6 +27,10 @@ use lab::{Report, Situation};
 const FEWER_ANSWERS: f64 = 1.0;
 const MORE_LOAD: f64 = 1.2;
 const LATER_RECOVERY: u32 = 3;
+
+fn is_thorough() -> bool {
+    std::env::var_os("MAINSTAY_THOROUGH").is_some()
+}
 
 /// Returns the retries that the clients' budgets allow if there are few calls: two a second, and a
 /// reserve of a hundred.
@@ -69,9 +82,19 @@ fn table(situations: &[Situation], runs: &[Vec<Report>]) -> String {
     table
 }
 
+/// Returns a filter for one named situation in `step`. A plain run has one in `plain` of those.
+fn one_in(step: usize, offset: usize, plain: usize) -> impl Fn(usize) -> bool {
+    let step = if is_thorough() { step } else { step * plain };
+    move |number| number % step == offset % step
+}
+
 /// Compares the first stack with each of the others, in the situations that `picks`
 /// selects by their number.
 fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
+    compare_by(stacks, picks, |_| true);
+}
+
+fn compare_by(stacks: &[Stack], picks: impl Fn(usize) -> bool, applies: fn(&&str) -> bool) {
     let only = std::env::var("MAINSTAY_TRAFFIC").ok();
     let situations: Vec<_> = lab::all()
         .into_iter()
@@ -87,7 +110,10 @@ fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
     let mut faults = 0;
     for (situation, reports) in situations.iter().zip(&runs) {
         for (stack, ours) in reports.iter().enumerate().skip(1) {
-            for rule in broken_rules(situation, &reports[0], ours) {
+            for rule in broken_rules(situation, &reports[0], ours)
+                .into_iter()
+                .filter(applies)
+            {
                 faults += 1;
                 writeln!(table, "{}, stack {stack}: {rule}", situation.name).unwrap();
             }
@@ -100,27 +126,31 @@ fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
 #[test]
 fn recommended_stack_is_never_worse_than_a_timeout() {
     assert!(lab::all().len() >= 40);
-    compare(&[stacks::BARE, stacks::RECOMMENDED], |_| true);
+    compare(&[stacks::BARE, stacks::RECOMMENDED], one_in(1, 1, 2));
 }
 
 #[test]
 fn interactive_preset_is_never_worse_than_a_timeout() {
-    compare(&stacks::INTERACTIVE, |number| number % 3 == 0);
+    compare(&stacks::INTERACTIVE, one_in(3, 24, 9));
 }
 
 #[test]
 fn critical_preset_is_never_worse_than_a_timeout() {
-    compare(&stacks::CRITICAL, |number| number % 3 == 1);
+    compare(&stacks::CRITICAL, one_in(3, 22, 9));
 }
 
+/// This preset spends load and time to get its answers.
 #[test]
-fn batch_preset_is_never_worse_than_a_timeout() {
-    compare(&stacks::BATCH, |number| number % 3 == 2);
+fn batch_preset_never_answers_less_than_a_timeout() {
+    compare_by(&stacks::BATCH, one_in(3, 23, 9), |rule| {
+        *rule == "fewer answers"
+    });
 }
 
 #[test]
 fn shedding_answers_critical_calls_at_twice_the_capacity() {
-    let situations = lab::at_a_limit();
+    let seconds = if is_thorough() { 60 } else { 10 };
+    let situations = lab::at_a_limit().map(|each| each.seconds(seconds));
     let runs = lab::run_all(&situations, &stacks::SHEDDING);
     let table = table(&situations, &runs);
     println!("{table}");
@@ -136,9 +166,10 @@ fn shedding_answers_critical_calls_at_twice_the_capacity() {
 
 #[test]
 fn rate_limited_service_is_never_worse_than_without_the_limit() {
-    compare(&[stacks::RECOMMENDED, stacks::RATE_LIMITED], |number| {
-        number % 4 == 1
-    });
+    compare(
+        &[stacks::RECOMMENDED, stacks::RATE_LIMITED],
+        one_in(4, 17, 7),
+    );
 }
 
 #[test]

@@ -13,8 +13,14 @@ mod chart;
 mod circuit;
 mod cluster;
 mod duplicates;
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../../../tests/traffic/generated/mod.rs"]
+mod generated;
 mod isolation;
 mod jitter;
+#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
+#[path = "../../../tests/traffic/lab/mod.rs"]
+mod lab;
 mod lease;
 mod metastable;
 mod outage;
@@ -30,7 +36,7 @@ use std::path::{Path, PathBuf};
 
 type Figure = (&'static str, fn(&Path) -> sim::Done);
 
-const FIGURES: [Figure; 11] = [
+const FIGURES: [Figure; 12] = [
     ("jitter", jitter::draw),
     ("amplification", amplification::draw),
     ("breaker", circuit::draw),
@@ -42,6 +48,7 @@ const FIGURES: [Figure; 11] = [
     ("recovery", recovery::draw),
     ("lease", lease::draw),
     ("traffic", traffic::draw),
+    ("generated", traffic::draw_generated),
 ];
 
 fn main() -> sim::Done {

@@ -1,12 +1,9 @@
 //! Sends ordinary traffic through the stacks of this crate and of others, each with its defaults.
 //!
-//! The situations are those of `tests/traffic`. That test fails if this crate's stack is worse than
-//! a timeout alone.
-
-#[path = "../../../tests/traffic/lab/mod.rs"]
-mod lab;
+//! The situations are those of `tests/traffic`: the named ones, and those that it draws from seeds.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -14,9 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::StatusCode;
-use lab::stacks::{self, Stack};
-use lab::{Remote, Report, Request, Response};
-use mainstay::Rng;
 use seatbelt::breaker::Breaker;
 use seatbelt::retry::Retry;
 use seatbelt::timeout::Timeout;
@@ -28,6 +22,10 @@ use tower_resilience::circuitbreaker::CircuitBreakerLayer;
 use tower_resilience::retry::RetryLayer;
 use tower_resilience::timelimiter::TimeLimiterLayer;
 
+use crate::generated::clients::{BARE, Client, RECOMMENDED};
+use crate::generated::{self, Compared, FIRST_SEED, LOSS};
+use crate::lab::stacks::{self, Stack};
+use crate::lab::{self, Remote, Report, Request, Response};
 use crate::sim::Done;
 use crate::virtual_clock::Virtual;
 
@@ -37,16 +35,25 @@ const STACKS: [Stack; 4] = [
     stacks::BARE,
     stacks::RECOMMENDED,
     Stack {
-        client: tower_resilience,
+        client: |remote, _| tower_resilience(remote, LIMIT),
         server: |handler| handler,
     },
     Stack {
-        client: seatbelt,
+        client: |remote, _| seatbelt(remote, LIMIT),
         server: |handler| handler,
     },
 ];
 
-/// The timeout of every stack here.
+/// The clients of generated situations, in the order of their [`NAMES`].
+const CLIENTS: [Client; 3] = [
+    RECOMMENDED,
+    |remote, traffic, _| tower_resilience(remote, Duration::from_secs_f64(traffic.timeout)),
+    |remote, traffic, _| seatbelt(remote, Duration::from_secs_f64(traffic.timeout)),
+];
+
+const SITUATIONS: u64 = 2000;
+
+/// The timeout of every stack in the named situations.
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// A response that HTTP users regard as a failure. The other crates look only at errors.
@@ -90,11 +97,11 @@ fn use_virtual_clock() {
     });
 }
 
-fn tower_resilience(remote: Remote, _: Rng) -> Remote {
+fn tower_resilience(remote: Remote, limit: Duration) -> Remote {
     use_virtual_clock();
     let bulkhead = BulkheadLayer::builder().build();
     let breaker = CircuitBreakerLayer::builder().build();
-    let timeout = TimeLimiterLayer::builder().timeout_duration(LIMIT).build();
+    let timeout = TimeLimiterLayer::builder().timeout_duration(limit).build();
     let attempt = timeout.layer(remote.map_result(|result| result.and_then(to_error)));
     let attempt = breaker.expect("the defaults are valid").layer(attempt);
     let calls = RetryLayer::<Request, Response, _>::builder()
@@ -107,7 +114,7 @@ fn tower_resilience(remote: Remote, _: Rng) -> Remote {
         .boxed_clone()
 }
 
-fn seatbelt(remote: Remote, _: Rng) -> Remote {
+fn seatbelt(remote: Remote, limit: Duration) -> Remote {
     use_virtual_clock();
     let context = ResilienceContext::<Request, Result<Response, BoxError>>::new(Clock::new_tokio());
     let recovery = |result: &Result<Response, BoxError>| match result {
@@ -127,7 +134,7 @@ fn seatbelt(remote: Remote, _: Rng) -> Remote {
         )
         .layer(
             Timeout::layer("peer", &context)
-                .timeout(LIMIT)
+                .timeout(limit)
                 .timeout_error(|_| BoxError::from("timed out")),
         );
     // seatbelt requires a service that is `Sync`.
@@ -170,7 +177,44 @@ pub fn draw(folder: &Path) -> Done {
         table.push_str("|\n");
     }
     std::fs::write(folder.join("traffic.csv"), csv)?;
-    write_into_page(&folder.join("../figures.md"), &table)
+    write_into_page(&folder.join("../figures.md"), "traffic", &table)
+}
+
+/// Writes `generated.csv`, and the table in `figures.md` next to the folder.
+pub fn draw_generated(folder: &Path) -> Done {
+    let seeds: Vec<_> = (FIRST_SEED..FIRST_SEED + SITUATIONS).collect();
+    let compared = generated::compare(&seeds, BARE, &CLIENTS);
+    let mut csv = format!("seed,kind,{}\n", NAMES[1..].join(","));
+    let mut kinds = BTreeMap::<_, Vec<_>>::new();
+    for each in &compared {
+        let kind = each.traffic.kind();
+        let losses: Vec<_> = each
+            .losses
+            .iter()
+            .map(|loss| format!("{loss:.1}"))
+            .collect();
+        writeln!(csv, "{},{kind:?},{}", each.seed, losses.join(","))?;
+        kinds.entry(kind).or_default().push(each);
+    }
+    let names = NAMES[1..].join(" | ");
+    let mut table = format!("| Kind | Situations | {names} |\n|---|---|---|---|---|\n");
+    for (kind, situations) in &kinds {
+        table.push_str(&row(&kind.to_string(), situations));
+    }
+    table.push_str(&row("**all**", &compared.iter().collect::<Vec<_>>()));
+    std::fs::write(folder.join("generated.csv"), csv)?;
+    write_into_page(&folder.join("../figures.md"), "generated", &table)
+}
+
+fn row(name: &str, situations: &[&Compared]) -> String {
+    let cells = (0..CLIENTS.len()).map(|client| {
+        let losses = || situations.iter().map(|each| each.losses[client]);
+        let over = |points| losses().filter(|loss| *loss > points).count();
+        let gain = -losses().sum::<f64>() / situations.len() as f64;
+        format!("{} ({}), {gain:+.1}", over(LOSS), over(10.0))
+    });
+    let cells = cells.collect::<Vec<_>>().join(" | ");
+    format!("| {name} | {} | {cells} |\n", situations.len())
 }
 
 fn cell(report: &Report) -> String {
@@ -184,20 +228,22 @@ fn cell(report: &Report) -> String {
 }
 
 /// Replaces the text between the two markers. A page without them stays unchanged.
-fn write_into_page(page: &Path, table: &str) -> Done {
-    const BEGIN: &str = "<!-- traffic -->\n";
-    const END: &str = "<!-- end of traffic -->";
+fn write_into_page(page: &Path, name: &str, table: &str) -> Done {
+    let (begin, end) = (
+        format!("<!-- {name} -->\n"),
+        format!("<!-- end of {name} -->"),
+    );
     let Ok(text) = std::fs::read_to_string(page) else {
         return Ok(());
     };
-    let Some((before, rest)) = text.split_once(BEGIN) else {
+    let Some((before, rest)) = text.split_once(&begin) else {
         return Ok(());
     };
-    let Some((_, after)) = rest.split_once(END) else {
+    let Some((_, after)) = rest.split_once(&end) else {
         return Ok(());
     };
     Ok(std::fs::write(
         page,
-        format!("{before}{BEGIN}\n{table}\n{END}{after}"),
+        format!("{before}{begin}\n{table}\n{end}{after}"),
     )?)
 }

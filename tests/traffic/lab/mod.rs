@@ -11,6 +11,7 @@ mod service;
 mod situations;
 pub(crate) mod stacks;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,33 +33,46 @@ pub(crate) type Response = http::Response<bytes::Bytes>;
 /// A client, or the service behind it.
 pub(crate) type Remote = BoxCloneService<Request, Response, BoxError>;
 
-/// Sends the calls of `situation` through `stack`, on its own thread with its own paused clock.
+/// Sends the calls of `situation` through `stack`.
 pub(crate) fn run(situation: &Situation, stack: Stack) -> Report {
+    in_virtual_time(|| simulate(situation, stack))
+}
+
+/// Runs each situation with each stack.
+pub(crate) fn run_all(situations: &[Situation], stacks: &[Stack]) -> Vec<Vec<Report>> {
+    in_parallel(situations, |situation| {
+        stacks.iter().map(|stack| run(situation, *stack)).collect()
+    })
+}
+
+/// Runs a model on its own thread, with its own paused clock.
+pub(crate) fn in_virtual_time<F: Future<Output: Send>>(
+    model: impl FnOnce() -> F + Send,
+) -> F::Output {
     std::thread::scope(|scope| {
-        let model = || {
+        let run = || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .start_paused(true)
                 .build()
                 .expect("a runtime without I/O needs nothing of the system");
-            runtime.block_on(simulate(situation, stack))
+            runtime.block_on(model())
         };
-        scope.spawn(model).join().expect("the model does not panic")
+        scope.spawn(run).join().expect("the model does not panic")
     })
 }
 
-/// Runs each situation with each stack, on all processors.
-pub(crate) fn run_all(situations: &[Situation], stacks: &[Stack]) -> Vec<Vec<Report>> {
+/// Maps the items on all processors, and keeps their order.
+pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], map: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
-    let reports: Vec<_> = situations.iter().map(|_| Mutex::new(Vec::new())).collect();
+    let results = Mutex::new(BTreeMap::new());
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
-            let Some((situation, report)) = situations.get(number).zip(reports.get(number)) else {
+            let Some(result) = items.get(number).map(&map) else {
                 return;
             };
-            let runs = stacks.iter().map(|stack| run(situation, *stack)).collect();
-            *report.lock().expect("no run panicked") = runs;
+            results.lock().expect("no panic").insert(number, result);
         }
     };
     std::thread::scope(|scope| {
@@ -66,8 +80,8 @@ pub(crate) fn run_all(situations: &[Situation], stacks: &[Stack]) -> Vec<Vec<Rep
             scope.spawn(work);
         }
     });
-    let runs = reports.into_iter().map(Mutex::into_inner);
-    runs.map(|run| run.expect("no run panicked")).collect()
+    let results = results.into_inner().expect("no panic");
+    results.into_values().collect()
 }
 
 async fn simulate(situation: &Situation, stack: Stack) -> Report {

@@ -1,0 +1,108 @@
+//! Compares the clients in generated situations.
+
+use std::fmt::Write as _;
+
+use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
+use crate::generated::traffic::{Patience, Trouble};
+use crate::generated::{Compared, FIRST_SEED, LOSS, Traffic, compare, draw, run};
+use crate::is_thorough;
+
+/// A loss above this many percentage points needs one of the documented causes.
+const LARGE_LOSS: f64 = 10.0;
+
+fn variable(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} is not a number")),
+    )
+}
+
+/// Returns the seeds of this run, or the first part in `parts` of them.
+fn seeds(parts: u64) -> Vec<u64> {
+    if let Some(seed) = variable("MAINSTAY_SEED") {
+        return vec![seed];
+    }
+    let count = variable("MAINSTAY_SITUATIONS").unwrap_or(if is_thorough() { 2000 } else { 8 });
+    (FIRST_SEED..FIRST_SEED + count.div_ceil(parts)).collect()
+}
+
+/// Fails if the client loses in more than `percent` of the situations, rounded up.
+fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
+    let lost: Vec<_> = compared.iter().filter(|it| it.losses[0] > LOSS).collect();
+    let mut list = format!(
+        "losses in {} of {} situations\n",
+        lost.len(),
+        compared.len()
+    );
+    for each in &lost {
+        let (seed, loss, traffic) = (each.seed, each.losses[0], each.traffic);
+        let kind = traffic.kind();
+        writeln!(
+            list,
+            "MAINSTAY_SEED={seed}, {kind}: {loss:.1} points in {traffic:?}"
+        )
+        .unwrap();
+    }
+    println!("{list}");
+    assert!(
+        lost.len() <= (compared.len() * percent).div_ceil(100),
+        "{list}"
+    );
+    list
+}
+
+/// Returns true for the kinds of large loss that `docs/figures.md` names.
+fn has_known_limit(traffic: &Traffic) -> bool {
+    let is_hurried = matches!(traffic.patience, Patience::Deadline(..1.0));
+    let stalls = traffic
+        .incident
+        .is_some_and(|it| it.trouble == Trouble::Stall);
+    traffic.finishes_abandoned() || (traffic.is_job() && is_hurried) || stalls
+}
+
+#[test]
+fn recommended_client_rarely_loses_answers() {
+    let compared = compare(&seeds(1), BARE, &[RECOMMENDED]);
+    let list = assert_rarely_loses(&compared, 2);
+    for each in compared {
+        assert!(
+            each.losses[0] <= LARGE_LOSS || has_known_limit(&each.traffic),
+            "{}: {list}",
+            each.seed
+        );
+    }
+}
+
+/// Compares the recommended client with and without a part, in a tenth of the situations.
+fn with_part(part: Client) -> Vec<Compared> {
+    compare(&seeds(10), RECOMMENDED, &[part])
+}
+
+#[test]
+fn hedge_rarely_loses_answers() {
+    assert_rarely_loses(&with_part(HEDGE), 2);
+}
+
+/// It loses if the service rejects most calls at any load.
+#[test]
+fn throttle_rarely_loses_answers() {
+    assert_rarely_loses(&with_part(THROTTLE), 6);
+}
+
+#[test]
+fn quota_rarely_loses_answers() {
+    assert_rarely_loses(&with_part(QUOTA), 2);
+}
+
+/// It loses for the same reason, and while its limit grows back after an incident.
+#[test]
+fn adaptive_limit_rarely_loses_answers() {
+    assert_rarely_loses(&with_part(ADAPTIVE), 12);
+}
+
+#[test]
+fn same_seed_gives_the_same_result() {
+    let traffic = draw(FIRST_SEED);
+    assert_eq!(run(&traffic, 1, RECOMMENDED), run(&traffic, 1, RECOMMENDED));
+}

@@ -1,0 +1,58 @@
+//! The clients that are compared in generated situations.
+
+use std::time::Duration;
+
+use mainstay::Rng;
+use mainstay::bulkhead::BulkheadConfig;
+use mainstay::hedge::HedgeConfig;
+use mainstay::quota::{QuotaConfig, QuotaLayer};
+use mainstay::stack::{Preset, Stack};
+use mainstay::throttle::ThrottleConfig;
+use tower::ServiceExt;
+
+use super::{Remote, Traffic};
+
+/// Puts the layers of a client around the service.
+pub(crate) type Client = fn(Remote, &Traffic, Rng) -> Remote;
+
+pub(crate) const BARE: Client = |remote, traffic, _| {
+    tower::timeout::Timeout::new(remote, Duration::from_secs_f64(traffic.timeout)).boxed_clone()
+};
+
+/// Returns a [`Client`] that sets only its timeout, and then applies `$change` to its builder.
+macro_rules! client {
+    (|$stack:ident| $change:expr) => {
+        |remote, traffic, rng| {
+            let $stack = if traffic.is_job() {
+                Stack::preset(Preset::Batch, "peer")
+            } else {
+                Stack::client("peer").deadline(Duration::MAX)
+            };
+            let stack = $change
+                .timeout(Duration::from_secs_f64(traffic.timeout))
+                .map_retry(|retry| retry.rng(rng.clone()))
+                .map_breaker(|breaker| breaker.rng(rng.clone()))
+                .without_body_timeout()
+                .own_error()
+                .build();
+            stack
+                .expect("the defaults are valid")
+                .service(remote)
+                .boxed_clone()
+        }
+    };
+}
+
+/// `Preset::Batch` for jobs, and the defaults for all other callers.
+pub(crate) const RECOMMENDED: Client = client!(|stack| stack);
+
+pub(crate) const HEDGE: Client = client!(|stack| stack.hedge(HedgeConfig::default()));
+
+pub(crate) const QUOTA: Client = client!(|stack| {
+    stack.quota(QuotaLayer::http("peer", QuotaConfig::default()).expect("the defaults are valid"))
+});
+
+pub(crate) const ADAPTIVE: Client =
+    client!(|stack| stack.bulkhead(BulkheadConfig::default().adaptive(true)));
+
+pub(crate) const THROTTLE: Client = client!(|stack| stack.throttle(ThrottleConfig::default()));

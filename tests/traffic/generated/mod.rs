@@ -1,0 +1,60 @@
+//! Situations that are drawn from a seed, and the answers that a client loses in them.
+
+pub(crate) mod clients;
+mod dice;
+mod draw;
+mod run;
+mod server;
+pub(crate) mod traffic;
+
+use super::lab::{Remote, Request, Response, in_parallel, in_virtual_time};
+use clients::Client;
+pub(crate) use draw::draw;
+pub(crate) use run::run;
+pub(crate) use traffic::Traffic;
+
+/// The seeds from here on were not used to choose the defaults.
+pub(crate) const FIRST_SEED: u64 = 1_000_000;
+
+/// A client loses in a situation if it answers this many percentage points fewer calls.
+pub(crate) const LOSS: f64 = 2.0;
+
+/// Returns the percentage points of answers that each of `clients` loses against `base`.
+///
+/// One run can be bad luck. So a result near a [`LOSS`] is replaced by the median of three runs.
+pub(crate) fn losses(traffic: &Traffic, seed: u64, base: Client, clients: &[Client]) -> Vec<f64> {
+    let mut bases = [None; 3];
+    let mut loss = |client, nth: usize| {
+        let answered = |client| run(traffic, 3 * seed + nth as u64, client).answered();
+        *bases[nth].get_or_insert_with(|| answered(base)) - answered(client)
+    };
+    let confirmed = |client: &Client| {
+        let first = loss(*client, 0);
+        if first <= LOSS / 2.0 {
+            return first;
+        }
+        let mut three = [first, loss(*client, 1), loss(*client, 2)];
+        three.sort_by(f64::total_cmp);
+        three[1]
+    };
+    clients.iter().map(confirmed).collect()
+}
+
+/// A generated situation, and the loss of each client in it.
+pub(crate) struct Compared {
+    pub(crate) seed: u64,
+    pub(crate) traffic: Traffic,
+    pub(crate) losses: Vec<f64>,
+}
+
+/// Compares `clients` with `base` in the situation of each seed.
+pub(crate) fn compare(seeds: &[u64], base: Client, clients: &[Client]) -> Vec<Compared> {
+    in_parallel(seeds, |&seed| {
+        let traffic = draw(seed);
+        Compared {
+            seed,
+            traffic,
+            losses: losses(&traffic, seed, base, clients),
+        }
+    })
+}
