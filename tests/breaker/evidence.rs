@@ -97,11 +97,11 @@ async fn timeouts_from_before_a_success_keep_circuit_closed() {
     let limit = TimeoutLayer::new("upstream", 30 * SECOND).unwrap();
     let service = layer.layer(limit.layer(Upstream));
     let hung = join_all((0..50).map(|_| service.clone().oneshot(Act::hang())));
-    let later = async {
+    let success = async {
         sleep(SECOND).await;
         service.clone().oneshot(Act::answer()).await.unwrap();
     };
-    tokio::join!(hung, later);
+    tokio::join!(hung, success);
     assert_eq!(layer.handle().snapshot().failures(), 50);
     assert_eq!(layer.handle().state(), State::Closed);
 }

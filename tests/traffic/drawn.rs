@@ -29,27 +29,27 @@ fn seeds(parts: u64) -> Vec<u64> {
 
 /// Fails if the client loses in more than `percent` of the situations, rounded up.
 fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
-    let lost: Vec<_> = compared.iter().filter(|it| it.losses[0] > LOSS).collect();
-    let mut list = format!(
+    let failed: Vec<_> = compared.iter().filter(|it| it.losses[0] > LOSS).collect();
+    let mut report = format!(
         "losses in {} of {} situations\n",
-        lost.len(),
+        failed.len(),
         compared.len()
     );
-    for each in &lost {
+    for each in &failed {
         let (seed, loss, traffic) = (each.seed, each.losses[0], each.traffic);
         let kind = traffic.kind();
         writeln!(
-            list,
+            report,
             "MAINSTAY_SEED={seed}, {kind}: {loss:.1} points in {traffic:?}"
         )
         .unwrap();
     }
-    println!("{list}");
+    println!("{report}");
     assert!(
-        lost.len() <= (compared.len() * percent).div_ceil(100),
-        "{list}"
+        failed.len() <= (compared.len() * percent).div_ceil(100),
+        "{report}"
     );
-    list
+    report
 }
 
 /// Returns true for the kinds of large loss that `docs/figures.md` names.
@@ -64,11 +64,11 @@ fn has_known_limit(traffic: &Traffic) -> bool {
 #[test]
 fn recommended_client_rarely_loses_answers() {
     let compared = compare(&seeds(1), BARE, &[RECOMMENDED]);
-    let list = assert_rarely_loses(&compared, 2);
+    let report = assert_rarely_loses(&compared, 2);
     for each in compared {
         assert!(
             each.losses[0] <= LARGE_LOSS || has_known_limit(&each.traffic),
-            "{}: {list}",
+            "{}: {report}",
             each.seed
         );
     }

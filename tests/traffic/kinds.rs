@@ -27,8 +27,8 @@ const OVERLOAD: Failure = Failure {
     takes: 0.02,
 };
 
-const fn outage(from: f64, lasts: f64) -> Option<Incident> {
-    Some(Incident::once(Trouble::Outage, from, lasts))
+const fn outage(from: f64, lasts: f64) -> Incident {
+    Incident::once(Trouble::Outage, from, lasts)
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn slow_service_returns_after_an_outage() {
     assert_keeps_answers(Traffic {
         arrivals: Arrivals::Steady(10.0),
         seconds: 150.0,
-        incident: outage(0.0, 50.0),
+        incident: Some(outage(0.0, 50.0)),
         ..LANGUAGE_MODEL
     });
 }
@@ -82,7 +82,7 @@ fn burst_arrives_long_after_an_outage() {
             calls: 100,
             every: 15.0,
         },
-        incident: outage(10.0, 25.0),
+        incident: Some(outage(10.0, 25.0)),
         ..Traffic::steady(0.0, 0.02, 90.0)
     });
 }
@@ -94,7 +94,7 @@ fn retry_after_outlasts_the_outage() {
             retry_after: Some(30),
             ..OVERLOAD
         },
-        incident: outage(5.0, 11.0),
+        incident: Some(outage(5.0, 11.0)),
         ..Traffic::steady(20.0, 0.02, 60.0)
     });
 }
@@ -122,7 +122,7 @@ fn job_meets_a_restart() {
             ..OVERLOAD
         },
         posts: 0.0,
-        incident: outage(0.5, 15.0),
+        incident: Some(outage(0.5, 15.0)),
         ..Traffic::steady(0.0, 0.02, 2.0)
     });
 }
