@@ -18,7 +18,7 @@ use super::window::{BUCKETS_MAX, CALLS_MAX, Window};
 pub struct BreakerConfig {
     pub(super) window: Window,
     #[cfg_attr(feature = "serde", serde(rename = "volume_min", alias = "min_calls"))]
-    pub(super) min_calls: u32,
+    pub(crate) min_calls: Defaulted<u32>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
     pub(super) failure_ratio: Option<Ratio>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
@@ -28,7 +28,7 @@ pub struct BreakerConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
     pub(super) consecutive_failures: Option<NonZeroU32>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) open_base: Duration,
+    pub(crate) open_base: Defaulted<Duration>,
     #[cfg_attr(
         feature = "serde",
         serde(
@@ -39,7 +39,7 @@ pub struct BreakerConfig {
     pub(super) open_max: Option<Duration>,
     pub(super) jitter: Ratio,
     pub(super) pushback: OnPushback,
-    pub(super) probes: u8,
+    pub(crate) probes: Defaulted<u8>,
     pub(super) probe_successes: u8,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) probe_lease: Defaulted<Duration>,
@@ -104,16 +104,16 @@ impl Default for BreakerConfig {
     fn default() -> Self {
         Self {
             window: Window::default(),
-            min_calls: 20,
+            min_calls: Defaulted::unset(20),
             failure_ratio: Some(OUTAGE_RATIO),
             slow_ratio: None,
             slow_duration: Duration::from_secs(5),
             consecutive_failures: None,
-            open_base: Duration::from_millis(250),
+            open_base: Defaulted::unset(Duration::from_millis(250)),
             open_max: None,
             jitter: Ratio::hundredths(10),
             pushback: OnPushback::default(),
-            probes: 1,
+            probes: Defaulted::unset(1),
             probe_successes: 1,
             probe_lease: Defaulted::unset(Duration::from_secs(30)),
             ramp: None,
@@ -135,7 +135,7 @@ impl BreakerConfig {
     /// The minimum number of calls in the window before a ratio can open the circuit. Default: 20.
     /// Range: at least 1.
     pub const fn min_calls(mut self, calls: u32) -> Self {
-        self.min_calls = calls;
+        self.min_calls = Defaulted::set(calls);
         self
     }
 
@@ -184,7 +184,7 @@ impl BreakerConfig {
     ///
     /// The duration doubles each time the probes fail, up to [`open_max`](Self::open_max).
     pub const fn open_base(mut self, base: Duration) -> Self {
-        self.open_base = base;
+        self.open_base = Defaulted::set(base);
         self
     }
 
@@ -216,7 +216,7 @@ impl BreakerConfig {
     /// The number of probes that a half-open circuit admits, counting those in flight and those
     /// settled. Default: 1. Range: 1 to 64.
     pub const fn probes(mut self, probes: u8) -> Self {
-        self.probes = probes;
+        self.probes = Defaulted::set(probes);
         self
     }
 
@@ -303,7 +303,7 @@ impl BreakerConfig {
 
     /// The maximum open duration that is reached by doubling.
     pub(super) fn backoff_max(&self) -> Duration {
-        self.open_max.unwrap_or(self.open_base)
+        self.open_max.unwrap_or(*self.open_base)
     }
 
     /// The maximum open duration that a service can request.
@@ -338,20 +338,20 @@ impl BreakerConfig {
             let allowed = "1 ..= 16_777_215";
             return Err(ConfigError::new("consecutive_failures", failures, allowed));
         }
-        if let Some(max) = self.open_max.filter(|max| *max < self.open_base) {
+        if let Some(max) = self.open_max.filter(|max| *max < *self.open_base) {
             let allowed = "at least open_base";
             return Err(ConfigError::duration("open_max", max, allowed));
         }
         if !(1..=PROBES_MAX).contains(&self.probes) {
-            return Err(ConfigError::new("probes", self.probes, "1 ..= 64"));
+            return Err(ConfigError::new("probes", *self.probes, "1 ..= 64"));
         }
-        if !(1..=self.probes).contains(&self.probe_successes) {
+        if !(1..=*self.probes).contains(&self.probe_successes) {
             let (successes, allowed) = (self.probe_successes, "1 ..= probes");
             return Err(ConfigError::new("probe_successes", successes, allowed));
         }
         for (field, duration) in [
             ("slow_duration", self.slow_duration),
-            ("open_base", self.open_base),
+            ("open_base", *self.open_base),
             ("probe_lease", *self.probe_lease),
             ("ramp", self.ramp.unwrap_or(Duration::MAX)),
         ] {
@@ -367,7 +367,7 @@ impl BreakerConfig {
     }
 
     fn validate_window(&self) -> Result<(), ConfigError> {
-        if self.min_calls == 0 {
+        if *self.min_calls == 0 {
             return Err(ConfigError::new("min_calls", 0, "at least 1"));
         }
         match self.window {
@@ -380,7 +380,7 @@ impl BreakerConfig {
             Window::Count { calls } if !(1..=CALLS_MAX).contains(&calls) => {
                 Err(ConfigError::new("window.calls", calls, "1 ..= 100_000"))
             }
-            Window::Count { calls } if calls < self.min_calls => Err(ConfigError::new(
+            Window::Count { calls } if calls < *self.min_calls => Err(ConfigError::new(
                 "window.calls",
                 calls,
                 "at least min_calls",

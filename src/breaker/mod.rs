@@ -272,6 +272,7 @@
 
 mod circuit;
 mod config;
+mod defaults;
 mod evidence;
 mod future;
 mod half_open;

@@ -27,7 +27,7 @@ pub(super) fn cause(
         return Some(Cause::ConsecutiveFailures);
     }
     let ended = stats.counts;
-    if ended.calls < u64::from(config.min_calls) {
+    if ended.calls < u64::from(*config.min_calls) {
         return None;
     }
     let reached = |ratio: Option<Ratio>, part, whole| {

@@ -62,7 +62,7 @@ defaulted! {
     Deadline: total;
     BodyTimeout: first, idle;
     Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend;
-    Breaker: probe_lease;
+    Breaker: probe_lease, probes, min_calls, open_base;
     Bulkhead: concurrency, queue, max_wait;
 }
 
@@ -95,7 +95,10 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
     let is_job = leading.max_waiting > 0;
     for config in configs {
         match config {
-            PartConfig::Breaker(breaker) => breaker.probe_lease.follow(at_least_limit),
+            PartConfig::Breaker(breaker) => {
+                breaker.probe_lease.follow(at_least_limit);
+                breaker.follow_set();
+            }
             PartConfig::BodyTimeout(body) => {
                 body.first.follow(at_least_limit);
                 body.idle.follow(at_least_limit);

@@ -82,6 +82,7 @@
 //! | `timeout.limit` | its default, but at most `deadline.total`, and at most a `breaker.probe_lease` that you set |
 //! | `deadline.total` of a preset | the preset's, but at least a `timeout.limit` that you set |
 //! | `breaker.probe_lease`, `body_timeout.first`, `body_timeout.idle` | 30 s, but at least `timeout.limit`, unless attempts have no limit |
+//! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
 //! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
 //!

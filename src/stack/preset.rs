@@ -49,7 +49,7 @@ pub enum Preset {
     ///
     /// A POST is sent again after a 429, after a 529, and if no connection could be opened
     /// ([`Resend::Rejected`]). A `Retry-After` may ask for up to a minute. For a job with many
-    /// prompts, also set [`max_waiting`](RetryConfig::max_waiting).
+    /// prompts, take [`Batch`](Self::Batch), and set the timeout and `resend`.
     LanguageModel,
 }
 

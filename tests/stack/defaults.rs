@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay::breaker::BreakerConfig;
+use mainstay::breaker::{BreakerConfig, Window};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::deadline::DeadlineConfig;
 use mainstay::http::BodyTimeoutConfig;
@@ -130,6 +130,29 @@ fn timeout_follows_a_shorter_lease() {
         times(stack.handle()),
         json!(["never", "5s", "5s", "30s", "30s"])
     );
+}
+
+#[test]
+fn one_setting_of_a_breaker_builds() {
+    let default = BreakerConfig::default;
+    for (config, path, expected) in [
+        (default().probe_successes(3), "breaker.probes", json!(3)),
+        (
+            default().window(Window::Count { calls: 10 }),
+            "breaker.volume_min",
+            json!(10),
+        ),
+        (
+            default().open_max(SECOND / 10),
+            "breaker.open_base",
+            json!("100ms"),
+        ),
+    ] {
+        let stack = client(None).breaker(config).build().unwrap();
+        assert_eq!(value(stack.handle(), path), expected);
+    }
+    let both = client(None).breaker(default().probes(1).probe_successes(3));
+    assert_eq!(both.build().unwrap_err().field(), "probe_successes");
 }
 
 #[test]

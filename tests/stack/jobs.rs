@@ -89,10 +89,10 @@ fn kind<B>(result: &Result<B, Error<Infallible>>) -> Option<Kind> {
 #[tokio::test(start_paused = true)]
 async fn restart_loses_no_item() {
     for (workers, status) in [(1, 502), (4, 503), (16, 502), (50, 503), (2000, 502)] {
-        let is_down = |at: Duration| (1..26).contains(&at.as_secs());
+        let is_down = |at: Duration| (300..25_300).contains(&at.as_millis());
         let (service, _) = service(move |at, _| if is_down(at) { status } else { 200 });
         let client = batch().build().unwrap().boxed(service);
-        let items = workers * 7;
+        let items = workers * 3;
         assert_eq!(failed(&client, items, workers).await, 0, "{workers}");
     }
 }

@@ -147,7 +147,7 @@ impl Model {
                 let hang_after = self.open_duration(None);
                 self.enter(Mode::HalfOpen(HalfOpen {
                     hang_after,
-                    allowed: usize::from(self.config.probes),
+                    allowed: usize::from(*self.config.probes),
                     needed: usize::from(self.config.probe_successes),
                     live: Vec::new(),
                     successes: 0,
@@ -323,7 +323,7 @@ impl Model {
                 u128::from(part) * 1_000_000 >= u128::from(calls) * u128::from(ratio.millionths())
             })
         };
-        calls >= u64::from(config.min_calls)
+        calls >= u64::from(*config.min_calls)
             && (over(failures, config.failure_ratio) || over(slow, config.slow_ratio))
     }
 
@@ -356,7 +356,7 @@ impl Model {
 
     /// Returns the open duration without jitter, which has tests of its own.
     fn open_duration(&self, retry_after: Option<Duration>) -> Duration {
-        let mut time = self.config.open_base;
+        let mut time = *self.config.open_base;
         for _ in 0..self.failed_probations {
             time = time.saturating_mul(2);
         }

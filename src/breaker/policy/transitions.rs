@@ -17,7 +17,7 @@ impl Policy {
     pub(super) fn begin_probation(&mut self) -> Transition {
         let config = &self.config;
         let hang_after = backoff_duration(config, self.failed_probations);
-        let half_open = HalfOpen::new(config.probes, config.probe_successes, hang_after);
+        let half_open = HalfOpen::new(*config.probes, config.probe_successes, hang_after);
         self.enter(CircuitState::HalfOpen(half_open), None)
     }
 
