@@ -75,7 +75,9 @@ pub(super) fn alone(mut config: PartConfig) -> PartConfig {
 /// Computes the unset settings of all parts of a stack.
 pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_client: bool) {
     for preset in preset.map_or_else(Vec::new, Preset::configs) {
-        configs.iter_mut().for_each(|own| own.inherit(&preset));
+        for own in &mut *configs {
+            own.inherit(&preset);
+        }
     }
     // Each step reads the result of the step before it.
     let set_limit = Leading::of(configs).set_limit();
@@ -155,7 +157,7 @@ impl Leading {
                 }
                 PartConfig::Deadline(own) if own.enabled => leading.total = *own.total,
                 PartConfig::Breaker(own) if own.enabled && own.probe_lease.is_set() => {
-                    leading.lease = *own.probe_lease
+                    leading.lease = *own.probe_lease;
                 }
                 PartConfig::Retry(own) if own.enabled => leading.max_waiting = *own.max_waiting,
                 _ => {}

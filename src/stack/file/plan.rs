@@ -158,14 +158,14 @@ struct ForKeys {
 impl ForKeys {
     fn plan(&self, document: &Document<'_>, key: &StackHandle) -> Option<Change> {
         let mut change = Change::new(document, &self.name, key, &self.shared).ok()?;
-        let in_range = |config: PartConfig| match defaults::alone(config.clone()).validate() {
-            Ok(()) => Some(config),
-            Err(_) => {
-                let mut shared = self.shared.iter().map(|(_, shared)| shared);
-                shared
-                    .find(|shared| shared.kind() == config.kind())
-                    .cloned()
+        let in_range = |config: PartConfig| {
+            if defaults::alone(config.clone()).validate().is_ok() {
+                return Some(config);
             }
+            let mut shared = self.shared.iter().map(|(_, shared)| shared);
+            shared
+                .find(|shared| shared.kind() == config.kind())
+                .cloned()
         };
         change.configs = change.configs.into_iter().filter_map(in_range).collect();
         Some(change)
