@@ -3,6 +3,9 @@
 //! The calls that begin in a short time are a window. Once nine in ten have ended, their mean
 //! duration is compared with the baseline: the duration of calls that did not queue.
 //!
+//! A lower limit rejects calls, so slow calls lower it only with a sign of a queue. Without one, they
+//! may be a new mix of calls. While the limit rejects calls, it is enough that all calls are slow.
+//!
 //! If fewer calls in flight are not faster, the service has become slower, or other clients keep
 //! its queue full. One client cannot see which. So the duration is only excused, until it grows.
 //! All clients see that growth and lower their limits together, which empties a shared queue.
@@ -10,14 +13,26 @@
 //! # Invariants
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
-//! - I3: the limit does not grow while less than half of it is used.
-//! - I4: the baseline grows only after [`LASTING`] consecutive windows above the tolerance.
+//! - I3: the limit does not grow while less than half of it is used, until it returns to its
+//!   maximum after [`CALM`] windows.
+//! - I4: the baseline grows only after [`LASTING`] consecutive windows above the tolerance,
+//!   and after a test with a lower limit.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
 //!
-//! This file uses nothing of the crate, so that `tests/traffic/limits` can run it in a model.
+//! This file and its modules use nothing of the crate, so that `tests/traffic/limits` can run them
+//! in a model. The paths of the modules are explicit for the same reason.
+
+#[path = "growth.rs"]
+mod growth;
+#[path = "window.rs"]
+mod window;
 
 use std::mem;
 use std::time::Duration;
+
+use growth::Growth;
+pub(super) use window::Sample;
+use window::Window;
 
 /// The limit is steady when calls take this multiple of the baseline.
 const TOLERANCE: f64 = 2.5;
@@ -25,17 +40,15 @@ const TOLERANCE: f64 = 2.5;
 const MARGIN: f64 = 1.1;
 /// The number of slow windows after which the service itself must have become slower.
 const LASTING: u32 = 150;
-/// Shorter calls count with this duration, because they vary with the scheduler.
-const FAST: Duration = Duration::from_millis(1);
-/// A window takes calls for at least this time, and until it has this number.
-const WINDOW: Duration = Duration::from_millis(250);
-const CALLS: u32 = 50;
-/// This number of calls at the start of a window is early.
-const EARLY: u32 = 10;
+/// A call that takes less than this share of the usual duration has not waited in a queue.
+const UNDELAYED: f64 = 0.05;
+/// After this number of windows below the limit, it returns to its maximum. Longer calls then find
+/// room.
+const CALM: u32 = 20;
+/// The number of calls that pays for one call that a test without a sign of a queue may reject.
+const TEST_PRICE: f64 = 400.0;
 /// A window with fewer results changes nothing.
 const MIN_RESULTS: u32 = 10;
-/// The longest wait for the calls of a window. Some calls never end.
-const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The limit, and the measurements from which it follows. Times count from any fixed instant.
 #[derive(Debug)]
@@ -51,15 +64,17 @@ pub(super) struct Gradient {
     slow_run: Option<(u32, f64)>,
     /// The state before the limit began to fall.
     trial: Option<Trial>,
+    growth: Growth,
+    /// The number of consecutive windows in which the calls stayed below the limit.
+    calm: u32,
+    /// True from a fall of the limit until its reason has passed.
+    is_limiting: bool,
+    /// True if the calls have reached the maximum, or most have met an overload. The service may then
+    /// have a queue that its fast calls do not use.
+    was_exhausted: bool,
+    /// The number of calls since the limit last began to fall.
+    untested_calls: u32,
     window: Window,
-}
-
-/// A call that belongs to a window.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Sample {
-    window: u32,
-    began: Duration,
-    is_early: bool,
 }
 
 /// The end of a call.
@@ -79,25 +94,6 @@ struct Trial {
     latency: f64,
 }
 
-#[derive(Debug, Default)]
-struct Window {
-    number: u32,
-    opened: Duration,
-    /// The time since which the window takes no further calls.
-    closed: Option<Duration>,
-    calls: u32,
-    ended: u32,
-    successes: u32,
-    overloads: u32,
-    most_in_flight: u32,
-    sum_in_flight: f64,
-    /// The sums of the durations of the successes, and of their square roots.
-    sum_seconds: f64,
-    sum_roots: f64,
-    early_successes: u32,
-    sum_early_seconds: f64,
-}
-
 impl Gradient {
     /// Starts at `max`, so that a healthy service gets every call from the first second.
     pub(super) fn new(min: u32, max: u32) -> Self {
@@ -109,6 +105,11 @@ impl Gradient {
             excused: None,
             slow_run: None,
             trial: None,
+            growth: Growth::default(),
+            calm: 0,
+            is_limiting: false,
+            was_exhausted: false,
+            untested_calls: 0,
             window: Window::default(),
         }
     }
@@ -137,56 +138,20 @@ impl Gradient {
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
-        let window = &mut self.window;
-        if window.closed.is_some() {
-            return None;
-        }
-        window.calls = window.calls.saturating_add(1);
-        window.most_in_flight = window.most_in_flight.max(in_flight);
-        window.sum_in_flight += f64::from(in_flight);
+        self.untested_calls = self.untested_calls.saturating_add(1);
         // The first window is short, so that it closes before an overload has built a long queue.
-        let is_due = self.baseline.is_none() || now.saturating_sub(window.opened) >= WINDOW;
-        if is_due && window.calls >= CALLS {
-            window.closed = Some(now);
-        }
-        Some(Sample {
-            window: window.number,
-            began: now,
-            is_early: window.calls <= EARLY,
-        })
+        self.window.begin(in_flight, self.baseline.is_none(), now)
     }
 
     /// Records the end of a call.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        let window = &mut self.window;
-        if sample.window != window.number {
-            return;
-        }
-        window.ended = window.ended.saturating_add(1);
-        match signal {
-            Signal::Success => {
-                let seconds = now.saturating_sub(sample.began).max(FAST).as_secs_f64();
-                window.successes = window.successes.saturating_add(1);
-                window.sum_seconds += seconds;
-                window.sum_roots += seconds.sqrt();
-                if sample.is_early {
-                    window.early_successes = window.early_successes.saturating_add(1);
-                    window.sum_early_seconds += seconds;
-                }
-            }
-            Signal::Overload => window.overloads = window.overloads.saturating_add(1),
-            Signal::Other => {}
-        }
+        self.window.end(sample, signal, now);
         self.decide_if_complete(now);
     }
 
     fn decide_if_complete(&mut self, now: Duration) {
         if self.window.is_complete(now) {
-            let next = Window {
-                number: self.window.number.wrapping_add(1),
-                opened: now,
-                ..Window::default()
-            };
+            let next = self.window.next(now);
             let window = mem::replace(&mut self.window, next);
             self.decide(&window);
         }
@@ -197,15 +162,33 @@ impl Gradient {
         if results < MIN_RESULTS {
             return;
         }
+        self.record_use(window);
         // Below 1 if most calls meet an overload. A lower threshold would let one route that hangs
         // take the permits of all others.
         let by_overloads = 2.0 * f64::from(window.successes) / f64::from(results);
         let factor = self.factor_by_latency(window).min(by_overloads).max(0.5);
         let used = f64::from(window.most_in_flight);
         if factor < 1.0 {
+            (self.calm, self.is_limiting) = (0, true);
             self.set_limit(self.limit.min(used) * factor);
         } else {
             self.set_limit(self.limit.max(used * factor));
+        }
+    }
+
+    /// Records how much of the limit a window has used.
+    fn record_use(&mut self, window: &Window) {
+        let was_full = window.most_in_flight >= self.limit();
+        self.calm = if was_full { 0 } else { self.calm.saturating_add(1) };
+        if self.calm >= CALM && self.limit < self.max {
+            (self.limit, self.trial, self.excused) = (self.max, None, None);
+        }
+        if self.limit >= self.max {
+            (self.was_exhausted, self.is_limiting) = (was_full, false);
+        }
+        self.was_exhausted |= window.overloads > window.successes;
+        for half in &window.halves {
+            self.growth.record(half);
         }
     }
 
@@ -220,7 +203,20 @@ impl Gradient {
             .or(window.early_latency().filter(|early| low > 1.5 * early));
         let tolerated = TOLERANCE * self.update_baseline(high);
         let is_slow = low > tolerated;
-        let in_flight = window.sum_in_flight / f64::from(window.calls);
+        let in_flight = window.mean_in_flight();
+        let has_fast_calls = window.halves.iter().all(|half| half.has_call_within(UNDELAYED * latency));
+        if is_slow && has_fast_calls && !self.was_exhausted {
+            (self.trial, self.is_limiting) = (None, false);
+            return 2.0;
+        }
+        if !self.is_limiting {
+            self.trial = None;
+            if !is_slow || !self.suspects_queue(window, tolerated, low) {
+                return 2.0;
+            }
+            (self.growth, self.untested_calls) = (Growth::default(), 0);
+            self.excused.take_if(|_| self.limit >= self.max);
+        }
         let outgrown = self.excused.take_if(|excused| low > MARGIN * *excused);
         if let Some(excused) = outgrown.filter(|_| is_slow) {
             self.trial = Some(Trial {
@@ -258,11 +254,29 @@ impl Gradient {
         (tolerated / latency).max(1.0) + 0.5 / in_flight.sqrt()
     }
 
+    /// Returns true if the slow calls of a window are worth a test with a lower limit.
+    fn suspects_queue(&self, window: &Window, tolerated: f64, latency: f64) -> bool {
+        if self.growth.shows_queue() || self.was_exhausted {
+            return true;
+        }
+        if window.halves.iter().any(|half| half.has_call_within(tolerated)) {
+            return false;
+        }
+        // A queue stops growing if its calls time out, or if each caller waits for its last call.
+        let price = TEST_PRICE * (1.5 * window.mean_in_flight() + 50.0);
+        let is_due = match self.excused {
+            Some(excused) => latency > MARGIN * excused,
+            None => f64::from(self.untested_calls) >= price,
+        };
+        is_due || window.overloads >= window.calls / 10
+    }
+
     /// Records the duration of a window, and returns the new baseline.
     fn update_baseline(&mut self, latency: f64) -> f64 {
         let mut baseline = approach(self.baseline.unwrap_or(latency), latency);
         let (windows, shortest) = self.slow_run.unwrap_or((0, latency));
-        let is_slow = latency > MARGIN * TOLERANCE * baseline;
+        let is_tested = self.is_limiting || self.excused.is_some();
+        let is_slow = is_tested && latency > MARGIN * TOLERANCE * baseline;
         self.slow_run = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
         if let Some((_, shortest)) = self.slow_run.take_if(|(windows, _)| *windows >= LASTING) {
             // Even the shortest duration may include a queue, so it gets a smaller tolerance.
@@ -280,29 +294,4 @@ impl Gradient {
 /// Moves a duration a tenth of the way to a shorter one.
 fn approach(old: f64, new: f64) -> f64 {
     old + 0.1 * (new - old).min(0.0)
-}
-
-impl Window {
-    fn is_complete(&self, now: Duration) -> bool {
-        self.closed.is_some_and(|closed| {
-            self.calls.saturating_sub(self.ended) <= self.calls / 10
-                || now.saturating_sub(closed) >= MAX_WAIT
-        })
-    }
-
-    /// Returns the mean duration of the early calls in seconds, if all of them have succeeded.
-    fn early_latency(&self) -> Option<f64> {
-        (self.early_successes == EARLY).then(|| self.sum_early_seconds / f64::from(EARLY))
-    }
-
-    /// Returns the mean duration of the successes in seconds, between the ends of its 95 %
-    /// confidence interval. It is the mean of the square roots, so a few slow calls weigh less.
-    fn latency(&self) -> Option<[f64; 3]> {
-        let count = f64::from(self.successes);
-        let mean = self.sum_roots / count;
-        let variance = (self.sum_seconds / count - mean * mean).max(0.0);
-        let error = (2.0 * (variance / count).sqrt()).min(mean);
-        let roots = [mean - error, mean, mean + error];
-        (self.successes >= MIN_RESULTS).then(|| roots.map(|root| root * root))
-    }
 }

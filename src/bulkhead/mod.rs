@@ -102,13 +102,18 @@
 //! The limit starts at `concurrency`. After at least 50 calls and 250 ms, it can change by a factor
 //! of up to two from the number of calls in flight:
 //!
-//! - It falls if calls take more than 2.5 times as long as without a queue.
+//! - It falls if calls take more than 2.5 times as long as without a queue, and there is a sign of
+//!   one: even the fastest calls become slower, together with the number of calls in flight. Longer
+//!   calls or slow uploads among the usual ones are not such a sign.
 //! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
 //!   a [classifier](BulkheadLayer::classify) for that.
-//! - Otherwise it grows, while more than half of it is used.
-//! - If fewer calls in flight are not faster, the limit returns. This test rejects some calls for a
-//!   few seconds, and repeats whenever calls become slower still.
-//! - If calls stay slow through 150 decisions, the new duration is normal.
+//! - Otherwise it grows, while more than half of it is used. After 20 decisions in which it was not
+//!   reached, it returns to `concurrency`.
+//! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
+//!   comes only after several hundred calls for each call in flight.
+//! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few
+//!   times their duration, and repeats whenever all calls become slower still.
+//! - If calls stay slow through 150 decisions after a test, the new duration is normal.
 //!
 //! Cancelled calls and other failures are not measured. A queue keeps short bursts from being
 //! rejected.

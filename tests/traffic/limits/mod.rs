@@ -2,6 +2,7 @@
 
 #[path = "../../../src/bulkhead/gradient.rs"]
 mod gradient;
+mod mixes;
 mod model;
 mod rules;
 

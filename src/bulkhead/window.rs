@@ -1,0 +1,148 @@
+//! Measures the calls that begin in a short time, for an adaptive limit.
+//!
+//! This file uses nothing of the crate; see `gradient.rs`.
+
+use std::time::Duration;
+
+use super::growth::Batch;
+use super::{MIN_RESULTS, Signal};
+
+/// Shorter calls count with this duration, because they vary with the scheduler.
+const FAST: Duration = Duration::from_millis(1);
+/// Each half of a window takes calls for at least this time, and until it has this number.
+const HALF: Duration = Duration::from_millis(125);
+const HALF_CALLS: u32 = 25;
+/// This number of calls at the start of a window is early.
+const EARLY: u32 = 10;
+/// The range of the wait for the calls of a window. Some calls never end.
+const MIN_PATIENCE: Duration = Duration::from_secs(60);
+const MAX_PATIENCE: Duration = Duration::from_secs(3600);
+
+/// A call that belongs to a window.
+#[derive(Clone, Copy, Debug)]
+pub(in super::super) struct Sample {
+    window: u32,
+    began: Duration,
+    in_flight: u32,
+    is_early: bool,
+    is_in_second_half: bool,
+}
+
+/// The calls between two decisions.
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    number: u32,
+    opened: Duration,
+    /// The time since which the window takes no further calls.
+    closed: Option<Duration>,
+    /// The longest wait for its calls, unless that is below [`MIN_PATIENCE`].
+    patience: Duration,
+    pub(super) calls: u32,
+    calls_in_second_half: u32,
+    ended: u32,
+    pub(super) successes: u32,
+    pub(super) overloads: u32,
+    pub(super) most_in_flight: u32,
+    sum_in_flight: f64,
+    /// The sums of the durations of the successes, and of their square roots.
+    sum_seconds: f64,
+    sum_roots: f64,
+    early_successes: u32,
+    sum_early_seconds: f64,
+    pub(super) halves: [Batch; 2],
+}
+
+impl Window {
+    /// Returns the window that follows this one.
+    pub(super) fn next(&self, now: Duration) -> Self {
+        let patience = match self.latency() {
+            Some([_, mean, _]) => Duration::try_from_secs_f64(50.0 * mean).unwrap_or(MAX_PATIENCE),
+            // Without results, the calls may take longer than the patience.
+            None if self.ended < MIN_RESULTS => self.patience.max(MIN_PATIENCE).saturating_mul(4),
+            None => MIN_PATIENCE,
+        };
+        Self {
+            patience: patience.min(MAX_PATIENCE),
+            number: self.number.wrapping_add(1),
+            opened: now,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a call, unless the window is closed. A short window closes by its number of calls alone.
+    pub(super) fn begin(&mut self, in_flight: u32, is_short: bool, now: Duration) -> Option<Sample> {
+        if self.closed.is_some() {
+            return None;
+        }
+        self.calls = self.calls.saturating_add(1);
+        self.most_in_flight = self.most_in_flight.max(in_flight);
+        self.sum_in_flight += f64::from(in_flight);
+        let has_lasted = |time| is_short || now.saturating_sub(self.opened) >= time;
+        let is_in_second_half = self.calls > HALF_CALLS && has_lasted(HALF);
+        let calls = self.calls_in_second_half.saturating_add(is_in_second_half.into());
+        if calls >= HALF_CALLS && has_lasted(HALF.saturating_mul(2)) {
+            self.closed = Some(now);
+        }
+        self.calls_in_second_half = calls;
+        Some(Sample {
+            window: self.number,
+            began: now,
+            in_flight,
+            is_early: self.calls <= EARLY,
+            is_in_second_half,
+        })
+    }
+
+    /// Records the end of a call, unless it belongs to an earlier window.
+    pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
+        if sample.window != self.number {
+            return;
+        }
+        self.ended = self.ended.saturating_add(1);
+        match signal {
+            Signal::Success => {
+                let seconds = now.saturating_sub(sample.began).max(FAST).as_secs_f64();
+                self.successes = self.successes.saturating_add(1);
+                self.sum_seconds += seconds;
+                self.sum_roots += seconds.sqrt();
+                let [first, second] = &mut self.halves;
+                let half = if sample.is_in_second_half { second } else { first };
+                half.add(sample.in_flight, seconds);
+                if sample.is_early {
+                    self.early_successes = self.early_successes.saturating_add(1);
+                    self.sum_early_seconds += seconds;
+                }
+            }
+            Signal::Overload => self.overloads = self.overloads.saturating_add(1),
+            Signal::Other => {}
+        }
+    }
+
+    /// Returns true once nine in ten calls have ended, or the patience has run out.
+    pub(super) fn is_complete(&self, now: Duration) -> bool {
+        self.closed.is_some_and(|closed| {
+            self.calls.saturating_sub(self.ended) <= self.calls / 10
+                || now.saturating_sub(closed) >= self.patience.max(MIN_PATIENCE)
+        })
+    }
+
+    pub(super) fn mean_in_flight(&self) -> f64 {
+        self.sum_in_flight / f64::from(self.calls)
+    }
+
+    /// Returns the mean duration of the early calls in seconds, if all of them have succeeded.
+    pub(super) fn early_latency(&self) -> Option<f64> {
+        (self.early_successes == EARLY).then(|| self.sum_early_seconds / f64::from(EARLY))
+    }
+
+    /// Returns the mean duration of the successes in seconds, between the ends of its 95 %
+    /// confidence interval. It is the mean of the square roots, so a few slow calls weigh less.
+    pub(super) fn latency(&self) -> Option<[f64; 3]> {
+        let count = f64::from(self.successes);
+        let mean = self.sum_roots / count;
+        let variance = (self.sum_seconds / count - mean * mean).max(0.0);
+        let error = (2.0 * (variance / count).sqrt()).min(mean);
+        let roots = [mean - error, mean, mean + error];
+        (self.successes >= MIN_RESULTS).then(|| roots.map(|root| root * root))
+    }
+}
