@@ -1,26 +1,39 @@
 //! Reads the state of a quota from the headers of a response.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem;
 use std::time::Duration;
 
 use http::HeaderMap;
+use http::header::AGE;
 
 use crate::classify::Declined;
 use crate::quota::{Allowance, Dimension, QuotaReport, ReadQuota};
 
-use super::advice::{Advice, numeric_reset, seconds};
+use super::advice::{Advice, numeric_reset, seconds, text};
 use super::retry_after::{date, wait_until};
+
+/// The period of a limit that has a size but no time. Language models count by the minute.
+const MINUTE: Duration = Duration::from_secs(60);
+/// The wait after which a used-up limit without a size and a time is tested.
+const UNKNOWN_RESET: Duration = Duration::from_secs(1);
+/// The time in which Shopify's standard bucket of 40 requests empties, at 2 a second.
+const SHOPIFY_PERIOD: Duration = Duration::from_secs(20);
+const SHOPIFY: &str = "x-shopify-shop-api-call-limit";
+/// Further members of a `RateLimit` header are ignored.
+const MAX_MEMBERS: usize = 32;
 
 /// Reads the rate limit headers of common services, for a
 /// [`QuotaLayer`](crate::quota::QuotaLayer).
 ///
 /// | Headers | Units return |
 /// |---|---|
-/// | `x-ratelimit-{limit,remaining,reset}-{requests,tokens}` | continuously |
+/// | `x-ratelimit-{limit,remaining,reset,renewalperiod}-{requests,tokens,project-tokens}` | continuously |
 /// | `anthropic-ratelimit-{requests,tokens,input-tokens,output-tokens}-{limit,remaining,reset}` | continuously |
+/// | `x-shopify-shop-api-call-limit: 32/40` | continuously, all of them in 20 s |
 /// | `x-ratelimit-{remaining,reset,reset-after}`, also as `x-rate-limit-` and `ratelimit-` | at the reset |
 /// | `RateLimit` of the IETF's drafts: `"name";r=50;t=30`, `"name";a=50;w=30` or `remaining=50, reset=30` | at the reset |
-/// | `retry-after-ms` or [`Retry-After`](super::retry_after()), with the status 429 | after that time; it replaces a later reset |
+/// | a 429, or a 403 with a wait, as [`ByStatus`](super::ByStatus) reads them | after the wait; it replaces a later reset |
 ///
 /// A reset can have these forms:
 ///
@@ -28,30 +41,71 @@ use super::retry_after::{date, wait_until};
 /// - a number: of seconds; from 10⁹ a Unix time in seconds; from 10¹² a Unix time in milliseconds;
 /// - a date of HTTP, or of RFC 3339 in UTC.
 ///
-/// Times of day count from the response's `Date`, so a wrong local clock has no effect. A limit
-/// without a readable number of remaining units, or without a readable reset, is ignored.
+/// Times of day count from the response's `Date`, so a wrong local clock has no effect. On another
+/// failure, such as a 503, the wait replaces the reset. Without a reset, a limit that fills
+/// continuously is full after a minute, and any other limit is tested after a second.
+///
+/// These limits are ignored:
+///
+/// - a limit whose remaining units or reset are not readable;
+/// - the limits in a response from a cache, which has an `Age` above zero;
+/// - a limit whose `RateLimit-Policy` has a unit other than requests.
+///
+/// A limit on requests [has a name](crate::quota#named-limits) if the response has
+/// `x-ratelimit-resource` or `x-ratelimit-bucket`, or named members in `RateLimit`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct QuotaFields;
 
 impl<B> ReadQuota<http::Response<B>> for QuotaFields {
     fn read(&self, response: &http::Response<B>) -> QuotaReport {
-        let headers = response.headers();
+        let (headers, advice) = (response.headers(), Advice::of(response));
         let mut report = QuotaReport::default();
-        let mut asked = None;
-        let advice = Advice::of(response);
-        if let Some(advice) = advice.filter(|it| it.declined == Some(Declined::RateLimit)) {
-            asked = advice.wait;
-            report = report.exceeded(asked.unwrap_or_default());
+        if let Some(advice) = advice.filter(is_rate_limit) {
+            report = report.exceeded(advice.wait.unwrap_or_default());
+            // The headers show the caller's own limit, but that of the resource is used up.
+            if let (Some(wait), Some("shared")) = (advice.wait, text(headers, "x-ratelimit-scope"))
+            {
+                return report.with(Dimension::Requests, Allowance::until(0, wait));
+            }
         }
-        if headers.keys().any(|name| suffix(name.as_str()).is_some()) {
+        let has_limit = |name: &str| suffix(name).is_some() || name == SHOPIFY;
+        if headers.keys().any(|name| has_limit(name.as_str())) && !is_cached(headers) {
             read_limits(headers, |dimension, fields| {
-                if let Some(allowance) = fields.allowance(asked) {
+                if let Some(allowance) = fields.allowance(advice) {
                     report = mem::take(&mut report).with(dimension, allowance);
                 }
             });
         }
         report
     }
+
+    fn limit_name(&self, response: &http::Response<B>) -> Option<u64> {
+        let mut hasher = None;
+        let mut add = |name: &str| name.hash(hasher.get_or_insert_with(DefaultHasher::new));
+        for (name, value) in response.headers() {
+            match suffix(name.as_str()).and_then(|suffix| Some((suffix, value.to_str().ok()?))) {
+                Some(("global", "true") | ("scope", "global")) => return None,
+                Some(("resource" | "bucket", name)) => add(name),
+                Some(("", list)) => {
+                    for member in members(list).filter(|member| !name_of(member).is_empty()) {
+                        add(name_of(member));
+                        add(parameter(member, "pk").unwrap_or_default());
+                    }
+                }
+                _ => {}
+            }
+        }
+        hasher.map(|hasher| hasher.finish())
+    }
+}
+
+fn is_rate_limit(advice: &Advice) -> bool {
+    advice.declined == Some(Declined::RateLimit)
+}
+
+fn is_cached(headers: &HeaderMap) -> bool {
+    let age = headers.get(AGE).and_then(|age| units(age.to_str().ok()?));
+    age.is_some_and(|age| age > 0)
 }
 
 /// The values of one limit.
@@ -59,26 +113,58 @@ impl<B> ReadQuota<http::Response<B>> for QuotaFields {
 struct Fields {
     /// Set only for limits that fill continuously.
     limit: Option<u32>,
+    /// The time in which such a limit fills from zero.
+    period: Option<Duration>,
     remaining: Option<u32>,
     reset: Option<Duration>,
+    /// True if there is a reset, readable or not.
+    has_reset: bool,
+    /// True if the service does not round the reset to whole seconds.
+    is_exact: bool,
 }
 
 impl Fields {
     fn set(&mut self, key: &str, value: &str, headers: &HeaderMap) {
         match key {
             "remaining" | "r" | "a" => self.remaining = units(value),
-            "reset" | "t" | "w" => self.reset = self.reset.or_else(|| reset(value, headers)),
-            "reset-after" => self.reset = seconds(value).or(self.reset),
+            "renewalperiod" => self.period = seconds(value),
+            "reset" | "t" | "w" => {
+                self.reset = self.reset.or_else(|| reset(value, headers));
+                self.has_reset = true;
+                self.is_exact |= value.contains('.') || value.ends_with("ms");
+            }
+            "reset-after" => {
+                self.reset = seconds(value).or(self.reset);
+                (self.has_reset, self.is_exact) = (true, true);
+            }
             _ => {}
         }
     }
 
-    /// `asked` is the wait that a 429 has asked for.
-    fn allowance(self, asked: Option<Duration>) -> Option<Allowance> {
-        let (remaining, reset) = (self.remaining?, self.reset?);
-        Some(match self.limit {
-            Some(limit) => Allowance::refilling(remaining, limit, reset),
-            None => Allowance::until(remaining, asked.unwrap_or(reset).min(reset)),
+    fn allowance(self, advice: Option<Advice>) -> Option<Allowance> {
+        let remaining = self.remaining?;
+        if let Some(limit) = self.limit {
+            // Beside a period, the reset is too coarse to give the rate.
+            let period = self.period.or((!self.has_reset).then_some(MINUTE));
+            let share = |period: Duration| {
+                let used = limit.saturating_sub(remaining);
+                period.checked_mul(used)?.checked_div(limit)
+            };
+            let reset = period.and_then(share).or(self.reset)?;
+            return Some(Allowance::refilling(remaining, limit, reset));
+        }
+        let reset = self.reset.or((!self.has_reset).then_some(UNKNOWN_RESET))?;
+        let reset = match advice.and_then(|advice| Some((advice.wait?, is_rate_limit(&advice)))) {
+            // The quota pauses for a longer wait itself, unless the call was oversized.
+            Some((wait, true)) => wait.min(reset),
+            Some((wait, false)) => wait,
+            None => reset,
+        };
+        let allowance = Allowance::until(remaining, reset);
+        Some(if self.is_exact {
+            allowance.exact()
+        } else {
+            allowance
         })
     }
 }
@@ -86,28 +172,34 @@ impl Fields {
 /// Calls `add` for each limit that the headers may describe.
 fn read_limits(headers: &HeaderMap, mut add: impl FnMut(Dimension, Fields)) {
     let mut general = Fields::default();
-    let mut named = [
+    let mut by_unit = [
         ("requests", Dimension::Requests),
         ("tokens", Dimension::Tokens),
+        ("project-tokens", Dimension::Tokens),
         ("input-tokens", Dimension::InputTokens),
         ("output-tokens", Dimension::OutputTokens),
     ]
-    .map(|(name, dimension)| (name, dimension, Fields::default()));
+    .map(|(unit, dimension)| (unit, dimension, Fields::default()));
     for (name, value) in headers {
-        let (Some(suffix), Ok(value)) = (suffix(name.as_str()), value.to_str()) else {
+        if name.as_str() == SHOPIFY {
+            add(
+                Dimension::Requests,
+                shopify(value.to_str().unwrap_or_default()),
+            );
+        }
+        let Some(suffix) = suffix(name.as_str()) else {
             continue;
         };
+        let value = value.to_str().unwrap_or_default();
         if suffix.is_empty() {
-            for member in split_unquoted(value, ',') {
-                add(
-                    Dimension::Requests,
-                    read_member(member, &mut general, headers),
-                );
+            for member in members(value).filter(|member| counts_requests(member, headers)) {
+                let fields = read_member(member, &mut general, headers);
+                add(Dimension::Requests, fields);
             }
         }
         general.set(suffix, value, headers);
-        for (name, _, fields) in &mut named {
-            let key = suffix.strip_prefix(*name).or(suffix.strip_suffix(*name));
+        for (unit, _, fields) in &mut by_unit {
+            let key = suffix.strip_prefix(*unit).or(suffix.strip_suffix(*unit));
             match key.map(|key| key.trim_matches('-')) {
                 Some("limit") => fields.limit = units(value),
                 Some(key) => fields.set(key, value, headers),
@@ -116,9 +208,55 @@ fn read_limits(headers: &HeaderMap, mut add: impl FnMut(Dimension, Fields)) {
         }
     }
     add(Dimension::Requests, general);
-    for (_, dimension, fields) in named {
+    for (_, dimension, fields) in by_unit {
         add(dimension, fields);
     }
+}
+
+/// Reads the used requests and the size of the bucket, as in `32/40`.
+fn shopify(value: &str) -> Fields {
+    let (used, limit) = value.split_once('/').unwrap_or_default();
+    let (used, limit) = (units(used), units(limit));
+    Fields {
+        limit,
+        period: Some(SHOPIFY_PERIOD),
+        remaining: limit
+            .zip(used)
+            .map(|(limit, used)| limit.saturating_sub(used)),
+        ..Fields::default()
+    }
+}
+
+/// Returns false if the policy of a member of `RateLimit` has another unit, such as bytes.
+fn counts_requests(member: &str, headers: &HeaderMap) -> bool {
+    let lists = headers.get_all("ratelimit-policy").iter();
+    let policies = lists.flat_map(|list| members(list.to_str().unwrap_or_default()));
+    let mut policies = policies.take(MAX_MEMBERS);
+    let policy = policies.find(|policy| name_of(policy) == name_of(member));
+    let unit = policy.and_then(|policy| parameter(policy, "qu"));
+    unit.is_none_or(|unit| unit.trim_matches('"').starts_with("request"))
+}
+
+fn members(list: &str) -> impl Iterator<Item = &str> {
+    split_unquoted(list, ',').take(MAX_MEMBERS)
+}
+
+/// Returns the name of a member. In early drafts the members are values, and have no name.
+fn name_of(member: &str) -> &str {
+    let name = split_unquoted(member, ';')
+        .next()
+        .unwrap_or_default()
+        .trim();
+    if name.contains('=') && !name.starts_with('"') {
+        ""
+    } else {
+        name.trim_matches('"')
+    }
+}
+
+fn parameter<'a>(member: &'a str, key: &str) -> Option<&'a str> {
+    let mut parameters = split_unquoted(member, ';').skip(1);
+    parameters.find_map(|part| part.trim().strip_prefix(key)?.strip_prefix('='))
 }
 
 /// Returns the parameters of one member of a `RateLimit` header. In early drafts the members are

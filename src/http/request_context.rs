@@ -81,6 +81,12 @@ impl<B> CallContext<http::Request<B>> for RequestContext {
         own.or_else(Priority::current)
     }
 
+    fn route_parts<'a>(&self, request: &'a http::Request<B>) -> [&'a str; 3] {
+        let uri = request.uri();
+        let host = uri.authority().map_or("", |authority| authority.as_str());
+        [host, uri.path(), request.method().as_str()]
+    }
+
     fn mark(&self, request: &mut http::Request<B>, attempt: Attempt) {
         request.extensions_mut().insert(attempt);
         let (name, value) = match self.attempt_header {

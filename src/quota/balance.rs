@@ -6,13 +6,16 @@ use crate::frequency::Rate;
 use crate::time::Instant;
 
 use super::Allowance;
-use super::rounding::ROUNDED;
 
 /// A rounding error below this number of units does not cause a wait.
 const EPSILON: f64 = 1e-6;
 
+/// The share of a reported rate that is certain. The rate follows from rounded numbers, and its
+/// error adds up during a call of minutes.
+const SURE: f64 = 0.99;
+
 /// The time between calls that test a limit after its reset, until one of them has a response.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The units that remain of one limit. They are negative after calls that cost more than expected.
 #[derive(Clone, Copy, Debug)]
@@ -64,13 +67,14 @@ impl Balance {
             remaining,
             reset,
             limit,
+            is_rounded,
         } = allowance;
         let refill = match limit {
             Some(limit) if limit > remaining && !reset.is_zero() => Refill::Continuous {
                 capacity: share(limit),
                 per_second: (share(limit) - share(remaining)) / reset.as_secs_f64(),
             },
-            _ if reset == ROUNDED => Refill::After {
+            _ if is_rounded => Refill::After {
                 reset: second,
                 interval: second,
             },
@@ -86,9 +90,14 @@ impl Balance {
         }
     }
 
+    /// Returns the time since the last [`advance`](Self::advance).
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.updated)
+    }
+
     /// Adds the units that have returned by `now`.
     pub(super) fn advance(&mut self, now: Instant) {
-        let elapsed = now.saturating_duration_since(self.updated);
+        let elapsed = self.age(now);
         self.updated = self.updated.max(now);
         match self.refill {
             Refill::Continuous { per_second, .. } => self.add(per_second * elapsed.as_secs_f64()),
@@ -127,6 +136,23 @@ impl Balance {
     /// Adds units, or removes them if the number is negative.
     pub(super) fn add(&mut self, units: f64) {
         self.units = (self.units + units).min(self.capacity());
+    }
+
+    /// Returns the units that return in each second, if they return continuously.
+    pub(super) const fn per_second(&self) -> Option<f64> {
+        match self.refill {
+            Refill::Continuous { per_second, .. } => Some(per_second),
+            Refill::After { .. } => None,
+        }
+    }
+
+    /// Returns the units that have returned if this balance is `age` old.
+    pub(super) fn returned_in(&self, age: Duration) -> f64 {
+        match self.refill {
+            Refill::Continuous { per_second, .. } => SURE * per_second * age.as_secs_f64(),
+            Refill::After { reset, .. } if age < reset.max(PROBE_INTERVAL) => 0.0,
+            Refill::After { .. } => f64::INFINITY,
+        }
     }
 
     pub(super) const fn capacity(&self) -> f64 {

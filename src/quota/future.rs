@@ -14,8 +14,9 @@ use crate::time;
 use crate::timer::Timer;
 use crate::transport;
 
+use super::policy::Reply;
 use super::reservation::Reservation;
-use super::{CountTokens, ReadQuota};
+use super::{CountTokens, Dimension, ReadQuota};
 
 /// The response future of a [`Quota`](super::Quota).
 ///
@@ -96,8 +97,7 @@ where
                     reservation.tally.answered(&result);
                     match &result {
                         Ok(response) => {
-                            let read = || (this.usage.count(response), this.reports.read(response));
-                            reservation.settle(read);
+                            reservation.settle(|| read(response, this.usage, this.reports));
                         }
                         Err(error) => reservation.set_sent(may_have_run(error)),
                     }
@@ -142,6 +142,20 @@ impl<S: Service<Req, Error: StackError>, Req> WaitingCall<S, Req> {
         let _deadline = enter_deadline(self.deadline);
         reservation.set_sent(true);
         State::Running(self.inner.call(self.request), reservation)
+    }
+}
+
+fn read<Res>(
+    response: &Res,
+    usage: &impl CountTokens<Res>,
+    reports: &impl ReadQuota<Res>,
+) -> Reply {
+    let report = reports.read(response);
+    let requests = report.allowance(Dimension::Requests);
+    Reply {
+        used: usage.count(response),
+        name: requests.and_then(|_| reports.limit_name(response)),
+        report,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The quota layer and its handle.
 
+use std::array;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
@@ -13,11 +14,12 @@ use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
 use crate::time::{self, Instant};
 
 use super::policy::Policy;
+use super::queues::QUEUES;
 use super::{Dimension, NoTokens, Quota, QuotaConfig, Tokens, Unreported};
 
 /// Creates [`Quota`] services.
 ///
-/// The services of one layer and of its clones share one quota and one queue.
+/// The services of one layer and of its clones share one quota.
 #[derive(Clone, Debug)]
 pub struct QuotaLayer<E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> {
     pub(super) shared: ShardedArc<Shared>,
@@ -32,13 +34,19 @@ pub struct QuotaLayer<E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> {
 pub(super) struct Shared {
     pub(super) switch: Switch,
     pub(super) policy: Lock<Policy>,
-    /// Has one permit, which the first call of the queue holds.
-    pub(super) front: Semaphore,
-    /// Wakes the first call of the queue.
-    pub(super) changed: Notify,
+    fronts: [Front; QUEUES],
     pub(super) waiting: Gauge,
     pub(super) wait_time: Histogram,
     calls: Calls,
+}
+
+/// The front of a queue.
+#[derive(Debug)]
+pub(super) struct Front {
+    /// Has one permit, which the first call holds.
+    pub(super) place: Semaphore,
+    /// Wakes the first call.
+    pub(super) changed: Notify,
 }
 
 impl Metered for Shared {
@@ -48,14 +56,34 @@ impl Metered for Shared {
 }
 
 impl Shared {
-    /// Changes the quota, and lets the first call of the queue compute its wait again.
+    pub(super) fn front(&self, queue: usize) -> &Front {
+        let front = self.fronts.get(queue);
+        front.unwrap_or_else(|| unreachable!("each queue has a front"))
+    }
+
+    /// Changes the quota, and lets the first call of each queue compute its wait again.
     pub(super) fn change(&self, change: impl FnOnce(&mut Policy)) {
         let mut policy = self.policy.lock();
         change(&mut policy);
-        if policy.has_waiters() {
+        if policy.queues.waiting() > 0 {
+            let lengths: [_; QUEUES] = array::from_fn(|queue| policy.queues.waiting_in(queue));
             drop(policy);
-            sync::wake(|| self.changed.notify_one());
+            for (front, _) in self.fronts.iter().zip(lengths).filter(|it| it.1 > 0) {
+                sync::wake(|| front.changed.notify_one());
+            }
         }
+    }
+
+    /// Changes a call in `queue`. If another queue then has its turn, wakes the first call there.
+    pub(super) fn in_queue<T>(&self, queue: usize, change: impl FnOnce(&mut Policy) -> T) -> T {
+        let mut policy = self.policy.lock();
+        let result = change(&mut policy);
+        let next = policy.queues.next().filter(|next| *next != queue);
+        drop(policy);
+        if let Some(next) = next {
+            sync::wake(|| self.front(next).changed.notify_one());
+        }
+        result
     }
 }
 
@@ -71,8 +99,10 @@ impl QuotaLayer {
         let shared = Shared {
             switch: Switch::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
-            front: Semaphore::new(1),
-            changed: Notify::new(),
+            fronts: array::from_fn(|_| Front {
+                place: Semaphore::new(1),
+                changed: Notify::new(),
+            }),
             waiting: scope.gauge("mainstay_quota_waiting"),
             wait_time: scope.histogram("mainstay_quota_wait_seconds"),
             calls: Calls::new(scope, &[Kind::QuotaExhausted, Kind::DeadlineExceeded]),
@@ -224,7 +254,8 @@ pub struct QuotaSnapshot {
 }
 
 impl QuotaSnapshot {
-    /// Returns the units that this process may use now, or `None` if no limit is known.
+    /// Returns the units that this process may use now, or `None` if no limit is known. Of
+    /// several named limits, the tightest one counts.
     pub fn remaining(&self, dimension: Dimension) -> Option<u32> {
         *self.remaining.get(dimension as usize)?
     }

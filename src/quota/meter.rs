@@ -5,8 +5,10 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::balance::Balance;
+use super::ledger::{Ledger, TRANSIT, Units};
 use super::rounding::Rounding;
-use super::{Dimension, QuotaConfig, QuotaReport, Tokens};
+use super::routes::Route;
+use super::{Allowance, Dimension, QuotaConfig, Tokens};
 
 /// The state of one dimension.
 #[derive(Debug)]
@@ -15,17 +17,25 @@ pub(super) struct Meter {
     /// The limits of the settings, each with its period.
     configured: Vec<(Duration, Balance)>,
     reported: Option<Reported>,
+    /// The size of the smallest limit of the settings, and that of the last reported limit.
+    sizes: [Option<u32>; 2],
     rounding: Rounding,
     queued: f64,
     in_flight: f64,
+    /// The units that this process has paid and the reported limit cannot have regained yet.
+    unreturned: f64,
 }
 
-/// The limit that the service has reported, less the calls in flight.
+/// The limit that the service has reported, less the calls that the report may not include.
 #[derive(Clone, Copy, Debug)]
 struct Reported {
     balance: Balance,
+    /// The start of the call that brought the report.
+    sent: Instant,
     received: Instant,
     reset: Duration,
+    /// The time until the report is forgotten.
+    lifetime: Duration,
     /// The number of the newest call when the report arrived. Only later calls are sure to bring a
     /// later report.
     newest_call: u64,
@@ -35,13 +45,32 @@ struct Reported {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charge {
     pub(super) estimate: Tokens,
+    pub(super) route: Route,
+    /// The index of the named limit that the call has paid.
+    pub(super) limit: Option<usize>,
     /// Calls are numbered in the order in which they pay.
     pub(super) number: u64,
     pub(super) paid: Instant,
+    /// The call's place in the [`Ledger`].
+    pub(super) mark: Units,
+    pub(super) is_oversized: bool,
     /// The length of the pause during which the call passed.
     pub(super) probes_pause: Option<Duration>,
     /// True if the call passed a used-up limit after its reset.
     pub(super) probes_reset: bool,
+    /// True if the call passed a used-up named limit that may not be its own.
+    pub(super) probes_route: bool,
+}
+
+/// A call that has a response, and the state of the quota at that time.
+pub(super) struct Settlement<'a> {
+    pub(super) charge: &'a Charge,
+    pub(super) used: Tokens,
+    pub(super) is_rejected: bool,
+    pub(super) newest_call: u64,
+    pub(super) ledger: &'a Ledger,
+    pub(super) config: &'a QuotaConfig,
+    pub(super) now: Instant,
 }
 
 impl Meter {
@@ -50,9 +79,11 @@ impl Meter {
             dimension,
             configured: Vec::new(),
             reported: None,
+            sizes: [None; 2],
             rounding: Rounding::default(),
             queued: 0.0,
             in_flight: 0.0,
+            unreturned: 0.0,
         }
     }
 
@@ -67,11 +98,19 @@ impl Meter {
             (rate.period, balance)
         });
         self.configured = limits.collect();
+        let rates = config.limits(self.dimension).iter();
+        self.sizes[0] = rates.map(|rate| rate.count.max(rate.units())).min();
     }
 
     /// Adds the units that have returned, and forgets a report that has reached `max_age`.
     pub(super) fn advance(&mut self, max_age: Duration, now: Instant) {
-        self.reported.take_if(|old| old.age(now) >= max_age);
+        if let Some(report) = &mut self.reported {
+            report.lifetime = max_age.saturating_sub(report.age(now));
+            let elapsed = report.balance.age(now).as_secs_f64();
+            let returned = report.balance.per_second().unwrap_or_default() * elapsed;
+            self.unreturned = (self.unreturned - returned).max(0.0);
+        }
+        self.reported.take_if(|old| old.lifetime.is_zero());
         self.balances().for_each(|balance| balance.advance(now));
     }
 
@@ -81,20 +120,31 @@ impl Meter {
     }
 
     /// Returns the shortest wait that a call can expect, at the front of the queue or at its end.
-    ///
-    /// The report may already include the calls in flight, so they do not count here.
     pub(super) fn least_wait(&self, estimate: Tokens, is_first: bool) -> Duration {
-        let ahead = if is_first { 0.0 } else { self.queued };
+        self.least_wait_behind(estimate, if is_first { 0.0 } else { self.queued })
+    }
+
+    /// The report may already include the calls in flight, so they do not count here.
+    pub(super) fn least_wait_behind(&self, estimate: Tokens, ahead: f64) -> Duration {
         self.wait_behind(estimate, ahead, self.in_flight)
     }
 
     fn wait_behind(&self, estimate: Tokens, ahead: f64, counted_twice: f64) -> Duration {
         let cost = self.dimension.cost(estimate);
-        let reported = self.reported.iter();
-        let reported = reported.map(|report| report.balance.wait(cost, ahead - counted_twice));
+        let reported = self.reported.iter().map(|report| {
+            let wait = report.balance.wait(cost, ahead - counted_twice);
+            wait.min(report.lifetime)
+        });
         let configured = self.configured.iter();
         let configured = configured.map(|(_, balance)| balance.wait(cost, ahead));
         configured.chain(reported).max().unwrap_or_default()
+    }
+
+    /// Returns true if a call costs more than a whole limit.
+    pub(super) fn is_oversized(&self, estimate: Tokens) -> bool {
+        let cost = self.dimension.cost(estimate);
+        let mut sizes = self.sizes.into_iter().flatten();
+        sizes.any(|size| size > 0 && cost > f64::from(size))
     }
 
     pub(super) fn join_queue(&mut self, estimate: Tokens) {
@@ -109,6 +159,7 @@ impl Meter {
     pub(super) fn pay(&mut self, estimate: Tokens) -> bool {
         let cost = self.dimension.cost(estimate);
         self.in_flight += cost;
+        self.unreturned += cost;
         let mut is_probe = false;
         for balance in self.balances() {
             is_probe |= balance.pay(cost);
@@ -120,6 +171,7 @@ impl Meter {
     pub(super) fn refund(&mut self, estimate: Tokens) {
         let cost = self.dimension.cost(estimate);
         self.in_flight -= cost;
+        self.unreturned -= cost;
         self.balances().for_each(|balance| balance.add(cost));
     }
 
@@ -130,43 +182,82 @@ impl Meter {
 
     /// Corrects the limits of the settings. The next report corrects the reported limit.
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens) {
+        let unused = self.dimension.cost(estimate) - self.dimension.cost(used);
+        self.unreturned -= unused;
         for (_, balance) in &mut self.configured {
-            balance.add(self.dimension.cost(estimate) - self.dimension.cost(used));
+            balance.add(unused);
         }
     }
 
-    /// Applies the report in the response of a call that has ended.
+    /// Applies the report in the response of a call that has ended. `others` is the cost of further
+    /// calls in flight that the limit may count.
     pub(super) fn report(
         &mut self,
-        report: &QuotaReport,
-        charge: Charge,
-        newest_call: u64,
-        clients: u32,
-        now: Instant,
+        allowance: Option<Allowance>,
+        others: f64,
+        call: &Settlement<'_>,
     ) {
-        let Some(&Some(allowance)) = report.allowances.get(self.dimension as usize) else {
+        let (charge, now) = (call.charge, call.now);
+        let cost = self.dimension.cost(charge.estimate);
+        let unused = cost - self.dimension.cost(call.used);
+        let Some(allowance) = allowance else {
             self.reported.take_if(|old| old.age(now) >= old.reset);
+            if let Some(old) = self.reported.as_mut().filter(|_| charge.is_oversized) {
+                old.balance.add(unused);
+            }
             return;
         };
-        let is_rejected = report.exceeded.is_some();
+        self.sizes[1] = allowance.limit;
         self.rounding
-            .record(allowance, is_rejected, charge, newest_call);
+            .record(allowance, call.is_rejected, charge, call.newest_call);
         let mut new = Reported {
-            balance: Balance::reported(allowance, clients, self.rounding.second(), now),
+            balance: self.balance_now(allowance, self.in_flight + others, call),
+            sent: charge.paid,
             received: now,
             reset: allowance.reset,
-            newest_call,
+            lifetime: call.config.max_report_age,
+            newest_call: call.newest_call,
         };
-        new.balance.add(-self.in_flight);
         // Responses overtake each other. Either of the two reports can be the later one, and that
         // one includes this call. So the lower one applies.
         if let Some(mut old) = self.reported.filter(|old| old.newest_call >= charge.number) {
-            old.balance.add(self.dimension.cost(charge.estimate));
+            let was_subtracted = old.sent.saturating_duration_since(charge.paid) <= TRANSIT;
+            old.balance.add(if was_subtracted { cost } else { unused });
             if old.balance.units <= new.balance.units {
                 new = old;
             }
         }
         self.reported = Some(new);
+    }
+
+    /// Returns the reported units, less the calls in flight that the report may not include.
+    fn balance_now(
+        &mut self,
+        allowance: Allowance,
+        in_flight: f64,
+        call: &Settlement<'_>,
+    ) -> Balance {
+        let (second, now) = (self.rounding.second(), call.now);
+        let mut balance = Balance::reported(allowance, call.config.clients, second, now);
+        let later =
+            call.ledger.since(call.charge.mark).of(self.dimension) - self.dimension.cost(call.used);
+        // The report shows the start of the call or its end. The lower result applies.
+        let since_start =
+            later - balance.returned_in(now.saturating_duration_since(call.charge.paid));
+        let since_end = call.ledger.in_transit().of(self.dimension);
+        let unseen = since_start.max(since_end).min(in_flight);
+        balance.add(-unseen);
+        // A limit that was full during a part of the call has regained fewer units than its rate.
+        let has_drained = self
+            .reported
+            .is_some_and(|old| old.balance.per_second().is_some());
+        self.unreturned = if has_drained {
+            self.unreturned.min(in_flight)
+        } else {
+            unseen
+        };
+        balance.units = balance.units.min(balance.capacity() - self.unreturned);
+        balance
     }
 
     /// Returns the units that remain of the tightest limit, if there is a limit.
@@ -184,6 +275,16 @@ impl Meter {
         let mut configured = self.configured.iter();
         configured.all(|(_, balance)| balance.units >= balance.capacity())
             && self.reported.is_none_or(|old| old.age(now) >= old.reset)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight <= 0.0
+    }
+
+    /// Returns true if the reported limit holds calls until a reset that is still to come.
+    pub(super) fn is_used_up(&self, now: Instant) -> bool {
+        self.reported
+            .is_some_and(|old| old.balance.units < 1.0 && old.age(now) < old.reset)
     }
 
     fn balances(&mut self) -> impl Iterator<Item = &mut Balance> {

@@ -5,8 +5,8 @@
 //! Do **not** use it
 //!
 //! - to limit your own callers: that needs a `rate` limit.
-//! - for several quotas at once. If the service counts each tenant or model by itself, give each a
-//!   layer, for example with `stack::PerKeyLayer`. Otherwise the 429 of one stops all.
+//! - for several accounts at once. If the service counts each tenant or model by itself, give each
+//!   a layer, for example with `stack::PerKeyLayer`. Otherwise the 429 of one stops all.
 //!
 //! ```
 //! use mainstay::quota::{QuotaLayer, Rate};
@@ -54,10 +54,11 @@
 //! nothing limits the calls before the first response. If the service counts in fixed windows and
 //! reports nothing, set a small [burst](Rate::burst).
 //!
-//! **Reported limits** come from each response; `http::QuotaFields` lists the headers. The calls in
-//! flight are subtracted from them. If a used-up limit has only a time of reset, one call passes
-//! at that time, and the others wait for its report. A 429 with `Retry-After` makes all calls wait,
-//! with [some exceptions](#waits-that-are-too-long).
+//! **Reported limits** come from each response; `http::QuotaFields` lists the headers. The calls
+//! that a report may not include yet are subtracted from it. If a used-up limit has only a time of
+//! reset, one call passes at that time, and the others wait for its report. A 429 with a wait makes
+//! all calls wait, with [some exceptions](#waits-that-are-too-long). No report holds a call beyond
+//! [`max_report_age`](QuotaConfig::max_report_age).
 //!
 //! If several processes use one account, set [`clients`](QuotaConfig::clients). They do not
 //! communicate, so a 429 stays possible when their load changes suddenly.
@@ -71,13 +72,24 @@
 //!
 //! # Waiting
 //! Calls wait in order. A refund shortens their wait, and a report can lengthen it. A call is
-//! rejected as soon as its wait is known to be too long. A call that is larger than a limit passes
-//! when that limit is full.
+//! rejected as soon as its wait is known to be too long.
+//!
+//! A call that is larger than a limit passes when that limit is full. If it gets a 429, no other
+//! call waits. For that, the layer needs an [estimate](QuotaLayer::estimate) and the size of the
+//! limit, from the settings or from a header.
 //!
 //! The layer measures recent calls, and leaves each call that much time before its deadline. It
 //! does not measure streamed bodies, so set a shorter `max_wait` for streams.
 //!
 //! A future that is kept but no longer polled keeps its place, and blocks the calls behind it.
+//!
+//! # Named limits
+//! Some services have a limit on requests for each group of routes, and name it in the response.
+//! The layer learns which paths have which name. A used-up limit, and a 429 that it explains, then
+//! hold only the calls to these paths. A call to an unfamiliar path passes, to find out its limit.
+//!
+//! The layer keeps 16 names and 1024 prefixes of paths, as hashes. If a service counts each channel
+//! separately under one name, give each channel a layer.
 //!
 //! # Waits that are too long
 //! Many services round a wait of milliseconds up to one second, or always ask for the same wait.
@@ -87,6 +99,7 @@
 //!   length for `max_report_age`. The retry of a rejected call still waits.
 //! - **A reset of 1 s.** If the limit is at least half full after a wait, the layer shortens the
 //!   next wait. With a used-up window of exactly one second, this causes about one 429 a minute.
+//!   A reset with a fraction, such as `1.000`, and `x-ratelimit-reset-after` are exact instead.
 //!
 //! If you know the true limits, set them, and set [`reports`](QuotaLayer::reports) to
 //! [`Unreported`]. The layer then ignores all headers, so a 429 holds no other calls.
@@ -97,7 +110,7 @@
 //! | [`QuotaExhausted`](crate::Kind::QuotaExhausted) | `No` | the call would wait longer than `max_wait` or too close to its deadline, or the queue is full | the time until it could pass |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | |
 //!
-//! A retry layer does not retry these, so the used-up quota of a day costs no further requests.
+//! A retry layer does not retry these, so a used-up quota costs no further requests.
 //! Some services report an empty account only in the body of a 429. Let the classifier of the retry
 //! return [`Pushback::Never`](crate::Pushback::Never) for it.
 //!
@@ -126,13 +139,17 @@ mod config;
 mod cost;
 mod future;
 mod layer;
+mod ledger;
 mod margin;
 mod meter;
+mod named;
 mod pause;
 mod policy;
+mod queues;
 mod report;
 mod reservation;
 mod rounding;
+mod routes;
 mod service;
 
 pub use crate::frequency::Rate;

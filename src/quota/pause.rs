@@ -36,7 +36,10 @@ impl Pause {
     /// will get.
     pub(super) fn advance(&mut self, last_waiting: u64, max_age: Duration, now: Instant) {
         self.needless.take_if(|wait| wait.age(now) >= max_age);
-        let is_over = |wait: &mut Wait| wait.age(now) >= wait.length.min(max_age);
+        if let Some(wait) = &mut self.current {
+            wait.length = wait.length.min(max_age);
+        }
+        let is_over = |wait: &mut Wait| wait.age(now) >= wait.length;
         if self.current.take_if(is_over).is_some() {
             self.last_held = last_waiting;
         }
@@ -69,7 +72,7 @@ impl Pause {
     }
 
     /// Records a response that is not a 429.
-    pub(super) fn accept(&mut self, charge: Charge, now: Instant) {
+    pub(super) fn accept(&mut self, charge: &Charge, now: Instant) {
         if let Some(length) = charge.probes_pause {
             self.needless = Some(Wait { start: now, length });
             self.current.take_if(|wait| wait.length <= length);
@@ -77,7 +80,7 @@ impl Pause {
     }
 
     /// Records a 429 that asks for a wait of `length`.
-    pub(super) fn reject(&mut self, charge: Charge, length: Duration, now: Instant) {
+    pub(super) fn reject(&mut self, charge: &Charge, length: Duration, now: Instant) {
         let is_needless = self.needless.is_some_and(|wait| length <= wait.length);
         let confirms_pause = Some(length) <= charge.probes_pause;
         if is_needless || confirms_pause || length <= self.remaining(now) {

@@ -2,9 +2,9 @@
 //!
 //! # Invariants
 //! - I1: a call pays all limits or none, and only when it passes.
-//! - I2: a new call does not overtake the calls that wait.
+//! - I2: a new call does not overtake the calls that wait, unless another named limit holds them.
 //! - I3: a rejection carries the whole wait, however long it is.
-//! - I4: a call that is larger than a limit passes when that limit is full.
+//! - I4: a call that is larger than a limit passes when that limit is full, and fails alone.
 //! - I5: a report stops calls for at most `max_report_age`.
 //! - I6: a wait leaves a call time to run before its deadline.
 
@@ -12,10 +12,15 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
+use super::ledger::Ledger;
 use super::margin::Margin;
-use super::meter::{Charge, Meter};
+use super::meter::{Charge, Meter, Settlement};
+use super::named::{Hold, Named};
 use super::pause::Pause;
-use super::{Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Tokens};
+use super::queues::{COMMON, Queues};
+use super::rounding::ROUNDED;
+use super::routes::Route;
+use super::{Allowance, Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Tokens};
 
 /// The state of a quota.
 #[derive(Debug)]
@@ -23,10 +28,32 @@ pub(super) struct Policy {
     config: QuotaConfig,
     /// In the order of [`Dimension::ALL`].
     meters: [Meter; 4],
+    named: Named,
+    ledger: Ledger,
     pause: Pause,
     margin: Margin,
-    waiting: u32,
+    pub(super) queues: Queues,
     calls: u64,
+    /// The number of calls that are larger than a limit, and wait or are in flight.
+    oversized: u32,
+}
+
+/// A call that has not paid.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Call {
+    estimate: Tokens,
+    route: Route,
+    /// The index of the queue in which the call waits.
+    pub(super) queue: usize,
+    is_oversized: bool,
+}
+
+/// The contents of a response.
+pub(super) struct Reply {
+    pub(super) used: Option<Tokens>,
+    pub(super) report: QuotaReport,
+    /// The name of the reported limit on requests.
+    pub(super) name: Option<u64>,
 }
 
 /// The decision about a call.
@@ -40,6 +67,16 @@ pub(super) enum Decision {
     Reject(Duration),
 }
 
+impl Call {
+    pub(super) fn new(estimate: Tokens, route: Route) -> Self {
+        Self {
+            estimate,
+            route,
+            ..Self::default()
+        }
+    }
+}
+
 impl Policy {
     pub(super) fn new(config: QuotaConfig, now: Instant) -> Self {
         let mut meters = Dimension::ALL.map(Meter::new);
@@ -49,10 +86,13 @@ impl Policy {
         Self {
             config,
             meters,
+            named: Named::default(),
+            ledger: Ledger::new(now),
             pause: Pause::default(),
             margin: Margin::default(),
-            waiting: 0,
+            queues: Queues::default(),
             calls: 0,
+            oversized: 0,
         }
     }
 
@@ -66,91 +106,125 @@ impl Policy {
         self.config = config;
     }
 
-    pub(super) const fn has_waiters(&self) -> bool {
-        self.waiting > 0
-    }
-
     /// Decides about a new call that has `time_left` until its deadline.
-    pub(super) fn admit(
-        &mut self,
-        estimate: Tokens,
-        time_left: Duration,
-        now: Instant,
-    ) -> Decision {
-        self.advance(now);
-        let next = self.longest(self.pause.next_call(now), |meter| meter.wait(estimate));
-        if next.is_zero() && !self.has_waiters() {
-            return self.pass(estimate, now);
+    pub(super) fn admit(&mut self, call: &mut Call, time_left: Duration, now: Instant) -> Decision {
+        let (hold, next) = self.next_wait(call, now);
+        call.queue = queue_of(hold);
+        call.is_oversized = self.is_oversized(call.estimate);
+        let is_first = self.queues.waiting_in(call.queue) == 0 && self.queues.next().is_none();
+        if next.is_zero() && is_first {
+            return self.pass(call, hold, now);
         }
-        let least = self.least_wait(estimate, false, now);
+        let least = self.least_wait(call.estimate, hold, false, now);
         let patience = self.margin.patience(time_left).min(self.config.max_wait);
-        if least > patience || patience.is_zero() || self.waiting >= self.config.queue {
+        if self.is_hopeless(call, least, patience, now)
+            || self.queues.waiting() >= self.config.queue
+        {
             return Decision::Reject(least.max(next));
         }
-        self.waiting = self.waiting.saturating_add(1);
-        self.each(|meter| meter.join_queue(estimate));
+        self.join_queue(call, hold);
         Decision::Wait(patience)
     }
 
-    /// Decides about the first call of the queue, which may wait for `patience` longer.
+    /// Decides about the first call of a queue, which may wait for `patience` longer. If its named
+    /// limit has become known, the call moves to the end of that limit's queue.
     pub(super) fn admit_first(
         &mut self,
-        estimate: Tokens,
+        call: &mut Call,
         patience: Duration,
         now: Instant,
     ) -> Decision {
-        self.advance(now);
-        let next = self.longest(self.pause.next_call(now), |meter| meter.wait(estimate));
-        if next.is_zero() {
-            self.leave_queue(estimate);
-            return self.pass(estimate, now);
+        let (hold, next) = self.next_wait(call, now);
+        let is_held = !hold.wait.is_zero() && self.config.enabled;
+        if is_held && queue_of(hold) != call.queue {
+            self.leave_queue(call);
+            call.queue = queue_of(hold);
+            self.join_queue(call, hold);
+            return Decision::Wait(Duration::ZERO);
         }
-        let least = self.least_wait(estimate, true, now);
-        if least > patience || patience.is_zero() {
+        self.queues.set_held(call.queue, is_held);
+        if next.is_zero() {
+            if self.queues.next() != Some(call.queue) && !patience.is_zero() {
+                return Decision::Wait(patience);
+            }
+            self.leave_queue(call);
+            self.queues.end_turn(call.queue);
+            return self.pass(call, hold, now);
+        }
+        let least = self.least_wait(call.estimate, hold, true, now);
+        if self.is_hopeless(call, least, patience, now) {
             return Decision::Reject(least.max(next));
         }
         Decision::Wait(next.min(patience))
     }
 
-    pub(super) fn leave_queue(&mut self, estimate: Tokens) {
-        self.waiting = self.waiting.saturating_sub(1);
-        self.each(|meter| meter.leave_queue(estimate));
+    /// Returns the shortest wait of a small call that takes the route of `call`.
+    pub(super) fn retry_hint(&mut self, call: &Call, now: Instant) -> Duration {
+        let (hold, _) = self.next_wait(call, now);
+        self.least_wait(Tokens::default(), hold, false, now)
+    }
+
+    pub(super) fn leave_queue(&mut self, call: &Call) {
+        self.queues.leave(call.queue);
+        self.oversized = self.oversized.saturating_sub(call.is_oversized.into());
+        self.each(|meter| meter.leave_queue(call.estimate));
     }
 
     /// Ends a call that was not sent.
-    pub(super) fn refund(&mut self, charge: Charge) {
+    pub(super) fn refund(&mut self, charge: &Charge) {
+        self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
         self.each(|meter| meter.refund(charge.estimate));
+        self.named.refund(charge);
+        self.ledger.refund(charge.estimate);
     }
 
     /// Ends a call that was sent and has no response. Its estimate stays paid.
-    pub(super) fn abandon(&mut self, charge: Charge, now: Instant) {
+    pub(super) fn abandon(&mut self, charge: &Charge, now: Instant) {
         // The call needed more time than it had. Doubling lets a short margin grow.
         let elapsed = now.saturating_duration_since(charge.paid);
         self.margin.record(elapsed.saturating_mul(2));
-        self.each(|meter| meter.end(charge.estimate));
+        self.end(charge);
     }
 
-    /// Ends a call with the report in its response.
-    pub(super) fn settle(
-        &mut self,
-        charge: Charge,
-        used: Option<Tokens>,
-        report: &QuotaReport,
-        now: Instant,
-    ) {
+    /// Ends a call that has a response.
+    pub(super) fn settle(&mut self, charge: &Charge, reply: &Reply, now: Instant) {
+        let report = &reply.report;
         let unused = report.exceeded.map(|_| Tokens::default());
-        let used = used.or(unused).unwrap_or(charge.estimate);
+        let used = reply.used.or(unused).unwrap_or(charge.estimate);
         self.correct(charge.estimate, used, now);
-        for meter in &mut self.meters {
-            meter.end(charge.estimate);
-            meter.report(report, charge, self.calls, self.config.clients, now);
+        self.end(charge);
+        let call = Settlement {
+            charge,
+            used,
+            is_rejected: report.exceeded.is_some(),
+            newest_call: self.calls,
+            ledger: &self.ledger,
+            config: &self.config,
+            now,
+        };
+        let named = reply.name.zip(report.allowance(Dimension::Requests));
+        let has_waiters = |index| self.queues.waiting_in(index) > 0;
+        self.named.report(named, &call, has_waiters);
+        for (meter, dimension) in self.meters.iter_mut().zip(Dimension::ALL) {
+            let is_named = dimension == Dimension::Requests && named.is_some();
+            meter.report(
+                report.allowance(dimension).filter(|_| !is_named),
+                0.0,
+                &call,
+            );
         }
-        if let Some(wait) = report.exceeded {
-            self.pause.reject(charge, wait, now);
-        } else {
-            self.pause.accept(charge, now);
-            let elapsed = now.saturating_duration_since(charge.paid);
-            self.margin.record(elapsed);
+        match report.exceeded {
+            Some(_) if self.is_oversized(charge.estimate) => {}
+            Some(wait) if named.is_some_and(|(_, limit)| explains(limit, wait)) => {}
+            Some(wait) => {
+                let wait = wait.min(self.config.max_report_age);
+                self.pause.reject(charge, wait, now);
+            }
+            None => {
+                self.pause.accept(charge, now);
+                let elapsed = now.saturating_duration_since(charge.paid);
+                self.margin.record(elapsed);
+            }
         }
     }
 
@@ -158,59 +232,135 @@ impl Policy {
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens, now: Instant) {
         self.advance(now);
         self.each(|meter| meter.correct(estimate, used));
+        self.ledger.correct(estimate, used);
     }
 
     pub(super) fn snapshot(&mut self, now: Instant) -> QuotaSnapshot {
         self.advance(now);
+        let mut remaining = self.meters.each_mut().map(Meter::remaining);
+        let mut waits = Vec::new();
+        let named = self.named.meters(self.config.max_report_age, now);
+        for (index, meter) in named.enumerate() {
+            remaining[0] = remaining[0].into_iter().chain(meter.remaining()).min();
+            let ahead = self.queues.waiting_in(index).into();
+            waits.push(meter.least_wait_behind(Tokens::default(), ahead));
+        }
+        let named = waits.into_iter().min().unwrap_or_default();
+        let floor = named.max(self.pause.remaining(now));
         QuotaSnapshot {
-            remaining: self.meters.each_mut().map(Meter::remaining),
-            waiting: self.waiting,
-            wait: self.least_wait(Tokens::default(), false, now),
+            remaining,
+            waiting: self.queues.waiting(),
+            wait: self.longest(floor, |meter| meter.least_wait(Tokens::default(), false)),
         }
     }
 
     /// Returns true if a new quota would allow no more than this one.
     pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
         self.advance(now);
-        self.pause.remaining(now).is_zero() && self.meters.iter().all(|meter| meter.is_at_rest(now))
+        let named = self.named.meters(self.config.max_report_age, now);
+        let mut meters = self.meters.iter_mut().chain(named);
+        self.pause.remaining(now).is_zero() && meters.all(|meter| meter.is_at_rest(now))
     }
 
-    fn pass(&mut self, estimate: Tokens, now: Instant) -> Decision {
-        let mut probes_reset = false;
-        self.each(|meter| probes_reset |= meter.pay(estimate));
+    fn pass(&mut self, call: &Call, hold: Hold, now: Instant) -> Decision {
+        let mut probes_reset = self.named.pay(hold, now);
+        self.each(|meter| probes_reset |= meter.pay(call.estimate));
         self.calls = self.calls.saturating_add(1);
+        self.oversized = self.oversized.saturating_add(call.is_oversized.into());
         Decision::Pass(Charge {
-            estimate,
+            estimate: call.estimate,
+            route: call.route,
+            limit: hold.limit,
             number: self.calls,
             paid: now,
+            mark: self.ledger.pay(call.estimate),
+            is_oversized: call.is_oversized,
             probes_pause: self.pause.pass(),
             probes_reset,
+            probes_route: hold.is_probe,
         })
+    }
+
+    fn join_queue(&mut self, call: &Call, hold: Hold) {
+        self.queues.join(call.queue, !hold.wait.is_zero());
+        self.oversized = self.oversized.saturating_add(call.is_oversized.into());
+        self.each(|meter| meter.join_queue(call.estimate));
+    }
+
+    fn end(&mut self, charge: &Charge) {
+        self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
+        self.each(|meter| meter.end(charge.estimate));
+        self.named.end(charge);
     }
 
     fn advance(&mut self, now: Instant) {
         let max_age = self.config.max_report_age;
         self.each(|meter| meter.advance(max_age, now));
-        let last_waiting = self.calls.saturating_add(self.waiting.into());
+        self.ledger.advance(now);
+        let last_waiting = self.calls.saturating_add(self.queues.waiting().into());
         self.pause.advance(last_waiting, max_age, now);
     }
 
-    fn least_wait(&self, estimate: Tokens, is_first: bool, now: Instant) -> Duration {
-        let pause = self.pause.remaining(now);
-        self.longest(pause, |meter| meter.least_wait(estimate, is_first))
+    fn is_oversized(&self, estimate: Tokens) -> bool {
+        self.meters.iter().any(|meter| meter.is_oversized(estimate))
     }
 
-    /// Returns the longest of the pause and the waits of all dimensions, or zero if the layer is
+    /// Returns true if a call cannot pass in time. The service usually rejects an oversized call,
+    /// which refunds it. Until then, the expected waits of other calls
+    /// are far too long.
+    fn is_hopeless(&self, call: &Call, least: Duration, patience: Duration, now: Instant) -> bool {
+        let expects_refund = self.oversized > 0 && !call.is_oversized;
+        let least = if expects_refund {
+            self.pause.remaining(now)
+        } else {
+            least
+        };
+        least > patience || patience.is_zero()
+    }
+
+    /// Returns the time until all limits allow a call, if nothing else changes.
+    fn next_wait(&mut self, call: &Call, now: Instant) -> (Hold, Duration) {
+        self.advance(now);
+        let hold = self
+            .named
+            .hold(&call.route, self.config.max_report_age, now);
+        let floor = hold.wait.max(self.pause.next_call(now));
+        (hold, self.longest(floor, |meter| meter.wait(call.estimate)))
+    }
+
+    fn least_wait(&self, estimate: Tokens, hold: Hold, is_first: bool, now: Instant) -> Duration {
+        let ahead = if is_first {
+            0
+        } else {
+            self.queues.waiting_in(queue_of(hold))
+        };
+        let floor = self
+            .pause
+            .remaining(now)
+            .max(self.named.least_wait(hold, ahead));
+        self.longest(floor, |meter| meter.least_wait(estimate, is_first))
+    }
+
+    /// Returns the longest of `floor` and the waits of all dimensions, or zero if the layer is
     /// off.
-    fn longest(&self, pause: Duration, wait: impl Fn(&Meter) -> Duration) -> Duration {
+    fn longest(&self, floor: Duration, wait: impl Fn(&Meter) -> Duration) -> Duration {
         if !self.config.enabled {
             return Duration::ZERO;
         }
         let waits = self.meters.iter().map(wait);
-        waits.fold(pause, Duration::max)
+        waits.fold(floor, Duration::max)
     }
 
     fn each(&mut self, change: impl FnMut(&mut Meter)) {
         self.meters.iter_mut().for_each(change);
     }
+}
+
+fn queue_of(hold: Hold) -> usize {
+    hold.limit.filter(|_| hold.is_certain).unwrap_or(COMMON)
+}
+
+/// Returns true if a used-up limit is the reason for the wait of a 429, which may be rounded up.
+fn explains(limit: Allowance, wait: Duration) -> bool {
+    limit.remaining == 0 && wait.saturating_sub(limit.reset) < ROUNDED
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Dimension;
+use super::rounding::ROUNDED;
 
 /// Reads the state of a quota from a response. A closure with the same signature implements it.
 ///
@@ -10,6 +11,12 @@ use super::Dimension;
 pub trait ReadQuota<Res> {
     /// Returns the report in `response`, which may be empty.
     fn read(&self, response: &Res) -> QuotaReport;
+
+    /// Returns a hash of the name of the reported limit on requests, if it has a name.
+    #[doc(hidden)]
+    fn limit_name(&self, _response: &Res) -> Option<u64> {
+        None
+    }
 }
 
 impl<Res, F: Fn(&Res) -> QuotaReport> ReadQuota<Res> for F {
@@ -33,7 +40,7 @@ impl<Res> ReadQuota<Res> for Unreported {
 #[must_use]
 pub struct QuotaReport {
     /// In the order of [`Dimension::ALL`].
-    pub(super) allowances: [Option<Allowance>; 4],
+    allowances: [Option<Allowance>; 4],
     pub(super) exceeded: Option<Duration>,
 }
 
@@ -55,6 +62,10 @@ impl QuotaReport {
         self.exceeded = Some(retry_after);
         self
     }
+
+    pub(super) fn allowance(&self, dimension: Dimension) -> Option<Allowance> {
+        *self.allowances.get(dimension as usize)?
+    }
 }
 
 /// The units that remain of one limit of the service.
@@ -64,6 +75,8 @@ pub struct Allowance {
     pub(super) reset: Duration,
     /// Set if the units return continuously.
     pub(super) limit: Option<u32>,
+    /// True for a reset of one second that may be a far shorter one, rounded up.
+    pub(super) is_rounded: bool,
 }
 
 impl Allowance {
@@ -73,6 +86,7 @@ impl Allowance {
             remaining,
             reset,
             limit: None,
+            is_rounded: reset.as_nanos() == ROUNDED.as_nanos(),
         }
     }
 
@@ -82,6 +96,13 @@ impl Allowance {
             remaining,
             reset,
             limit: Some(limit),
+            is_rounded: false,
         }
+    }
+
+    /// Marks the reset as not rounded.
+    pub(crate) const fn exact(mut self) -> Self {
+        self.is_rounded = false;
+        self
     }
 }

@@ -12,8 +12,7 @@ use crate::time::{self, Instant};
 
 use super::layer::Shared;
 use super::meter::Charge;
-use super::policy::Decision;
-use super::{QuotaReport, Tokens};
+use super::policy::{Call, Decision, Reply};
 
 /// The claim of one call on the quota.
 pub(super) struct Reservation {
@@ -25,7 +24,7 @@ pub(super) struct Reservation {
 enum Stage {
     /// The call holds nothing: it is new or has ended, or the layer is off.
     Empty,
-    Queued(Tokens),
+    Queued(Call),
     Paid(Charge),
     Sent(Charge),
 }
@@ -39,17 +38,12 @@ impl Reservation {
     }
 
     /// Pays for the call or joins the queue, if either is possible.
-    pub(super) fn admit(
-        &mut self,
-        estimate: Tokens,
-        time_left: Duration,
-        now: Instant,
-    ) -> Decision {
-        let decision = self.tally.policy.lock().admit(estimate, time_left, now);
+    pub(super) fn admit(&mut self, mut call: Call, time_left: Duration, now: Instant) -> Decision {
+        let decision = self.tally.policy.lock().admit(&mut call, time_left, now);
         match decision {
             Decision::Pass(charge) => self.stage = Stage::Paid(charge),
             Decision::Wait(_) => {
-                self.stage = Stage::Queued(estimate);
+                self.stage = Stage::Queued(call);
                 self.tally.waiting.increment(1.0);
             }
             Decision::Reject(_) => {}
@@ -63,10 +57,10 @@ impl Reservation {
         since: Instant,
         patience: Duration,
     ) -> Result<Self, Rejection> {
-        let Stage::Queued(estimate) = self.stage else {
+        let Stage::Queued(call) = &mut self.stage else {
             unreachable!("only a call in the queue waits")
         };
-        let paid = pay_in_turn(&self.tally, estimate, since, patience).await;
+        let paid = pay_in_turn(&self.tally, call, since, patience).await;
         let charge = paid.map_err(|wait| self.reject(wait))?;
         self.stage = Stage::Paid(charge);
         self.tally.waiting.decrement(1.0);
@@ -91,24 +85,25 @@ impl Reservation {
         }
     }
 
-    /// Ends the call with the used tokens and the report that `read` finds in its response.
-    pub(super) fn settle(&mut self, read: impl FnOnce() -> (Option<Tokens>, QuotaReport)) {
+    /// Ends the call with the contents that `read` finds in its response.
+    pub(super) fn settle(&mut self, read: impl FnOnce() -> Reply) {
         if let Stage::Sent(charge) = self.stage {
-            let (used, report) = read();
+            let reply = read();
             let now = time::now();
             self.stage = Stage::Empty;
             self.tally
-                .change(|policy| policy.settle(charge, used, &report, now));
+                .change(|policy| policy.settle(&charge, &reply, now));
         }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        match self.stage {
+        match &self.stage {
             Stage::Empty => {}
-            Stage::Queued(estimate) => {
-                self.tally.policy.lock().leave_queue(estimate);
+            Stage::Queued(call) => {
+                self.tally
+                    .in_queue(call.queue, |policy| policy.leave_queue(call));
                 self.tally.waiting.decrement(1.0);
             }
             Stage::Paid(charge) => self.tally.change(|policy| policy.refund(charge)),
@@ -124,23 +119,26 @@ impl Drop for Reservation {
 /// call could pass.
 async fn pay_in_turn(
     shared: &Shared,
-    estimate: Tokens,
+    call: &mut Call,
     since: Instant,
     patience: Duration,
 ) -> Result<Charge, Duration> {
     runtime::needed_by("quota");
     let left = |now: Instant| patience.saturating_sub(now.saturating_duration_since(since));
-    let Ok(_front) = timeout(left(time::now()), shared.front.acquire()).await else {
-        let now = time::now();
-        return Err(shared.policy.lock().snapshot(now).wait);
-    };
     loop {
-        let now = time::now();
-        let decision = shared.policy.lock().admit_first(estimate, left(now), now);
-        match decision {
-            Decision::Pass(charge) => return Ok(charge),
-            Decision::Reject(wait) => return Err(wait),
-            Decision::Wait(wait) => _ = timeout(wait, shared.changed.notified()).await,
+        let (queue, front) = (call.queue, shared.front(call.queue));
+        let Ok(_place) = timeout(left(time::now()), front.place.acquire()).await else {
+            let now = time::now();
+            return Err(shared.policy.lock().retry_hint(call, now));
+        };
+        while call.queue == queue {
+            let now = time::now();
+            match shared.in_queue(queue, |policy| policy.admit_first(call, left(now), now)) {
+                Decision::Pass(charge) => return Ok(charge),
+                Decision::Reject(wait) => return Err(wait),
+                Decision::Wait(_) if call.queue != queue => {}
+                Decision::Wait(wait) => _ = timeout(wait, front.changed.notified()).await,
+            }
         }
     }
 }

@@ -30,6 +30,8 @@ pub(super) struct Rounding {
     skips: u32,
     /// The number of resets to skip after the next 429.
     backoff: u32,
+    /// True once a reset has had a fraction of a second, so that the service does not round.
+    is_exact: bool,
 }
 
 impl Rounding {
@@ -43,10 +45,17 @@ impl Rounding {
         &mut self,
         allowance: Allowance,
         is_rejected: bool,
-        charge: Charge,
+        charge: &Charge,
         newest_call: u64,
     ) {
-        if allowance.reset != ROUNDED || allowance.limit.is_some() {
+        if allowance.limit.is_some() {
+            return;
+        }
+        self.is_exact |= allowance.reset.subsec_nanos() > 0 && allowance.reset < ROUNDED;
+        if self.is_exact {
+            self.halvings = 0;
+        }
+        if self.is_exact || !allowance.is_rounded {
             return;
         }
         let remaining = allowance.remaining;

@@ -11,8 +11,9 @@ use crate::telemetry::End;
 use crate::time;
 
 use super::future::{Awaits, State};
-use super::policy::Decision;
+use super::policy::{Call, Decision};
 use super::reservation::Reservation;
+use super::routes::Route;
 use super::{CountTokens, NoTokens, QuotaLayer, ReadQuota, ResponseFuture, Unreported};
 
 /// Keeps calls within the quota of a service; created by [`QuotaLayer`].
@@ -60,7 +61,8 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
             let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
             return State::Ended(Some(rejection.into()));
         }
-        match reservation.admit(estimate, deadline.remaining(now), now) {
+        let call = Call::new(estimate, Route::new(layer.context.route_parts(&request)));
+        match reservation.admit(call, deadline.remaining(now), now) {
             Decision::Pass(_) => self.send(request, deadline, reservation),
             Decision::Wait(patience) => {
                 let turn = Awaits::Turn(Box::pin(reservation.wait(now, patience)));

@@ -7,7 +7,9 @@ mod hedge;
 mod hedge_stack;
 mod quota;
 mod quota_fields;
+mod quota_names;
 mod quota_reports;
+mod quota_services;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod throttle;

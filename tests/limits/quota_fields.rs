@@ -97,3 +97,58 @@ fn retry_after_counts_only_with_429_and_wins_over_a_reset() {
     let both = "retry-after: 1\nratelimit: a;r=0;t=90";
     assert_eq!(read(429, both), requests(0, SECOND).exceeded(SECOND));
 }
+
+#[test]
+fn limit_without_a_reset_is_read() {
+    let tokens = |allowance| QuotaReport::default().with(Dimension::Tokens, allowance);
+    let half = |reset| tokens(Allowance::refilling(30, 60, reset));
+    let sized = "x-ratelimit-limit-tokens: 60\nx-ratelimit-remaining-tokens: 30";
+    assert_eq!(read(200, sized), half(30 * SECOND));
+    let period = "x-ratelimit-renewalperiod-tokens: 10\nx-ratelimit-reset-tokens: 0";
+    assert_eq!(read(200, &format!("{sized}\n{period}")), half(5 * SECOND));
+    let alone = read(200, "x-ratelimit-remaining-tokens: 0");
+    assert_eq!(alone, tokens(Allowance::until(0, SECOND)));
+    assert_eq!(read(200, "ratelimit: a;r=0"), requests(0, SECOND));
+}
+
+#[test]
+fn tighter_limit_of_account_and_project_applies() {
+    for (account, project) in [(5, 9), (9, 5)] {
+        let limit = |unit, left| {
+            format!(
+                "x-ratelimit-limit-{unit}: 10
+                x-ratelimit-remaining-{unit}: {left}
+                x-ratelimit-reset-{unit}: 3s\n"
+            )
+        };
+        let headers = limit("tokens", account) + &limit("project-tokens", project);
+        let tighter = Allowance::refilling(5, 10, 3 * SECOND);
+        let expected = QuotaReport::default().with(Dimension::Tokens, tighter);
+        assert_eq!(read(200, &headers), expected);
+    }
+}
+
+#[test]
+fn call_limit_of_a_shop_is_a_bucket() {
+    let shop = |value| read(200, &format!("X-Shopify-Shop-Api-Call-Limit: {value}"));
+    let bucket = |allowance| QuotaReport::default().with(Dimension::Requests, allowance);
+    let fills = Allowance::refilling;
+    assert_eq!(shop("32/40"), bucket(fills(8, 40, 16 * SECOND)));
+    assert_eq!(shop("401 / 400"), bucket(fills(0, 400, 20 * SECOND)));
+    for wrong in ["", "32", "/", "1/0", "-1/40", "1/2/3", "é/40"] {
+        assert_eq!(shop(wrong), QuotaReport::default(), "{wrong}");
+    }
+}
+
+#[test]
+fn rules_of_the_draft_on_caches_units_and_waits_apply() {
+    let limit = "ratelimit: \"up\";r=5;t=2";
+    let with = |status, header| read(status, &format!("{limit}\n{header}"));
+    assert_eq!(with(200, "age: 300"), QuotaReport::default());
+    assert_eq!(with(200, "age: 0"), requests(5, 2 * SECOND));
+    assert_eq!(with(503, "retry-after: 20"), requests(5, 20 * SECOND));
+    let bytes = r#"ratelimit-policy: "a";q=9, "up";q=9;qu="content-bytes""#;
+    assert_eq!(with(200, bytes), QuotaReport::default());
+    let others = r#"ratelimit-policy: "a";qu="content-bytes", "up";qu="requests""#;
+    assert_eq!(with(200, others), requests(5, 2 * SECOND));
+}

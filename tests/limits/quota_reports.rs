@@ -28,14 +28,14 @@ async fn together(client: &Client, calls: usize) -> Vec<u128> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn quota_of_a_day_costs_one_request_and_keeps_its_time() {
+async fn quota_of_a_day_costs_one_request_for_each_report_age() {
     for headers in ["retry-after: 80000", "ratelimit: day;r=0;t=80000"] {
         let (peer, client, _) = stack();
         peer.then(0, 429, headers);
         drop(get(&client).await);
         for _ in 0..100 {
             let wait = rejection(get(&client).await).retry_after().unwrap();
-            assert!((79_998..=80_000).contains(&wait.as_secs()), "{wait:?}");
+            assert!((898..=900).contains(&wait.as_secs()), "{wait:?}");
         }
         assert_eq!(peer.requests(), 1);
     }
@@ -50,10 +50,10 @@ async fn absurd_report_is_forgotten_after_its_maximum_age() {
         let (peer, client, _) = stack();
         peer.then(0, 429, headers);
         drop(get(&client).await);
-        sleep(890 * SECOND).await;
+        sleep(860 * SECOND).await;
         get(&client).await.unwrap_err();
-        sleep(10 * SECOND).await;
-        get(&client).await.unwrap();
+        sleep(40 * SECOND).await;
+        assert_eq!(timed(get(&client)).await, (200, 10));
     }
 }
 

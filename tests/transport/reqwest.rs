@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
+use axum::response::Redirect;
 use axum::routing::post as post_to;
 use http::{Request, StatusCode};
 use mainstay::http::{ByStatus, ReqwestService};
@@ -151,4 +152,20 @@ async fn recorded_upload_is_sent_again() {
     assert_eq!(response.status(), 200);
     let response = reqwest::Response::from(response.map(reqwest::Body::wrap));
     assert_eq!(response.text().await.unwrap(), "a report");
+}
+
+#[tokio::test]
+async fn response_keeps_the_url_that_answered() {
+    let app = Router::new().route("/old", post_to(async || Redirect::to("/new")));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    let transport = ReqwestService::new(builder().no_proxy().build().unwrap());
+    let pages = Stack::client("pages").build().unwrap().service(transport);
+    let request = Request::post(format!("{url}/old")).body("").unwrap();
+    let response = pages.oneshot(request.map(String::from)).await.unwrap();
+    let response = reqwest::Response::from(response.map(reqwest::Body::wrap));
+    assert_eq!(response.url().as_str(), format!("{url}/new"));
+    assert!(response.remote_addr().is_some(), "other extensions stay");
 }

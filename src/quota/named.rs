@@ -1,0 +1,180 @@
+//! The limits on requests that a service reports by name, each for some of its routes.
+
+use std::time::Duration;
+
+use crate::time::Instant;
+
+use super::balance::PROBE_INTERVAL;
+use super::meter::{Charge, Meter, Settlement};
+use super::routes::{Route, Routes};
+use super::{Allowance, Dimension, Tokens};
+
+/// The largest number of names. A further name replaces a limit that no call uses.
+pub(super) const MAX_NAMES: usize = 16;
+
+/// A limit on requests ignores the tokens of a call.
+const CALL: Tokens = Tokens::new(0, 0);
+
+/// The named limits of a quota.
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    limits: Vec<Limit>,
+    routes: Routes,
+    /// The calls in flight that have paid no limit. Each limit may count them.
+    unassigned: f64,
+    /// The time of the last call that passed a used-up limit because its route was uncertain.
+    last_probe: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Limit {
+    name: u64,
+    meter: Meter,
+    reported: Instant,
+}
+
+/// The effect of the named limits on one call.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Hold {
+    /// The index of the limit that the call pays.
+    pub(super) limit: Option<usize>,
+    pub(super) is_certain: bool,
+    /// The time until the call can pass.
+    pub(super) wait: Duration,
+    /// True if the call would pass a used-up limit, to find out whether that limit is its own.
+    pub(super) is_probe: bool,
+}
+
+impl Named {
+    pub(super) fn hold(&mut self, route: &Route, max_age: Duration, now: Instant) -> Hold {
+        let Some((name, is_certain)) = self.routes.find(route) else {
+            return Hold::default();
+        };
+        let mut limits = self.limits.iter_mut().enumerate();
+        let Some((index, limit)) = limits.find(|(_, limit)| limit.name == name) else {
+            return Hold::default();
+        };
+        limit.meter.advance(max_age, now);
+        let wait = limit.meter.wait(CALL);
+        if is_certain || wait.is_zero() {
+            return Hold {
+                limit: Some(index),
+                is_certain,
+                wait,
+                is_probe: false,
+            };
+        }
+        let since_probe = |probe| now.saturating_duration_since(probe);
+        let since_probe = self.last_probe.map_or(Duration::MAX, since_probe);
+        Hold {
+            wait: wait.min(PROBE_INTERVAL.saturating_sub(since_probe)),
+            is_probe: true,
+            ..Hold::default()
+        }
+    }
+
+    /// Returns the shortest wait that a call can expect behind `ahead` calls of its limit.
+    pub(super) fn least_wait(&self, hold: Hold, ahead: u32) -> Duration {
+        let limit = hold.limit.filter(|_| hold.is_certain);
+        let limit = limit.and_then(|index| self.limits.get(index));
+        limit.map_or(Duration::ZERO, |limit| {
+            limit.meter.least_wait_behind(CALL, ahead.into())
+        })
+    }
+
+    /// Pays for a call. Returns true if it is the probe of a reset.
+    pub(super) fn pay(&mut self, hold: Hold, now: Instant) -> bool {
+        if hold.is_probe {
+            self.last_probe = Some(now);
+        }
+        if let Some(meter) = self.meter(hold.limit) {
+            return meter.pay(CALL);
+        }
+        self.unassigned += 1.0;
+        false
+    }
+
+    /// Ends a call that was not sent.
+    pub(super) fn refund(&mut self, charge: &Charge) {
+        match self.meter(charge.limit) {
+            Some(meter) => meter.refund(CALL),
+            None => self.unassigned -= 1.0,
+        }
+    }
+
+    /// Ends a call that was sent.
+    pub(super) fn end(&mut self, charge: &Charge) {
+        match self.meter(charge.limit) {
+            Some(meter) => meter.end(CALL),
+            None => self.unassigned -= 1.0,
+        }
+    }
+
+    /// Applies the report of a call that has ended. `has_waiters` takes the index of a limit.
+    pub(super) fn report(
+        &mut self,
+        report: Option<(u64, Allowance)>,
+        call: &Settlement<'_>,
+        has_waiters: impl Fn(usize) -> bool,
+    ) {
+        if call.charge.probes_route && !call.is_rejected {
+            self.last_probe = None;
+        }
+        let index = match report {
+            Some((name, _)) => {
+                self.routes.learn(&call.charge.route, name);
+                self.index(name, has_waiters, call.now)
+            }
+            None => call.charge.limit,
+        };
+        if let Some(limit) = index.and_then(|index| self.limits.get_mut(index)) {
+            limit.reported = call.now;
+            limit.meter.advance(call.config.max_report_age, call.now);
+            let allowance = report.map(|(_, allowance)| allowance);
+            limit.meter.report(allowance, self.unassigned, call);
+        }
+    }
+
+    /// Returns the meters of all limits, in the order of their indices.
+    pub(super) fn meters(
+        &mut self,
+        max_age: Duration,
+        now: Instant,
+    ) -> impl Iterator<Item = &mut Meter> {
+        self.limits.iter_mut().map(move |limit| {
+            limit.meter.advance(max_age, now);
+            &mut limit.meter
+        })
+    }
+
+    /// Finds or adds a limit. Returns `None` if calls use all places.
+    fn index(
+        &mut self,
+        name: u64,
+        has_waiters: impl Fn(usize) -> bool,
+        now: Instant,
+    ) -> Option<usize> {
+        if let Some(index) = self.limits.iter().position(|limit| limit.name == name) {
+            return Some(index);
+        }
+        let new = Limit {
+            name,
+            meter: Meter::new(Dimension::Requests),
+            reported: now,
+        };
+        let count = self.limits.len();
+        if count < MAX_NAMES {
+            self.limits.push(new);
+            return Some(count);
+        }
+        let (index, old) = (self.limits.iter_mut().enumerate())
+            .filter(|(index, old)| old.meter.is_idle() && !has_waiters(*index))
+            .min_by_key(|(_, old)| (old.meter.is_used_up(now), old.reported))?;
+        *old = new;
+        Some(index)
+    }
+
+    fn meter(&mut self, index: Option<usize>) -> Option<&mut Meter> {
+        Some(&mut self.limits.get_mut(index?)?.meter)
+    }
+}

@@ -1,0 +1,105 @@
+//! Learns which named limit counts the requests to a path.
+//!
+//! Only a response names its limit, but the layer must know it before it sends a request. Paths
+//! contain identifiers, so most paths are new. A new path has the limit of its longest known
+//! prefix. That is certain if two different paths below the prefix have had this limit.
+
+use std::collections::BTreeMap;
+
+/// The host, the first six segments of the path, and the method.
+const LEVELS: usize = 8;
+/// The table starts again at this number of prefixes.
+const MAX_PREFIXES: usize = 1024;
+
+/// The hashes of the prefixes of a request, from its host alone to the whole route.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Route([u32; LEVELS]);
+
+/// The limits of the prefixes that responses have shown.
+#[derive(Debug, Default)]
+pub(super) struct Routes(BTreeMap<u32, Prefix>);
+
+#[derive(Clone, Copy, Debug)]
+struct Prefix {
+    name: u64,
+    /// The one longer prefix that has shown the limit, or `None` if the limit is certain.
+    only_below: Option<u32>,
+}
+
+impl Route {
+    pub(super) fn new([host, path, method]: [&str; 3]) -> Self {
+        let mut segments = path.split('/').skip(1);
+        let mut hash = 0x811c_9dc5_u32;
+        Self(std::array::from_fn(|level| {
+            let part = match level {
+                0 => host,
+                _ if level == LEVELS - 1 => method,
+                _ => segments.next().unwrap_or_default(),
+            };
+            // FNV-1a. A collision only puts a call under the wrong limit until its response.
+            for byte in part.bytes().chain(*b"/") {
+                hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+            }
+            hash
+        }))
+    }
+}
+
+impl Routes {
+    /// Returns the name of the likely limit of a route, and whether that is certain.
+    pub(super) fn find(&self, route: &Route) -> Option<(u64, bool)> {
+        let prefix = route.0.iter().rev().find_map(|hash| self.0.get(hash))?;
+        Some((prefix.name, prefix.only_below.is_none()))
+    }
+
+    pub(super) fn learn(&mut self, route: &Route, name: u64) {
+        if self.find(route) == Some((name, true)) {
+            return;
+        }
+        if self.0.len() > MAX_PREFIXES - LEVELS {
+            self.0.clear();
+        }
+        let mut below = None;
+        for &hash in route.0.iter().rev() {
+            let old = self.0.get(&hash).filter(|old| old.name == name);
+            let only_below = below.filter(|_| old.is_none_or(|old| old.only_below == below));
+            self.0.insert(hash, Prefix { name, only_below });
+            below = Some(hash);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn get(path: &str) -> Route {
+        Route::new(["api", path, "GET"])
+    }
+
+    #[test]
+    fn prefix_is_certain_after_two_different_paths() {
+        let mut routes = Routes::default();
+        assert_eq!(routes.find(&get("/v3/search/code")), None);
+        routes.learn(&get("/v3/search/issues"), 1);
+        assert_eq!(routes.find(&get("/v3/search/issues")), Some((1, true)));
+        assert_eq!(routes.find(&get("/v3/search/code")), Some((1, false)));
+        routes.learn(&get("/v3/search/users"), 1);
+        assert_eq!(routes.find(&get("/v3/search/code")), Some((1, true)));
+        assert_eq!(routes.find(&get("/v3/repos/7")), Some((1, false)));
+        routes.learn(&get("/v3/search/code"), 2);
+        assert_eq!(routes.find(&get("/v3/search/code")), Some((2, true)));
+        assert_eq!(routes.find(&get("/v3/search/users")), Some((1, true)));
+    }
+
+    #[test]
+    fn table_is_bounded_if_each_path_has_its_own_limit() {
+        let mut routes = Routes::default();
+        for name in 0..1000 {
+            let route = get(&format!("/items/{name}"));
+            routes.learn(&route, name);
+            assert_eq!(routes.find(&route), Some((name, true)));
+            assert!(routes.0.len() <= MAX_PREFIXES);
+        }
+    }
+}
