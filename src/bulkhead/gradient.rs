@@ -3,8 +3,8 @@
 //! The calls that begin in a short time are a window. Once nine in ten have ended, their mean
 //! duration is compared with the baseline: the duration of calls that did not queue.
 //!
-//! A lower limit rejects calls, so slow calls lower it only with a sign of a queue. Without one, they
-//! may be a new mix of calls. While the limit rejects calls, it is enough that all calls are slow.
+//! A lower limit rejects calls, so slow calls lower it only with a sign of a queue. Without one,
+//! they may be a new mix of calls. While the limit rejects calls, it is enough that all are slow.
 //!
 //! If fewer calls in flight are not faster, the service has become slower, or other clients keep
 //! its queue full. One client cannot see which. So the duration is only excused, until it grows.
@@ -69,8 +69,8 @@ pub(super) struct Gradient {
     calm: u32,
     /// True from a fall of the limit until its reason has passed.
     is_limiting: bool,
-    /// True if the calls have reached the maximum, or most have met an overload. The service may then
-    /// have a queue that its fast calls do not use.
+    /// True if the calls have reached the maximum, or most have met an overload. The service may
+    /// then have a queue that its fast calls do not use.
     was_exhausted: bool,
     /// The number of calls since the limit last began to fall.
     untested_calls: u32,
@@ -105,7 +105,7 @@ impl Gradient {
             excused: None,
             slow_run: None,
             trial: None,
-            growth: Growth::default(),
+            growth: Growth::at_start(),
             calm: 0,
             is_limiting: false,
             was_exhausted: false,
@@ -179,7 +179,11 @@ impl Gradient {
     /// Records how much of the limit a window has used.
     fn record_use(&mut self, window: &Window) {
         let was_full = window.most_in_flight >= self.limit();
-        self.calm = if was_full { 0 } else { self.calm.saturating_add(1) };
+        self.calm = if was_full {
+            0
+        } else {
+            self.calm.saturating_add(1)
+        };
         if self.calm >= CALM && self.limit < self.max {
             (self.limit, self.trial, self.excused) = (self.max, None, None);
         }
@@ -204,7 +208,10 @@ impl Gradient {
         let tolerated = TOLERANCE * self.update_baseline(high);
         let is_slow = low > tolerated;
         let in_flight = window.mean_in_flight();
-        let has_fast_calls = window.halves.iter().all(|half| half.has_call_within(UNDELAYED * latency));
+        let has_fast_calls = window
+            .halves
+            .iter()
+            .all(|half| half.has_call_within(UNDELAYED * latency));
         if is_slow && has_fast_calls && !self.was_exhausted {
             (self.trial, self.is_limiting) = (None, false);
             return 2.0;
@@ -215,7 +222,8 @@ impl Gradient {
                 return 2.0;
             }
             (self.growth, self.untested_calls) = (Growth::default(), 0);
-            self.excused.take_if(|_| self.limit >= self.max);
+            self.excused
+                .take_if(|old| self.limit >= self.max && low <= MARGIN * *old);
         }
         let outgrown = self.excused.take_if(|excused| low > MARGIN * *excused);
         if let Some(excused) = outgrown.filter(|_| is_slow) {
@@ -259,7 +267,11 @@ impl Gradient {
         if self.growth.shows_queue() || self.was_exhausted {
             return true;
         }
-        if window.halves.iter().any(|half| half.has_call_within(tolerated)) {
+        if window
+            .halves
+            .iter()
+            .any(|half| half.has_call_within(tolerated))
+        {
             return false;
         }
         // A queue stops growing if its calls time out, or if each caller waits for its last call.

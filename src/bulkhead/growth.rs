@@ -66,6 +66,15 @@ impl Batch {
 }
 
 impl Growth {
+    /// Creates the state before the first call. A queue may begin before the first batch, which
+    /// hides its first rise.
+    pub(super) fn at_start() -> Self {
+        Self {
+            rises: 1,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn record(&mut self, batch: &Batch) {
         let Some(new) = batch.point() else {
             return;

@@ -20,7 +20,7 @@ const MAX_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// A call that belongs to a window.
 #[derive(Clone, Copy, Debug)]
-pub(in super::super) struct Sample {
+pub(crate) struct Sample {
     window: u32,
     began: Duration,
     in_flight: u32,
@@ -69,8 +69,13 @@ impl Window {
         }
     }
 
-    /// Adds a call, unless the window is closed. A short window closes by its number of calls alone.
-    pub(super) fn begin(&mut self, in_flight: u32, is_short: bool, now: Duration) -> Option<Sample> {
+    /// Adds a call, unless the window is closed. A short window has no minimum time.
+    pub(super) fn begin(
+        &mut self,
+        in_flight: u32,
+        is_short: bool,
+        now: Duration,
+    ) -> Option<Sample> {
         if self.closed.is_some() {
             return None;
         }
@@ -79,7 +84,9 @@ impl Window {
         self.sum_in_flight += f64::from(in_flight);
         let has_lasted = |time| is_short || now.saturating_sub(self.opened) >= time;
         let is_in_second_half = self.calls > HALF_CALLS && has_lasted(HALF);
-        let calls = self.calls_in_second_half.saturating_add(is_in_second_half.into());
+        let calls = self
+            .calls_in_second_half
+            .saturating_add(is_in_second_half.into());
         if calls >= HALF_CALLS && has_lasted(HALF.saturating_mul(2)) {
             self.closed = Some(now);
         }
@@ -106,7 +113,11 @@ impl Window {
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
                 let [first, second] = &mut self.halves;
-                let half = if sample.is_in_second_half { second } else { first };
+                let half = if sample.is_in_second_half {
+                    second
+                } else {
+                    first
+                };
                 half.add(sample.in_flight, seconds);
                 if sample.is_early {
                     self.early_successes = self.early_successes.saturating_add(1);

@@ -8,8 +8,8 @@ use std::time::Duration;
 use mainstay::Rng;
 
 use super::rules::{Ours, Rule, Sample};
+use super::support::{rounds, seeds};
 use crate::lab::random::{self, uniform};
-use crate::support::{rounds, seeds};
 
 /// The number of calls of a mix at its usual rate.
 const CALLS: f64 = 12_000.0;
@@ -107,7 +107,9 @@ impl Mix {
             Spread::None => 1.0,
             Spread::Uniform => 0.5 + uniform(rng),
             Spread::Exponential => exponential,
-            Spread::LogNormal => ((2.0 * exponential).sqrt() * (TAU * uniform(rng)).cos() - 0.5).exp(),
+            Spread::LogNormal => {
+                ((2.0 * exponential).sqrt() * (TAU * uniform(rng)).cos() - 0.5).exp()
+            }
         };
         factor * self.routes[route]
     }
@@ -142,7 +144,10 @@ fn run(mix: &Mix, workers: u32, callers: u32, seconds: f64, rng: &Rng) -> Counts
     let (mut ends, mut queue) = (BinaryHeap::new(), VecDeque::new());
     let mut starts = Vec::new();
     while now < seconds {
-        while ends.peek().is_some_and(|Reverse((end, _))| *end <= time(now)) {
+        while ends
+            .peek()
+            .is_some_and(|Reverse((end, _))| *end <= time(now))
+        {
             let Reverse((ended, number)) = ends.pop().unwrap();
             rule.record(&Sample {
                 number,
@@ -151,7 +156,11 @@ fn run(mix: &Mix, workers: u32, callers: u32, seconds: f64, rng: &Rng) -> Counts
                 in_flight: 0,
                 overload: false,
             });
-            ends.extend(queue.pop_front().map(|(next, takes)| Reverse((ended + takes, next))));
+            ends.extend(
+                queue
+                    .pop_front()
+                    .map(|(next, takes)| Reverse((ended + takes, next))),
+            );
         }
         let [busy, waiting] = [ends.len(), queue.len()].map(|len| u32::try_from(len).unwrap());
         if 2.0 * now > seconds {
@@ -197,14 +206,25 @@ fn spare_capacity_loses_at_most_one_percent_of_any_mix() {
 fn overload(rng: &Rng, load: f64, callers_per_worker: u32, length: f64) -> [f64; 2] {
     let (mut mix, workers) = (Mix::draw(rng), one_of(rng, &[10_u32, 20, 50]));
     let long = mix.phases[0].long.max(0.2);
-    let phase = Phase { long, ..mix.phases[0] };
+    let phase = Phase {
+        long,
+        ..mix.phases[0]
+    };
     let [first, second, third] = mix.routes;
     let mean = first + long * (second + phase.longest * (third - second) - first);
     mix.rate = between(rng, 2.0, 500.0);
-    mix.routes = mix.routes.map(|route| route / mean * f64::from(workers) / mix.rate);
+    mix.routes = mix
+        .routes
+        .map(|route| route / mean * f64::from(workers) / mix.rate);
     mix.burst = mix.burst.min(1);
     let phases = [(2000.0 / mix.rate, 0.5), (f64::MAX, load)];
-    mix.phases = phases.map(|(seconds, load)| Phase { seconds, load, ..phase }).into();
+    mix.phases = phases
+        .map(|(seconds, load)| Phase {
+            seconds,
+            load,
+            ..phase
+        })
+        .into();
     let callers = workers * callers_per_worker;
     let counts = run(&mix, workers, callers, 1000.0 * length / mix.rate, rng);
     [counts.busy, counts.waiting].map(|sum| sum / f64::from(counts.late * workers))
@@ -212,8 +232,8 @@ fn overload(rng: &Rng, load: f64, callers_per_worker: u32, length: f64) -> [f64;
 
 #[test]
 fn capacity_is_found_in_nearly_any_mix() {
-    let mut missed = Vec::new();
-    for seed in seeds(100_000..100_000 + rounds(200)) {
+    let (mut missed, mut seeds) = (Vec::new(), seeds(100_000..100_000 + rounds(200)));
+    for seed in &mut seeds {
         let rng = random::rng(seed, 8);
         let [busy, waiting] = overload(&rng, between(&rng, 1.1, 4.0), 1000, 16.0);
         if busy < 0.9 || waiting > 6.0 {
@@ -221,7 +241,12 @@ fn capacity_is_found_in_nearly_any_mix() {
         }
     }
     println!("of {} mixes, missed: {missed:.2?}", rounds(200));
-    assert!(20 * missed.len() as u64 <= rounds(200));
+    let allowed = if seeds.is_complete() {
+        rounds(200) / 20
+    } else {
+        0
+    };
+    assert!(missed.len() as u64 <= allowed);
 }
 
 /// The queue appears at once and does not grow, so only a test can find it.

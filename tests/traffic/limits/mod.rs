@@ -5,6 +5,9 @@ mod gradient;
 mod mixes;
 mod model;
 mod rules;
+#[expect(unreachable_pub, reason = "other tests export it")]
+#[path = "../../support/random.rs"]
+mod support;
 
 use std::time::Duration;
 
