@@ -184,11 +184,11 @@ impl Gradient {
         } else {
             self.calm.saturating_add(1)
         };
-        if self.calm >= CALM && self.limit < self.max {
-            (self.limit, self.trial, self.excused) = (self.max, None, None);
+        if self.calm == CALM {
+            (self.limit, self.trial, self.is_limiting) = (self.max, None, false);
         }
         if self.limit >= self.max {
-            (self.was_exhausted, self.is_limiting) = (was_full, false);
+            self.was_exhausted = was_full;
         }
         self.was_exhausted |= window.overloads > window.successes;
         for half in &window.halves {
