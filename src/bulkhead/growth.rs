@@ -67,10 +67,10 @@ impl Batch {
 
 impl Growth {
     /// Creates the state before the first call. A queue may begin before the first batch, which
-    /// hides its first rise.
+    /// hides its rises.
     pub(super) fn at_start() -> Self {
         Self {
-            rises: 1,
+            rises: RISES,
             ..Self::default()
         }
     }
