@@ -82,7 +82,7 @@ async fn failing_store_gets_few_releases_a_second() {
         let app = App::new(config(), []);
         app.node.is_down(fault);
         reject(&app, 0..1000).await;
-        sleep(SECOND * 10 - MS).await;
+        sleep(MS * 9_999).await;
         let releases = app.node.operations(Op::Release);
         assert!((most * 5..=most * 10).contains(&releases), "{releases}");
     }
