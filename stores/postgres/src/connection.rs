@@ -1,160 +1,170 @@
-//! Borrowed connections, and the pools that lend them.
+//! A borrowed connection, and its transaction.
 
-use std::ops::{Deref, DerefMut};
+use std::pin::pin;
 use std::time::Duration;
 
-use deadpool_postgres::{ClientWrapper, Object};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-use tokio_postgres::types::Type;
-use tokio_postgres::{Client, SimpleQueryMessage, Statement};
 
-use crate::error::BoxError;
-use crate::session::Session;
-use crate::telemetry;
+use crate::driver::{Link, Parameter, Request, Row};
+use crate::server::Server;
+use crate::{Error, telemetry};
 
 /// How long a connection may take to show that it still works.
 const CHECK: Duration = Duration::from_secs(1);
-
-/// Lends connections. A pool of `deadpool-postgres` does; implement it for other pools.
-///
-/// No connection is held while a handler or a job runs.
-pub trait Pool: Clone + Send + Sync + 'static {
-    /// A borrowed connection. Dropping it returns it to the pool.
-    type Connection: Borrowed;
-    /// The error of a pool that has no connection to lend.
-    type Error: Into<BoxError> + Send;
-
-    /// Borrows a connection.
-    fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
-}
-
-/// A connection that was borrowed from a [`Pool`].
-pub trait Borrowed: Send + Sync + 'static {
-    /// Returns the client.
-    fn client(&self) -> &Client;
-
-    /// Returns the client, for transactions.
-    fn client_mut(&mut self) -> &mut Client;
-
-    /// Prepares a statement, or returns it from a cache of the connection. Only used with
-    /// [`Database::prepared`](crate::Database::prepared). The default implementation has no cache.
-    fn prepare(
-        &self,
-        sql: &str,
-        types: &[Type],
-    ) -> impl Future<Output = Result<Statement, tokio_postgres::Error>> + Send {
-        self.client().prepare_typed(sql, types)
-    }
-
-    /// Closes the connection, so that the pool does not lend it again.
-    fn close(self);
-}
-
-impl Pool for deadpool_postgres::Pool {
-    type Connection = Object;
-    type Error = deadpool_postgres::PoolError;
-
-    async fn get(&self) -> Result<Object, Self::Error> {
-        Self::get(self).await
-    }
-}
-
-impl Borrowed for Object {
-    fn client(&self) -> &Client {
-        self
-    }
-
-    fn client_mut(&mut self) -> &mut Client {
-        ClientWrapper::deref_mut(self)
-    }
-
-    async fn prepare(&self, sql: &str, types: &[Type]) -> Result<Statement, tokio_postgres::Error> {
-        self.prepare_typed_cached(sql, types).await
-    }
-
-    fn close(self) {
-        drop(Self::take(self));
-    }
-}
+/// Commits a transaction.
+const END: &str = "END";
 
 /// A borrowed connection that returns to the pool only if it works.
 ///
-/// After an error, a timeout or a cancelled operation, the server may still be busy or may have
-/// become a standby. The connection is then checked in the background before it returns.
-#[derive(Debug)]
-pub(crate) struct Connection<C: Borrowed> {
+/// The first statement begins a transaction with the settings of the [`Server`]. After an error, a
+/// timeout or a cancelled operation, the server may still be busy or may have become a standby. The
+/// transaction is then rolled back, and the connection is checked in the background.
+pub(crate) struct Connection<'a> {
     /// `None` only while this is dropped.
-    borrowed: Option<C>,
-    is_prepared: bool,
+    link: Option<Box<dyn Link>>,
+    server: &'a Server,
+    /// True from the first statement until the response to the commit.
+    is_open: bool,
 }
 
-impl<C: Borrowed> Connection<C> {
-    pub(crate) const fn new(borrowed: C, is_prepared: bool) -> Self {
+impl<'a> Connection<'a> {
+    pub(crate) fn new(link: Box<dyn Link>, server: &'a Server) -> Self {
         Self {
-            borrowed: Some(borrowed),
-            is_prepared,
+            link: Some(link),
+            server,
+            is_open: false,
         }
     }
 
-    pub(crate) fn session(&self) -> Session<'_, C> {
-        match &self.borrowed {
-            Some(borrowed) if self.is_prepared => Session::Prepared(borrowed),
-            _ => Session::Unnamed(self),
-        }
+    /// Runs a statement, and leaves the transaction open.
+    pub(crate) async fn query(
+        &mut self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Error> {
+        self.send(sql, parameters, None).await
     }
 
-    /// Returns the connection to the pool at once. Call it when all operations have succeeded.
-    pub(crate) fn done(mut self) {
-        drop(self.borrowed.take());
+    /// Runs a statement and commits, in one round trip. The server commits even if this future is
+    /// dropped.
+    pub(crate) async fn query_and_commit(
+        &mut self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Error> {
+        let rows = self.send(sql, parameters, Some(END)).await?;
+        self.is_open = false;
+        Ok(rows)
+    }
+
+    /// Runs statements without parameters, and leaves the transaction open.
+    pub(crate) async fn batch(&mut self, sql: &str) -> Result<(), Error> {
+        if let Some(begin) = self.begin() {
+            self.link().batch(begin).await?;
+        }
+        self.link().batch(sql).await
+    }
+
+    pub(crate) async fn commit(&mut self) -> Result<(), Error> {
+        if self.is_open {
+            self.link().batch(END).await?;
+            self.is_open = false;
+        }
+        Ok(())
+    }
+
+    async fn send(
+        &mut self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+        after: Option<&str>,
+    ) -> Result<Vec<Row>, Error> {
+        let request = Request {
+            before: self.begin(),
+            sql,
+            parameters,
+            is_prepared: self.server.is_prepared,
+            after,
+        };
+        self.link().query(request).await
+    }
+
+    /// Returns the commands that begin the transaction, unless it has begun.
+    fn begin(&mut self) -> Option<&'a str> {
+        let was_open = std::mem::replace(&mut self.is_open, true);
+        (!was_open).then_some(self.server.begin())
+    }
+
+    fn link(&mut self) -> &mut dyn Link {
+        match self.link.as_deref_mut() {
+            Some(link) => link,
+            None => unreachable!("the link is taken only when this is dropped"),
+        }
     }
 }
 
-impl<C: Borrowed> Deref for Connection<C> {
-    type Target = Client;
-
-    fn deref(&self) -> &Client {
-        match &self.borrowed {
-            Some(borrowed) => borrowed.client(),
-            None => unreachable!("the connection is taken only when this is dropped"),
-        }
-    }
-}
-
-impl<C: Borrowed> DerefMut for Connection<C> {
-    fn deref_mut(&mut self) -> &mut Client {
-        match &mut self.borrowed {
-            Some(borrowed) => borrowed.client_mut(),
-            None => unreachable!("the connection is taken only when this is dropped"),
-        }
-    }
-}
-
-impl<C: Borrowed> Drop for Connection<C> {
+impl Drop for Connection<'_> {
     fn drop(&mut self) {
-        let Some(borrowed) = self.borrowed.take() else {
+        let Some(link) = self.link.take().filter(|_| self.is_open) else {
             return;
         };
-        match Handle::try_current() {
-            Ok(runtime) if !borrowed.client().is_closed() => {
-                runtime.spawn(check(borrowed));
-            }
-            _ => borrowed.close(),
+        let is_closed = link.is_closed();
+        let suspect = Suspect(Some(link));
+        if let (Ok(runtime), false) = (Handle::try_current(), is_closed) {
+            runtime.spawn(suspect.check(self.server.clone()));
         }
     }
 }
 
-/// Returns a connection to the pool if it responds and accepts writes. Closes it otherwise.
-async fn check(borrowed: impl Borrowed) {
-    let query = borrowed.client().simple_query("SHOW transaction_read_only");
-    let accepts_writes = match timeout(CHECK, query).await {
-        Ok(Ok(messages)) => messages.iter().any(
-            |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("off")),
-        ),
-        _ => false,
-    };
-    if !accepts_writes {
-        telemetry::closed();
-        borrowed.close();
+/// A connection that may be in a transaction. Dropping it closes it.
+struct Suspect(Option<Box<dyn Link>>);
+
+impl Suspect {
+    /// Returns the connection to the pool if it responds and accepts writes.
+    ///
+    /// The connection keeps its place in the pool until the server has ended the statement. If it
+    /// were closed sooner, the statement would continue, and the pool would open one more.
+    async fn check(mut self, server: Server) {
+        let Some(link) = self.0.as_deref_mut() else {
+            return;
+        };
+        let works = {
+            let mut works = pin!(accepts_writes(link));
+            let mut response = timeout(CHECK, &mut works).await;
+            if response.is_err() {
+                server.suspect_stall();
+                response = timeout(server.limit(), works).await;
+            }
+            response.inspect_err(|_| server.suspect_stall())
+        };
+        if works == Ok(true) {
+            drop(self.0.take());
+        } else {
+            telemetry::closed();
+        }
     }
+}
+
+impl Drop for Suspect {
+    fn drop(&mut self) {
+        if let Some(link) = self.0.take() {
+            link.close();
+        }
+    }
+}
+
+async fn accepts_writes(link: &mut dyn Link) -> bool {
+    // `sqlx` first returns the error of the statement that was given up.
+    if link.batch("ROLLBACK").await.is_err() && link.batch("ROLLBACK").await.is_err() {
+        return false;
+    }
+    let request = Request {
+        before: Some("BEGIN"),
+        sql: "SELECT 1 WHERE current_setting('transaction_read_only') = 'off'",
+        parameters: &[],
+        is_prepared: false,
+        after: Some(END),
+    };
+    link.query(request).await.is_ok_and(|rows| !rows.is_empty())
 }

@@ -1,35 +1,39 @@
 //! The database that all stores of this crate share.
 
 use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
-
-use crate::connection::Connection;
-use crate::{Error, Pool, Tables, migrations, telemetry};
-
-/// How long migrations may take, with the time that other replicas need for theirs.
-const MIGRATION: Duration = Duration::from_secs(300);
-/// How long a pool may try to open a connection after its caller has left.
-const CONNECTING: Duration = Duration::from_secs(10);
+use crate::driver::{Reserve, Source};
+use crate::server::{Server, Stall};
+use crate::{Driver, Error, Tables, migrations};
 
 /// A database: a pool of connections and the names of the tables.
 #[derive(Clone)]
 pub struct Database<P = deadpool_postgres::Pool> {
-    pool: P,
-    tables: Tables,
+    source: Arc<dyn Source>,
+    pub(crate) tables: Tables,
+    /// The connection that all leases of this value and of its clones share.
+    reserve: Arc<Reserve>,
+    stall: Stall,
     time_limit: Duration,
     is_prepared: bool,
+    pool: PhantomData<P>,
 }
 
-impl<P: Pool> Database<P> {
+impl<P: Driver> Database<P> {
     /// Uses the database of `pool`, with the tables in the schema `mainstay`.
     pub fn new(pool: P) -> Self {
+        let source = pool.erase().0;
         Self {
-            pool,
-            tables: Tables::default(),
+            reserve: Arc::new(Reserve::new(Arc::clone(&source))),
+            source,
+            stall: Stall::default(),
             time_limit: Duration::from_secs(5),
             is_prepared: false,
+            tables: Tables::default(),
+            pool: PhantomData,
         }
     }
 
@@ -50,8 +54,8 @@ impl<P: Pool> Database<P> {
         self
     }
 
-    /// Prepares the statements for idempotency keys once for each connection. This saves the server
-    /// half of its work on them. Default: off, because it fails behind poolers that do not know
+    /// Prepares the statements for idempotency keys once for each connection, so that the server
+    /// need not plan them again. Default: off, because it fails behind poolers that do not know
     /// prepared statements, such as `PgBouncer` before 1.21.
     #[must_use]
     pub const fn prepared(mut self) -> Self {
@@ -59,64 +63,33 @@ impl<P: Pool> Database<P> {
         self
     }
 
-    /// Creates the tables, and brings older ones up to date. Data is kept.
+    /// Creates the tables and functions, and brings older ones up to date. Data is kept.
     ///
     /// Call it whenever the program starts. Replicas may call it at the same time, and programs of
-    /// earlier versions continue to work.
+    /// earlier versions continue to work. It needs no right to create anything if an administrator
+    /// has applied [`Tables::script`]. It logs a warning if the role may not use a table.
     ///
     /// # Errors
-    /// Returns an error if the database cannot be reached, or if a table is missing and the user of
-    /// the connection must not create it. All migrations or none are applied.
+    /// Returns an error if the database cannot be reached, or if something is missing and the role
+    /// must not create it. All migrations or none are applied.
     pub async fn migrate(&self) -> Result<(), Error> {
-        let migration = async {
-            let mut connection = self.connect().await?;
-            migrations::apply(&mut connection, &self.tables).await?;
-            connection.done();
-            Ok(())
-        };
-        within(MIGRATION, migration).await
+        migrations::apply(&self.server(), &self.tables).await
     }
 
-    /// Returns the names of the tables.
-    pub(crate) const fn names(&self) -> &Tables {
-        &self.tables
+    pub(crate) fn server(&self) -> Server {
+        let source = Arc::clone(&self.source);
+        Server::new(source, Arc::clone(&self.stall), self.time_limit)
     }
 
-    /// Returns `sql` with the names of this database's tables. See [`Tables::sql`].
-    pub(crate) fn sql(&self, sql: &str) -> String {
-        self.tables.sql(sql)
+    pub(crate) fn server_for_keys(&self) -> Server {
+        let mut server = self.server();
+        server.is_prepared = self.is_prepared;
+        server
     }
 
-    /// Runs an operation within the time limit, and records its duration or its error.
-    pub(crate) async fn timed<T>(
-        &self,
-        operation: &'static str,
-        run: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let started = Instant::now();
-        let result = within(self.time_limit, run).await;
-        telemetry::ended(operation, started.elapsed(), &result);
-        result
-    }
-
-    /// Borrows a connection. Call [`Connection::done`] after the last operation if all succeeded.
-    pub(crate) async fn connect(&self) -> Result<Connection<P::Connection>, Error> {
-        match self.pool.get().await {
-            Ok(borrowed) => Ok(Connection::new(borrowed, self.is_prepared)),
-            Err(error) => Err(Error::Pool(error.into())),
-        }
-    }
-
-    /// Does the same in a task. If this future is dropped while the pool opens a connection, the
-    /// next attempt finds that connection. Otherwise, a slow server would never be reached within
-    /// the short limits of a lease.
-    pub(crate) async fn connect_in_background(&self) -> Result<Connection<P::Connection>, Error> {
-        let database = self.clone();
-        let connecting = async move { within(CONNECTING, database.connect()).await };
-        match tokio::spawn(connecting).await {
-            Ok(connected) => connected,
-            Err(ended) => Err(Error::Pool(ended.into())),
-        }
+    pub(crate) fn server_for_leases(&self, limit: Duration) -> Server {
+        let source = Arc::clone(&self.reserve);
+        Server::new(source, Arc::clone(&self.stall), limit)
     }
 }
 
@@ -126,13 +99,4 @@ impl<P> fmt::Debug for Database<P> {
         let mut debug = f.debug_struct("Database");
         debug.field("tables", &self.tables).finish_non_exhaustive()
     }
-}
-
-/// Ends an operation after `limit`.
-pub(crate) async fn within<T>(
-    limit: Duration,
-    operation: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    let ended = timeout(limit, operation).await;
-    ended.unwrap_or(Err(Error::TimedOut(limit)))
 }

@@ -2,7 +2,10 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::iter;
 use std::time::Duration;
+
+use tokio_postgres::error::SqlState;
 
 pub(crate) type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -15,14 +18,24 @@ pub enum Error {
     Pool(BoxError),
     /// The server reported an error, or the connection broke.
     Postgres(tokio_postgres::Error),
+    /// The same, with a pool or a transaction of `sqlx`.
+    #[cfg(feature = "sqlx")]
+    Sqlx(sqlx::Error),
     /// The operation did not end within this time.
     TimedOut(Duration),
     /// Other operations kept changing the same row. Try again.
     Contended,
     /// Another execution has taken the idempotency key over. Roll the transaction back.
     Superseded,
-    /// A newer term has begun. Roll the transaction back.
+    /// The term has ended. Roll the transaction back.
     Stale,
+    /// An earlier transaction of this execution has committed. Roll this one back, and respond with
+    /// the [`stored`](crate::PostgresStore::stored) result.
+    AlreadyFinished,
+    /// Earlier commits wait for a synchronous standby, so the operation was not sent.
+    Stalled,
+    /// A table or a function is missing, and the role must not create it.
+    NotMigrated(Box<Self>),
 }
 
 impl Error {
@@ -31,11 +44,40 @@ impl Error {
         match self {
             Self::Pool(_) => "pool",
             Self::Postgres(_) => "postgres",
+            #[cfg(feature = "sqlx")]
+            Self::Sqlx(_) => "postgres",
             Self::TimedOut(_) => "timed_out",
             Self::Contended => "contended",
             Self::Superseded => "superseded",
             Self::Stale => "stale",
+            Self::AlreadyFinished => "already_finished",
+            Self::Stalled => "stalled",
+            Self::NotMigrated(_) => "not_migrated",
         }
+    }
+
+    /// Returns true if the server reported this error.
+    pub(crate) fn is(&self, state: &SqlState) -> bool {
+        match self {
+            Self::Postgres(error) => error.code() == Some(state),
+            #[cfg(feature = "sqlx")]
+            Self::Sqlx(sqlx::Error::Database(error)) => {
+                error.code().is_some_and(|code| code == state.code())
+            }
+            _ => false,
+        }
+    }
+
+    /// Replaces an error that a function of this crate raised by its variant.
+    pub(crate) fn raised(self) -> Self {
+        let variants = [
+            ("MS001", Self::AlreadyFinished),
+            ("MS002", Self::Superseded),
+            ("MS003", Self::Stale),
+        ];
+        let mut variants = variants.into_iter();
+        let found = variants.find(|(code, _)| self.is(&SqlState::from_code(code)));
+        found.map_or(self, |(_, variant)| variant)
     }
 }
 
@@ -44,10 +86,19 @@ impl fmt::Display for Error {
         match self {
             Self::Pool(_) => f.write_str("the pool returned no connection to PostgreSQL"),
             Self::Postgres(_) => f.write_str("the operation on PostgreSQL failed"),
+            #[cfg(feature = "sqlx")]
+            Self::Sqlx(_) => f.write_str("the operation on PostgreSQL failed"),
             Self::TimedOut(limit) => write!(f, "PostgreSQL did not respond within {limit:?}"),
             Self::Contended => f.write_str("other operations kept changing the row; try again"),
             Self::Superseded => f.write_str("another execution has taken over; roll back"),
-            Self::Stale => f.write_str("a newer term has begun; roll back"),
+            Self::Stale => f.write_str("the term has ended; roll back"),
+            Self::AlreadyFinished => f.write_str(
+                "an earlier transaction has committed; roll back and respond with its result",
+            ),
+            Self::Stalled => f.write_str("commits wait for a synchronous standby"),
+            Self::NotMigrated(_) => f.write_str(
+                "the role cannot bring the tables up to date; let their owner run `Tables::script`",
+            ),
         }
     }
 }
@@ -57,7 +108,15 @@ impl StdError for Error {
         match self {
             Self::Pool(source) => Some(&**source),
             Self::Postgres(source) => Some(source),
-            Self::TimedOut(_) | Self::Contended | Self::Superseded | Self::Stale => None,
+            #[cfg(feature = "sqlx")]
+            Self::Sqlx(source) => Some(source),
+            Self::NotMigrated(source) => Some(source),
+            Self::TimedOut(_)
+            | Self::Contended
+            | Self::Superseded
+            | Self::Stale
+            | Self::AlreadyFinished
+            | Self::Stalled => None,
         }
     }
 }
@@ -66,4 +125,19 @@ impl From<tokio_postgres::Error> for Error {
     fn from(source: tokio_postgres::Error) -> Self {
         Self::Postgres(source)
     }
+}
+
+#[cfg(feature = "sqlx")]
+impl From<sqlx::Error> for Error {
+    fn from(source: sqlx::Error) -> Self {
+        Self::Sqlx(source)
+    }
+}
+
+/// Returns the text of an error and of its causes, in a form that PostgreSQL accepts.
+pub(crate) fn text(error: &(dyn StdError + 'static)) -> String {
+    let causes = iter::successors(Some(error), |error| (*error).source());
+    let texts: Vec<_> = causes.map(ToString::to_string).collect();
+    let text = texts.join(": ").replace('\0', "");
+    text.chars().take(1000).collect()
 }

@@ -17,19 +17,22 @@
     )
 )]
 
+mod call;
 mod connection;
 mod database;
+mod driver;
 mod error;
 mod idempotency;
 mod lease;
 mod migrations;
 pub mod outbox;
-mod session;
+mod server;
 mod tables;
 mod telemetry;
 
-pub use connection::{Borrowed, Pool};
+pub use call::Call;
 pub use database::Database;
+pub use driver::{Borrowed, Driver, Pool};
 pub use error::Error;
 pub use idempotency::PostgresStore;
 pub use lease::{Fence, PostgresLease};

@@ -1,88 +1,169 @@
-//! Creates the tables and brings them up to date.
+//! Creates the tables and functions, and brings them up to date.
 
-use tokio_postgres::types::Type;
-use tokio_postgres::{Client, IsolationLevel};
+use std::time::Duration;
 
-use crate::{Error, Tables, outbox};
+use tokio_postgres::error::SqlState;
+
+use crate::server::{Server, within};
+use crate::{Error, Tables};
+
+/// How long migrations may take, with the time that other replicas need for theirs.
+const LIMIT: Duration = Duration::from_secs(300);
+/// The longest pause after a wait for a lock. Other statements queue behind such a wait.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file of SQL that is run once. A published file never changes; a change of a table is a new
 /// file, and must leave the statements of all earlier versions working.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Migration {
+struct Migration {
     /// The part of the crate that owns the tables.
-    pub(crate) part: &'static str,
+    part: &'static str,
     /// The number of the file within its part, from 1.
-    pub(crate) version: i32,
-    /// Statements without parameters. Names of tables begin with `mainstay.`.
-    pub(crate) sql: &'static str,
+    version: u32,
+    /// Statements without parameters. Names of tables and functions begin with `mainstay.`.
+    sql: &'static str,
+    /// The last thing that the file creates. It shows that the file was applied, also by hand.
+    last: Object,
 }
 
-const MIGRATIONS: [&[Migration]; 3] = [
-    &[Migration {
+enum Object {
+    Table(&'static str),
+    /// The name, and the types of the arguments.
+    Function(&'static str, &'static str),
+}
+
+const MIGRATIONS: [Migration; 6] = [
+    Migration {
         part: "idempotency",
         version: 1,
         sql: include_str!("../sql/idempotency/1.sql"),
-    }],
-    &[Migration {
+        last: Object::Table("idempotency"),
+    },
+    Migration {
         part: "leases",
         version: 1,
         sql: include_str!("../sql/leases/1.sql"),
-    }],
-    outbox::MIGRATIONS,
+        last: Object::Table("leases"),
+    },
+    Migration {
+        part: "outbox",
+        version: 1,
+        sql: include_str!("../sql/outbox/1.sql"),
+        last: Object::Table("outbox_arrivals"),
+    },
+    Migration {
+        part: "leases",
+        version: 2,
+        sql: include_str!("../sql/leases/2.sql"),
+        last: Object::Function("fence", "(text, bigint, bigint)"),
+    },
+    Migration {
+        part: "outbox",
+        version: 2,
+        sql: include_str!("../sql/outbox/2.sql"),
+        last: Object::Function("stage", "(text, text, text, bytea, text[], bytea[])"),
+    },
+    // Last, because its triggers block writes to the keys until the commit.
+    Migration {
+        part: "idempotency",
+        version: 2,
+        sql: include_str!("../sql/idempotency/2.sql"),
+        last: Object::Function(
+            "finish",
+            "(bytea, bytea, bytea, bytea, text, bigint, bigint)",
+        ),
+    },
 ];
 
+/// The record of the applied files. The first release applies every file that is not in it.
 const VERSIONS: &str = "CREATE TABLE mainstay.migrations (
     part text NOT NULL,
     version integer NOT NULL,
     applied_at timestamptz NOT NULL DEFAULT clock_timestamp(),
     PRIMARY KEY (part, version)
-)";
+);
+";
 
-/// Applies the missing migrations in one transaction.
-///
-/// Only things that are missing are created: a user without the right to create them can check that
-/// all is there. The lock belongs to the transaction, so that it works behind a pooler.
-pub(crate) async fn apply(client: &mut Client, tables: &Tables) -> Result<(), Error> {
-    let begin = client.build_transaction();
-    // Each statement must see the changes that the last owner of the lock has committed.
-    let transaction = begin.isolation_level(IsolationLevel::ReadCommitted);
-    let transaction = transaction.read_only(false).start().await?;
-    // One lock for all schemas and prefixes, because two sets of tables may share a schema.
-    let lock = "SELECT pg_advisory_xact_lock(hashtextextended('mainstay migrations', 0))";
-    transaction.batch_execute(lock).await?;
+/// The tables that the stores read and write.
+const TABLES: [&str; 9] = [
+    "idempotency",
+    "idempotency_renewals",
+    "leases",
+    "outbox_messages",
+    "outbox_queues",
+    "outbox_arrivals",
+    "named_outbox_messages",
+    "named_outbox_queues",
+    "named_outbox_arrivals",
+];
 
-    let found = "SELECT to_regnamespace($1) IS NOT NULL";
-    let schema = tables.schema();
-    let found = transaction
-        .query_typed_one(found, &[(&schema, Type::TEXT)])
-        .await?;
-    if !found.try_get(0)? {
-        let create = format!("CREATE SCHEMA {schema}");
-        transaction.batch_execute(&create).await?;
-    }
-    let found = "SELECT to_regclass($1) IS NOT NULL";
-    let versions = tables.sql("mainstay.migrations");
-    let found = transaction
-        .query_typed_one(found, &[(&versions, Type::TEXT)])
-        .await?;
-    if !found.try_get(0)? {
-        transaction.batch_execute(&tables.sql(VERSIONS)).await?;
-    }
-    for migration in MIGRATIONS.into_iter().flatten() {
-        let named = [
-            (&migration.part as _, Type::TEXT),
-            (&migration.version as _, Type::INT4),
-        ];
-        let found = tables.sql("SELECT FROM mainstay.migrations WHERE part = $1 AND version = $2");
-        let found = transaction.query_typed_opt(&found, &named);
-        if found.await?.is_none() {
-            transaction
-                .batch_execute(&tables.sql(migration.sql))
-                .await?;
-            let add = tables.sql("INSERT INTO mainstay.migrations VALUES ($1, $2)");
-            transaction.execute_typed(&add, &named).await?;
+/// Applies the missing migrations in one transaction, and checks the rights of the role.
+pub(crate) async fn apply(server: &Server, tables: &Tables) -> Result<(), Error> {
+    let server = server.with(LIMIT, "SET TRANSACTION READ WRITE");
+    let (script, rights) = (&script(tables), &missing_rights(tables));
+    let applied = server.retry(PAUSE, |mut connection| async move {
+        connection.batch(script).await?;
+        connection.query_and_commit(rights, &[]).await
+    });
+    let missing = match within(LIMIT, applied).await {
+        Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            return Err(Error::NotMigrated(Box::new(error)));
         }
+        applied => applied?,
+    };
+    // Not an error, because a service may use only some of the tables.
+    for row in missing {
+        let missing: &str = row.get("missing")?;
+        tracing::warn!(
+            target: "mainstay", layer = "postgres", missing,
+            "the role lacks rights; operations on these tables will fail"
+        );
     }
-    transaction.commit().await?;
     Ok(())
+}
+
+/// Returns a block that creates all missing things. A role without the right to create them can run
+/// it if all is there.
+pub(crate) fn script(tables: &Tables) -> String {
+    let unless = |found: String, sql: &str| format!("IF {found} IS NULL THEN\n{sql}END IF;\n\n");
+    let found = |object: &Object| match object {
+        Object::Table(name) => format!("to_regclass({})", tables.literal(name, "")),
+        Object::Function(name, types) => {
+            format!("to_regprocedure({})", tables.literal(name, types))
+        }
+    };
+    let name = tables.schema_literal();
+    let schema = unless(
+        format!("(SELECT oid FROM pg_namespace WHERE nspname = {name})"),
+        &format!("CREATE SCHEMA {};\n", tables.schema()),
+    );
+    let files = MIGRATIONS.map(|file| unless(found(&file.last), &tables.sql(file.sql)));
+    let files = files.concat();
+    let versions = unless(found(&Object::Table("migrations")), &tables.sql(VERSIONS));
+    let applied = MIGRATIONS.map(|file| format!("('{}', {})", file.part, file.version));
+    let record = tables.sql(&format!(
+        "INSERT INTO mainstay.migrations VALUES\n    {}\n    ON CONFLICT DO NOTHING;",
+        applied.join(",\n    ")
+    ));
+    // One lock for all schemas and prefixes, because two sets of tables may share a schema. It
+    // belongs to the transaction, so that it works behind a pooler. It is taken in a statement of
+    // its own, so that the block sees the tables that the last owner of the lock has created.
+    format!(
+        "SELECT pg_advisory_xact_lock(hashtextextended('mainstay migrations', 0));\n\
+         DO $migration$ BEGIN\n\n{schema}{files}\
+         BEGIN\n{versions}{record}\n\
+         EXCEPTION WHEN insufficient_privilege THEN\n    \
+         -- All files were applied by hand, and this role must not record that.\nEND;\n\n\
+         END $migration$;\n"
+    )
+}
+
+/// Returns a statement that lists the missing rights in one row, or returns no row.
+fn missing_rights(tables: &Tables) -> String {
+    let names = TABLES.map(|name| tables.literal(name, "")).join(", ");
+    format!(
+        "SELECT string_agg(privilege || ' on ' || name, ', ') AS missing
+         FROM unnest(ARRAY[{names}]) name,
+             unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) privilege
+         WHERE NOT has_table_privilege(name, privilege) HAVING count(*) > 0"
+    )
 }

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use mainstay::ConfigError;
 
+use crate::migrations;
+
 /// How SQL in this crate begins the name of a table.
 const SCHEMA: &str = "mainstay.";
 /// PostgreSQL cuts longer names off.
@@ -14,7 +16,8 @@ const LONGEST_PREFIX: usize = 32;
 /// The schema of this crate's tables, and a prefix of their names.
 ///
 /// The default is the schema `mainstay` and no prefix. Services that share a database may share the
-/// tables too: keys and leases have a name of their own.
+/// tables too, if their layers, leases and [outboxes](crate::outbox::Outbox::named) have different
+/// names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tables {
     schema: String,
@@ -51,9 +54,28 @@ impl Tables {
         Ok(Self { schema, prefix })
     }
 
+    /// Returns the SQL that [`Database::migrate`](crate::Database::migrate) runs, for an
+    /// administrator or a tool for migrations. It creates only the things that are missing, so it
+    /// fits an empty database and the tables of every release. Run it in one transaction.
+    pub fn script(&self) -> String {
+        migrations::script(self)
+    }
+
     /// Returns the quoted name of the schema.
     pub(crate) fn schema(&self) -> String {
-        quoted(&self.schema)
+        identifier(&self.schema)
+    }
+
+    /// Returns the name of the schema as a string of SQL.
+    pub(crate) fn schema_literal(&self) -> String {
+        literal(&self.schema)
+    }
+
+    /// Returns the full name of a table or a function as a string of SQL, for `to_regclass` and
+    /// `to_regprocedure`. `arguments` is empty for a table.
+    pub(crate) fn literal(&self, name: &str, arguments: &str) -> String {
+        let name = quoted(&format!("{}{name}", self.prefix));
+        literal(&format!("{}.{name}{arguments}", quoted(&self.schema)))
     }
 
     /// Returns `sql` with the names of these tables: `mainstay.leases` becomes
@@ -64,7 +86,7 @@ impl Tables {
         for part in parts {
             let end = part.find(|c: char| !c.is_ascii_lowercase() && c != '_');
             let (table, rest) = part.split_at(end.unwrap_or(part.len()));
-            let table = quoted(&format!("{}{table}", self.prefix));
+            let table = identifier(&format!("{}{table}", self.prefix));
             // Writing to a string does not fail.
             write!(filled, "{}.{table}{rest}", self.schema()).ok();
         }
@@ -74,6 +96,22 @@ impl Tables {
 
 fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Quotes a name. A dollar sign is escaped, because it could end the body of a function.
+fn identifier(name: &str) -> String {
+    if name.contains('$') {
+        let escaped = name.replace('\\', r"\\").replace('$', r"\0024");
+        format!("U&{}", quoted(&escaped))
+    } else {
+        quoted(name)
+    }
+}
+
+/// Quotes a text, with the same care.
+fn literal(text: &str) -> String {
+    let escaped = text.replace('\\', r"\\").replace('$', r"\044");
+    format!("E'{}'", escaped.replace('\'', "''"))
 }
 
 #[cfg(test)]

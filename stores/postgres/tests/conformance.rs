@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use mainstay::coordination::{Timing, TimingConfig, conformance as leases};
 use mainstay::idempotency::conformance as keys;
-use mainstay_postgres::{Database, PostgresLease, PostgresStore};
+use mainstay_postgres::{Database, PostgresLease, PostgresStore, Tables};
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use support::{Pooler, Postgres, pool};
 
 const UNIT: Duration = Duration::from_millis(100);
@@ -22,7 +23,31 @@ async fn both_meet_the_contract_behind_a_pooler() {
     };
     let database = Database::new(pool(pooler.server.address(), 64));
     database.migrate().await.unwrap();
-    check(database).await;
+    // At the same time, because the cases mostly wait.
+    tokio::join!(check(database), Box::pin(check_sqlx(&postgres)));
+}
+
+async fn check_sqlx(postgres: &Postgres) {
+    let pooler = Pooler::start(postgres).await.unwrap();
+    let url = format!("postgres://postgres@{}/postgres", pooler.server.address());
+    // PgBouncer rejects this parameter unless its settings ignore it.
+    let options = url.parse::<PgConnectOptions>().unwrap();
+    let options = options.extra_float_digits(None);
+    let pool = PgPoolOptions::new().max_connections(32);
+    let database = Database::new(pool.connect_lazy_with(options));
+    let database = database.tables(Tables::new("sqlx", "").unwrap());
+    database.migrate().await.unwrap();
+    let timing = Timing::new(TimingConfig::default().ttl(Duration::from_secs(2))).unwrap();
+    let open = |name: &str, node| {
+        let lease = PostgresLease::new(&database, name).unwrap();
+        lease.timing(timing).node(node)
+    };
+    leases::check(open).await.unwrap();
+    // The round trips of `sqlx` need a longer unit, and the suite then takes over a minute.
+    if std::env::var_os("MAINSTAY_THOROUGH").is_some() {
+        let store = PostgresStore::new(&database);
+        keys::check(store, 3 * UNIT).await.unwrap();
+    }
 }
 
 /// Users may make their transactions serializable by default. Statements then fail more often.

@@ -6,8 +6,8 @@ use mainstay::Rng;
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
-use crate::telemetry;
-use crate::{Error, Pool};
+use crate::error::text;
+use crate::{Driver, Error, telemetry};
 
 use super::PostgresStore;
 
@@ -16,7 +16,7 @@ const BATCH: u32 = 1_000;
 /// The shortest pause between two rounds.
 const SHORTEST: Duration = Duration::from_millis(10);
 
-impl<P: Pool> PostgresStore<P> {
+impl<P: Driver> PostgresStore<P> {
     /// Removes up to 1000 expired keys, the oldest first, and returns their number. If it returns
     /// fewer than 1000, none was left.
     ///
@@ -26,15 +26,10 @@ impl<P: Pool> PostgresStore<P> {
     /// # Errors
     /// Returns an error if the database does not respond.
     pub async fn remove_expired(&self) -> Result<u64, Error> {
-        let remove = async {
-            let connection = self.database.connect().await?;
-            let batch = [(&i64::from(BATCH) as _, Type::INT8)];
-            let removed = connection.execute_typed(&self.statements.clean, &batch);
-            let removed = removed.await?;
-            connection.done();
-            Ok(removed)
-        };
-        let removed = self.database.timed("remove_expired", remove).await?;
+        let batch = [(&i64::from(BATCH) as _, Type::INT8)];
+        let clean = &self.statements.clean;
+        let removed = self.server.query("remove_expired", clean, &batch).await?;
+        let removed = removed.len().try_into().unwrap_or(u64::MAX);
         telemetry::removed(removed);
         Ok(removed)
     }
@@ -50,8 +45,8 @@ impl<P: Pool> PostgresStore<P> {
     /// # }
     /// ```
     ///
-    /// It uses one connection at a time, and none while it waits. After an error it continues at
-    /// the next interval.
+    /// It uses one connection at a time, and none while it waits. After an error it logs a warning,
+    /// and continues at the next interval.
     pub fn remove_expired_every(
         &self,
         interval: Duration,
@@ -59,14 +54,24 @@ impl<P: Pool> PostgresStore<P> {
         let store = self.clone();
         let rng = Rng::thread();
         async move {
+            let mut has_failed = false;
             loop {
                 // Spread out, because replicas often start together.
                 sleep(rng.duration(SHORTEST..=interval.saturating_mul(2))).await;
-                while let Ok(removed) = store.remove_expired().await {
-                    if removed < u64::from(BATCH) {
-                        break;
-                    }
+                let mut removed = store.remove_expired().await;
+                while removed
+                    .as_ref()
+                    .is_ok_and(|count| *count == u64::from(BATCH))
+                {
+                    removed = store.remove_expired().await;
                 }
+                if let (Err(error), false) = (&removed, has_failed) {
+                    tracing::warn!(
+                        target: "mainstay", layer = "postgres", error = text(error),
+                        "cannot remove expired keys"
+                    );
+                }
+                has_failed = removed.is_err();
             }
         }
     }

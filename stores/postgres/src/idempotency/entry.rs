@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Stored, Tombstone};
-use tokio_postgres::Row;
+
+use crate::Error;
+use crate::driver::Row;
 
 /// A key that has not expired.
 #[derive(Debug)]
@@ -32,17 +34,17 @@ pub(super) enum Next {
 }
 
 impl Entry {
-    pub(super) fn read(row: &Row) -> Result<Self, tokio_postgres::Error> {
-        let attempt: i64 = row.try_get(2)?;
-        let lease_left: Option<f64> = row.try_get(3)?;
+    pub(super) fn read(row: &Row) -> Result<Self, Error> {
+        let attempt: i64 = row.get("attempt")?;
+        let lease_left: Option<f64> = row.get("left")?;
         let state = match lease_left {
             Some(left) if left > 0.0 => State::InFlight {
                 lease_left: Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX),
             },
             Some(_) => State::Lapsed,
             None => {
-                let record: Option<&[u8]> = row.try_get(4)?;
-                let reason: Option<&str> = row.try_get(5)?;
+                let record: Option<&[u8]> = row.get("record")?;
+                let reason: Option<&str> = row.get("tombstone")?;
                 State::Done(match record {
                     Some(record) => Stored::Record(Bytes::copy_from_slice(record)),
                     None => Stored::Tombstone(Tombstone::of_label(reason.unwrap_or_default())),
@@ -50,8 +52,8 @@ impl Entry {
             }
         };
         Ok(Self {
-            fingerprint: row.try_get(0)?,
-            owner: row.try_get(1)?,
+            fingerprint: row.get("fingerprint")?,
+            owner: row.get("owner")?,
             attempt: attempt.unsigned_abs(),
             state,
         })
@@ -91,12 +93,21 @@ impl Entry {
     }
 
     /// Returns the response to a renewal or a release that changed no row. `finished` is the
-    /// response for the owner of a finished key.
-    pub(super) fn unchanged(&self, claim: &Claim, finished: Fenced) -> Fenced {
+    /// response for the owner of a finished key. `None`: try again.
+    pub(super) fn unchanged(&self, claim: &Claim, finished: Fenced) -> Option<Fenced> {
         match self.state {
-            _ if self.owner.is_none() => Fenced::Gone,
-            State::Done(_) if self.is_owned_by(claim) => finished,
-            _ => Fenced::Superseded,
+            _ if self.owner.is_none() => Some(Fenced::Gone),
+            State::Done(_) if self.is_owned_by(claim) => Some(finished),
+            _ if self.is_owned_by(claim) => None,
+            _ => Some(Fenced::Superseded),
+        }
+    }
+
+    /// Returns the result, if the key is finished and belongs to the request of `claim`.
+    pub(super) fn stored(self, claim: &Claim) -> Option<Stored> {
+        match self.state {
+            State::Done(stored) if self.fingerprint == claim.fingerprint.as_bytes() => Some(stored),
+            _ => None,
         }
     }
 }

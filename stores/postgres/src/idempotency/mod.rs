@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod entry;
+mod finish;
 mod statements;
 mod store;
 

@@ -6,6 +6,10 @@
 //!   of an `INSERT` are computed before it waits, so no lease of a known row comes from them.
 //! - A row is claimed and read by two statements, because a single one would not see a row that was
 //!   inserted after it began.
+//! - A renewal has a row of its own, and the later of both times counts. A trigger keeps statements
+//!   from taking a key away if they have missed a renewal; they then change no row.
+//! - A claim locks its owner until its commit is visible, and a release waits for that lock. A
+//!   `DELETE` alone neither sees nor waits for an insert that waits for a standby.
 
 use crate::Tables;
 
@@ -18,6 +22,7 @@ pub(super) struct Statements {
     pub(super) renew: String,
     pub(super) finish: String,
     pub(super) finish_missing: String,
+    pub(super) finish_in: String,
     pub(super) release: String,
     pub(super) purge: String,
     pub(super) clean: String,
@@ -32,6 +37,7 @@ impl Statements {
             renew: tables.sql(RENEW),
             finish: tables.sql(FINISH),
             finish_missing: tables.sql(FINISH_MISSING),
+            finish_in: tables.sql("mainstay.finish"),
             release: tables.sql(RELEASE),
             purge: tables.sql(PURGE),
             clean: tables.sql(CLEAN),
@@ -46,16 +52,17 @@ INSERT INTO mainstay.idempotency (key, fingerprint, owner, attempt, lease_until,
 SELECT $1, $2, $3, 1,
     clock_timestamp() + $4 * interval '1 microsecond',
     clock_timestamp() + greatest($4, $5) * interval '1 microsecond'
+FROM pg_advisory_xact_lock_shared($6)
 WHERE NOT EXISTS (SELECT FROM mainstay.idempotency WHERE key = $1)
-ON CONFLICT (key) DO NOTHING";
+ON CONFLICT (key) DO NOTHING RETURNING 1";
 
 /// Reads a key that has not expired.
 const FIND: &str = "
-SELECT fingerprint, owner, attempt,
-    extract(epoch FROM lease_until - clock_timestamp())::float8,
-    record, tombstone
-FROM mainstay.idempotency
-WHERE key = $1 AND expires_at > clock_timestamp()";
+SELECT fingerprint, k.owner, attempt, record, tombstone,
+    extract(epoch FROM greatest(k.lease_until, r.lease_until) - clock_timestamp())::float8 AS left
+FROM mainstay.idempotency k LEFT JOIN mainstay.idempotency_renewals r
+    ON r.key = $1 AND r.owner = k.owner AND k.lease_until IS NOT NULL
+WHERE k.key = $1 AND greatest(k.expires_at, r.expires_at) > clock_timestamp()";
 
 /// Claims a known key that has expired, that has the same owner, or whose lease has lapsed.
 const TAKE: &str = "
@@ -68,21 +75,31 @@ UPDATE mainstay.idempotency SET
     fingerprint = $2, owner = $3, record = NULL, tombstone = NULL,
     lease_until = clock_timestamp() + $4 * interval '1 microsecond',
     expires_at = clock_timestamp() + greatest($4, $5) * interval '1 microsecond'
+FROM pg_advisory_xact_lock_shared($6)
 WHERE key = $1 AND (expires_at <= clock_timestamp() OR fingerprint = $2
-    AND (owner = $3 AND lease_until IS NOT NULL OR $6 AND lease_until <= clock_timestamp()))
+    AND (owner = $3 AND lease_until IS NOT NULL OR $7 AND lease_until <= clock_timestamp()))
 RETURNING attempt";
 
+/// The lock makes a takeover wait until its trigger can see the renewal.
 const RENEW: &str = "
-UPDATE mainstay.idempotency SET
-    lease_until = clock_timestamp() + $3 * interval '1 microsecond',
-    expires_at = clock_timestamp() + greatest($3, $4) * interval '1 microsecond'
-WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL AND expires_at > clock_timestamp()";
+INSERT INTO mainstay.idempotency_renewals
+SELECT $1, $2, clock_timestamp() + $3 * interval '1 microsecond',
+    clock_timestamp() + greatest($3, $4) * interval '1 microsecond'
+FROM (
+    SELECT FROM mainstay.idempotency WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL
+        AND clock_timestamp() < greatest(expires_at, (
+            SELECT expires_at FROM mainstay.idempotency_renewals WHERE key = $1 AND owner = $2))
+    FOR SHARE
+) held
+ON CONFLICT (key) DO UPDATE SET
+    owner = $2, lease_until = excluded.lease_until, expires_at = excluded.expires_at
+RETURNING 1";
 
 const FINISH: &str = "
 UPDATE mainstay.idempotency SET
     lease_until = NULL, record = $3, tombstone = $4,
     expires_at = clock_timestamp() + $5 * interval '1 microsecond'
-WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL";
+WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL RETURNING 1";
 
 /// Finishes a key that is missing, has expired or has no owner.
 const FINISH_MISSING: &str = "
@@ -92,31 +109,46 @@ VALUES ($1, $2, $3, $4, clock_timestamp() + $5 * interval '1 microsecond', $6, 1
 ON CONFLICT (key) DO UPDATE SET
     lease_until = NULL, owner = $2, record = $3, tombstone = $4, fingerprint = $6,
     expires_at = clock_timestamp() + $5 * interval '1 microsecond'
-WHERE known.expires_at <= clock_timestamp() OR known.owner IS NULL AND known.fingerprint = $6";
+WHERE known.expires_at <= clock_timestamp() OR known.owner IS NULL AND known.fingerprint = $6
+RETURNING 1";
+
+/// Waits for the unanswered claims of an owner.
+pub(super) const AWAIT_CLAIMS: &str = "SELECT 1 FROM pg_advisory_xact_lock($1)";
 
 /// Frees the key of a first claim. After a takeover, the key stays without an owner, because an
 /// earlier execution may have run.
 const RELEASE: &str = "
-WITH freed AS (
+WITH kept AS (
+    SELECT max(expires_at) AS until FROM mainstay.idempotency_renewals WHERE key = $1 AND owner = $2
+), freed AS (
     DELETE FROM mainstay.idempotency
     WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL AND attempt = 1
-        AND expires_at > clock_timestamp()
+        AND greatest(expires_at, (TABLE kept)) > clock_timestamp()
     RETURNING 1
 ), lapsed AS (
-    UPDATE mainstay.idempotency SET owner = NULL, lease_until = clock_timestamp()
+    UPDATE mainstay.idempotency SET
+        owner = NULL, lease_until = clock_timestamp(),
+        expires_at = greatest(expires_at, (TABLE kept))
     WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL AND attempt > 1
-        AND expires_at > clock_timestamp()
+        AND greatest(expires_at, (TABLE kept)) > clock_timestamp()
     RETURNING 1
 )
-SELECT FROM freed UNION ALL SELECT FROM lapsed";
+TABLE freed UNION ALL TABLE lapsed";
 
 const PURGE: &str = "
-DELETE FROM mainstay.idempotency WHERE key = $1 RETURNING expires_at > clock_timestamp()";
+DELETE FROM mainstay.idempotency WHERE key = $1
+RETURNING expires_at > clock_timestamp() AS was_known";
 
-/// Removes expired keys, the oldest first, and skips rows that another statement uses.
+/// Removes expired keys and renewals, the oldest first, and skips rows that another statement uses.
 ///
 /// `now()` is constant during the statement, so that the index on `expires_at` can be used.
 const CLEAN: &str = "
+WITH renewals AS (
+    DELETE FROM mainstay.idempotency_renewals WHERE key = ANY (ARRAY(
+        SELECT key FROM mainstay.idempotency_renewals WHERE expires_at <= now()
+        ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED))
+)
 DELETE FROM mainstay.idempotency WHERE key = ANY (ARRAY(
     SELECT key FROM mainstay.idempotency WHERE expires_at <= now()
-    ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED))";
+    ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED))
+RETURNING 1";

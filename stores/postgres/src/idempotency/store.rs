@@ -1,24 +1,21 @@
 //! The store of idempotency keys.
 
-use std::time::Duration;
+use std::marker::PhantomData;
+use std::sync::Arc;
 
-use mainstay::Rng;
-use mainstay::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored};
-use tokio::time::sleep;
-use tokio_postgres::Transaction;
-use tokio_postgres::error::SqlState;
+use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store, StoreKey, Stored};
 use tokio_postgres::types::Type;
 
-use crate::session::Session;
-use crate::{Database, Error, Pool};
+use crate::connection::Connection;
+use crate::driver::Parameter;
+use crate::server::{Server, micros};
+use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
-use super::statements::Statements;
+use super::statements::{AWAIT_CLAIMS, Statements};
 
 /// How often an operation is tried if others change the key meanwhile.
 const TRIES: usize = 30;
-/// The longest pause after a conflict of two transactions.
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// Stores idempotency keys in PostgreSQL, for all replicas of a service.
 ///
@@ -26,133 +23,138 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// [`MemoryStore`](mainstay::idempotency::MemoryStore). Clones use the same table.
 #[derive(Clone, Debug)]
 pub struct PostgresStore<P = deadpool_postgres::Pool> {
-    pub(super) database: Database<P>,
-    pub(super) statements: Statements,
+    pub(super) server: Server,
+    pub(super) statements: Arc<Statements>,
+    pool: PhantomData<P>,
 }
 
-impl<P: Pool> PostgresStore<P> {
+impl<P: Driver> PostgresStore<P> {
     /// Uses the table of `database`. [`Database::migrate`] creates it.
     pub fn new(database: &Database<P>) -> Self {
         Self {
-            statements: Statements::new(database.names()),
-            database: database.clone(),
+            server: database.server_for_keys(),
+            statements: Arc::new(Statements::new(&database.tables)),
+            pool: PhantomData,
         }
     }
 
-    /// Finishes a key in a transaction of its handler. The handler's rows and the result are then
-    /// committed together, or not at all.
-    ///
-    /// The layer finishes the key once more, which keeps this result. Call this last:
-    /// until you commit, duplicate requests find the first one in flight.
-    ///
-    /// # Errors
-    /// Returns [`Error::Superseded`] if another execution has taken the key over. Roll back then:
-    /// the request must not take effect twice. After any other error, PostgreSQL does not commit
-    /// the transaction either.
-    pub async fn finish_in(
+    /// Reads a key, and ends the transaction.
+    pub(super) async fn find(
         &self,
-        transaction: &Transaction<'_>,
-        claim: &Claim,
-        result: Stored,
-    ) -> Result<(), Error> {
-        let finish = async {
-            let session = Session::Unnamed(transaction.client());
-            for _ in 0..TRIES {
-                let finished = self.try_finish(&session, claim, &result);
-                match finished.await? {
-                    Some(Fenced::Applied) => return Ok(()),
-                    Some(_) => return Err(Error::Superseded),
-                    None => {}
-                }
-            }
-            Err(Error::Contended)
-        };
-        self.database.timed("finish_in", finish).await
-    }
-
-    async fn find(
-        &self,
-        session: &Session<'_, P::Connection>,
+        connection: &mut Connection<'_>,
         key: &StoreKey,
-    ) -> Result<Option<Entry>, tokio_postgres::Error> {
+    ) -> Result<Option<Entry>, Error> {
         let key = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
-        let found = session.query_opt(&self.statements.find, &key).await?;
-        found.as_ref().map(Entry::read).transpose()
+        let found = connection.query_and_commit(&self.statements.find, &key);
+        found.await?.first().map(Entry::read).transpose()
     }
 
-    async fn try_claim(
+    /// The commit of a claim is sent only after the response to its statement. So a claim that was
+    /// given up either never commits, or holds the lock that its release waits for.
+    async fn claim_on(
         &self,
-        session: &Session<'_, P::Connection>,
+        mut connection: Connection<'_>,
         claim: &Claim,
-    ) -> Result<Option<Claimed>, tokio_postgres::Error> {
+    ) -> Result<Claimed, Error> {
         let owner = owner(claim);
-        let takes_over = claim.on_lapse == mainstay::idempotency::OnLeaseExpired::TakeOver;
+        let takes_over = claim.on_lapse == OnLeaseExpired::TakeOver;
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
             (&claim.fingerprint.as_bytes().as_slice() as _, Type::BYTEA),
             (&owner.as_slice() as _, Type::BYTEA),
             (&micros(claim.lease) as _, Type::INT8),
             (&micros(claim.retention) as _, Type::INT8),
+            (&owner_lock(claim) as _, Type::INT8),
             (&takes_over as _, Type::BOOL),
         ];
         let [first @ .., _] = &parameters;
-        let inserted = session.execute(&self.statements.insert, first);
-        if inserted.await? == 1 {
-            return Ok(Some(Claimed::Acquired { attempt: 1 }));
-        }
-        if let Some(entry) = self.find(session, &claim.key).await? {
-            if let Next::Respond(response) = entry.claim(claim) {
-                return Ok(Some(response));
+        for _ in 0..TRIES {
+            let inserted = connection.query(&self.statements.insert, first).await?;
+            if !inserted.is_empty() {
+                connection.commit().await?;
+                return Ok(Claimed::Acquired { attempt: 1 });
+            }
+            let found = self.find(&mut connection, &claim.key).await?;
+            if let Some(Next::Respond(response)) = found.map(|entry| entry.claim(claim)) {
+                return Ok(response);
+            }
+            let taken = connection.query(&self.statements.take, &parameters).await?;
+            connection.commit().await?;
+            if let Some(row) = taken.first() {
+                let attempt = row.get::<i64>("attempt")?.unsigned_abs();
+                return Ok(Claimed::Acquired { attempt });
             }
         }
-        let taken = session.query_opt(&self.statements.take, &parameters);
-        let Some(row) = taken.await? else {
-            return Ok(None);
-        };
-        let attempt: i64 = row.try_get(0)?;
-        Ok(Some(Claimed::Acquired {
-            attempt: attempt.unsigned_abs(),
-        }))
+        Err(Error::Contended)
     }
 
-    async fn try_finish(
+    async fn finish_on(
         &self,
-        session: &Session<'_, P::Connection>,
+        mut connection: Connection<'_>,
         claim: &Claim,
         result: &Stored,
-    ) -> Result<Option<Fenced>, tokio_postgres::Error> {
+    ) -> Result<Fenced, Error> {
         let owner = owner(claim);
-        let (record, reason) = match result {
-            Stored::Record(record) => (Some(&**record), None),
-            Stored::Tombstone(reason) => (None, Some(reason.label())),
-        };
+        let (record, tombstone) = columns(result);
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
             (&owner.as_slice() as _, Type::BYTEA),
             (&record as _, Type::BYTEA),
-            (&reason as _, Type::TEXT),
+            (&tombstone as _, Type::TEXT),
             (&micros(claim.retention) as _, Type::INT8),
             (&claim.fingerprint.as_bytes().as_slice() as _, Type::BYTEA),
         ];
         let [known @ .., _] = &parameters;
-        let finished = session.execute(&self.statements.finish, known);
-        if finished.await? == 1 {
-            return Ok(Some(Fenced::Applied));
-        }
-        if let Some(entry) = self.find(session, &claim.key).await? {
-            if let Some(response) = entry.finish(claim) {
-                return Ok(Some(response));
+        for _ in 0..TRIES {
+            let finished = connection.query_and_commit(&self.statements.finish, known);
+            if !finished.await?.is_empty() {
+                return Ok(Fenced::Applied);
+            }
+            let found = self.find(&mut connection, &claim.key).await?;
+            if let Some(response) = found.and_then(|entry| entry.finish(claim)) {
+                return Ok(response);
+            }
+            let missing = connection.query_and_commit(&self.statements.finish_missing, &parameters);
+            if !missing.await?.is_empty() {
+                return Ok(Fenced::Applied);
             }
         }
-        let finished = session.execute(&self.statements.finish_missing, &parameters);
-        Ok((finished.await? == 1).then_some(Fenced::Applied))
+        Err(Error::Contended)
     }
 
-    async fn try_renew(
+    /// Runs a renewal or a release. `finished` is the response for the owner of a finished key.
+    async fn update_on(
         &self,
-        session: &Session<'_, P::Connection>,
+        mut connection: Connection<'_>,
         claim: &Claim,
-    ) -> Result<Option<Fenced>, tokio_postgres::Error> {
+        (statement, parameters): (&str, &[Parameter<'_>]),
+        finished: Fenced,
+    ) -> Result<Fenced, Error> {
+        for _ in 0..TRIES {
+            let updated = connection.query_and_commit(statement, parameters).await?;
+            if !updated.is_empty() {
+                return Ok(Fenced::Applied);
+            }
+            let Some(entry) = self.find(&mut connection, &claim.key).await? else {
+                return Ok(Fenced::Gone);
+            };
+            if let Some(response) = entry.unchanged(claim, finished) {
+                return Ok(response);
+            }
+        }
+        Err(Error::Contended)
+    }
+}
+
+impl<P: Driver> Store for PostgresStore<P> {
+    type Error = Error;
+
+    async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
+        let run = |connection| self.claim_on(connection, claim);
+        self.server.run("claim", run).await
+    }
+
+    async fn renew(&self, claim: &Claim) -> Result<Fenced, Error> {
         let owner = owner(claim);
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
@@ -160,140 +162,64 @@ impl<P: Pool> PostgresStore<P> {
             (&micros(claim.lease) as _, Type::INT8),
             (&micros(claim.retention) as _, Type::INT8),
         ];
-        let renewed = session.execute(&self.statements.renew, &parameters);
-        if renewed.await? == 1 {
-            return Ok(Some(Fenced::Applied));
-        }
-        let found = self.find(session, &claim.key).await?;
-        let unchanged = |entry: Entry| entry.unchanged(claim, Fenced::Applied);
-        Ok(Some(found.map_or(Fenced::Gone, unchanged)))
+        let renew = (&*self.statements.renew, &parameters[..]);
+        let run = |connection| self.update_on(connection, claim, renew, Fenced::Applied);
+        self.server.run("renew", run).await
     }
 
-    async fn try_release(
-        &self,
-        session: &Session<'_, P::Connection>,
-        claim: &Claim,
-    ) -> Result<Option<Fenced>, tokio_postgres::Error> {
+    async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
+        let run = |connection| self.finish_on(connection, claim, &result);
+        self.server.run("finish", run).await
+    }
+
+    async fn release(&self, claim: &Claim) -> Result<Fenced, Error> {
         let owner = owner(claim);
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
             (&owner.as_slice() as _, Type::BYTEA),
         ];
-        let released = session.query_opt(&self.statements.release, &parameters);
-        if released.await?.is_some() {
-            return Ok(Some(Fenced::Applied));
-        }
-        let found = self.find(session, &claim.key).await?;
-        let unchanged = |entry: Entry| entry.unchanged(claim, Fenced::Superseded);
-        Ok(Some(found.map_or(Fenced::Gone, unchanged)))
-    }
-
-    async fn try_purge(
-        &self,
-        session: &Session<'_, P::Connection>,
-        key: &StoreKey,
-    ) -> Result<Option<bool>, tokio_postgres::Error> {
-        let key = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
-        let purged = session.query_opt(&self.statements.purge, &key);
-        let was_known = purged.await?.map(|row| row.try_get(0)).transpose()?;
-        Ok(Some(was_known.unwrap_or(false)))
-    }
-}
-
-impl<P: Pool> Store for PostgresStore<P> {
-    type Error = Error;
-
-    async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let session = connection.session();
-            let response = repeat(|| self.try_claim(&session, claim)).await?;
-            connection.done();
-            Ok(response)
-        };
-        self.database.timed("claim", run).await
-    }
-
-    async fn renew(&self, claim: &Claim) -> Result<Fenced, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let session = connection.session();
-            let response = repeat(|| self.try_renew(&session, claim)).await?;
-            connection.done();
-            Ok(response)
-        };
-        self.database.timed("renew", run).await
-    }
-
-    async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let session = connection.session();
-            let response = repeat(|| self.try_finish(&session, claim, &result)).await?;
-            connection.done();
-            Ok(response)
-        };
-        self.database.timed("finish", run).await
-    }
-
-    async fn release(&self, claim: &Claim) -> Result<Fenced, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let session = connection.session();
-            let response = repeat(|| self.try_release(&session, claim)).await?;
-            connection.done();
-            Ok(response)
-        };
-        self.database.timed("release", run).await
+        let release = (&*self.statements.release, &parameters[..]);
+        let released = self.server.run("release", |mut connection| async move {
+            let lock = [(&owner_lock(claim) as _, Type::INT8)];
+            connection.query(AWAIT_CLAIMS, &lock).await?;
+            let released = self.update_on(connection, claim, release, Fenced::Superseded);
+            released.await
+        });
+        released.await
     }
 
     async fn purge(&self, key: &StoreKey) -> Result<bool, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let session = connection.session();
-            let response = repeat(|| self.try_purge(&session, key)).await?;
-            connection.done();
-            Ok(response)
-        };
-        self.database.timed("purge", run).await
-    }
-}
-
-/// Repeats `attempt` while it returns `None` or a conflict, because another operation has changed
-/// the key meanwhile.
-async fn repeat<T, F>(attempt: impl Fn() -> F) -> Result<T, Error>
-where
-    F: Future<Output = Result<Option<T>, tokio_postgres::Error>>,
-{
-    for _ in 0..TRIES {
-        match attempt().await {
-            Ok(Some(response)) => return Ok(response),
-            Ok(None) => {}
-            Err(error) if is_conflict(&error) => {
-                sleep(Rng::thread().duration(Duration::ZERO..=PAUSE)).await;
+        let purged = self.server.run("purge", |mut connection| async move {
+            let parameters = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
+            for _ in 0..TRIES {
+                let purged = connection.query_and_commit(&self.statements.purge, &parameters);
+                if let Some(row) = purged.await?.first() {
+                    return row.get("was_known");
+                }
+                if self.find(&mut connection, key).await?.is_none() {
+                    return Ok(false);
+                }
             }
-            Err(error) => return Err(error.into()),
-        }
+            Err(Error::Contended)
+        });
+        purged.await
     }
-    Err(Error::Contended)
 }
 
-fn owner(claim: &Claim) -> [u8; 16] {
+pub(super) fn owner(claim: &Claim) -> [u8; 16] {
     claim.owner.number().to_be_bytes()
 }
 
-/// Returns true if the same statement can succeed when it is repeated. This happens if transactions
-/// are serializable by default.
-fn is_conflict(error: &tokio_postgres::Error) -> bool {
-    let code = error.code();
-    code == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
-        || code == Some(&SqlState::T_R_DEADLOCK_DETECTED)
+/// Returns the number of the advisory lock of an owner: the last half of its random bytes.
+fn owner_lock(claim: &Claim) -> i64 {
+    let [_, _, _, _, _, _, _, _, half @ ..] = owner(claim);
+    i64::from_be_bytes(half)
 }
 
-/// Rounds up, so that no lease is too short. Times are limited to a hundred years, because the
-/// server's calendar ends.
-fn micros(duration: Duration) -> i64 {
-    const LONGEST: i64 = 100 * 365 * 86_400 * 1_000_000;
-    let micros = duration.as_nanos().div_ceil(1_000);
-    i64::try_from(micros).unwrap_or(LONGEST).min(LONGEST)
+/// Returns the values of `record` and `tombstone`.
+pub(super) fn columns(result: &Stored) -> (Option<&[u8]>, Option<&'static str>) {
+    match result {
+        Stored::Record(record) => (Some(record), None),
+        Stored::Tombstone(reason) => (None, Some(reason.label())),
+    }
 }

@@ -4,19 +4,10 @@ use std::time::Duration;
 
 use mainstay::coordination::FencingToken;
 use tokio_postgres::Transaction;
-use tokio_postgres::types::Type;
 
-use crate::{Database, Error, Pool};
-
-/// Locks the token of a term until the transaction ends.
-///
-/// A transaction that the client leaves idle would keep the next term from beginning, for example
-/// if its process hangs. So the server ends it after the limit, or sooner if it has a lower limit.
-const CHECK: &str = "
-SELECT set_config('idle_in_transaction_session_timeout', (1000 * extract(epoch FROM least(
-    nullif(current_setting('idle_in_transaction_session_timeout')::interval, interval '0'),
-    $3 * interval '1 microsecond')))::bigint::text, true)
-FROM (SELECT FROM mainstay.leases WHERE name = $1 AND token = $2 FOR KEY SHARE) AS term";
+use crate::call::Argument;
+use crate::server::millis;
+use crate::{Call, Database, Driver, Error};
 
 /// Keeps transactions of old terms from committing, in the database of the lease.
 ///
@@ -38,17 +29,17 @@ FROM (SELECT FROM mainstay.leases WHERE name = $1 AND token = $2 FOR KEY SHARE) 
 #[derive(Clone, Debug)]
 pub struct Fence {
     name: String,
-    check: String,
+    function: String,
     idle: Duration,
 }
 
 impl Fence {
     /// Compares tokens of the lease `name`. A service that gets a token with a request can use it
     /// without taking part in the election.
-    pub fn new<P: Pool>(database: &Database<P>, name: impl Into<String>) -> Self {
+    pub fn new<P: Driver>(database: &Database<P>, name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
-            check: database.sql(CHECK),
+            function: database.tables.sql("mainstay.fence"),
             idle: Duration::from_secs(5),
         }
     }
@@ -62,26 +53,45 @@ impl Fence {
         self
     }
 
-    /// Checks that no newer term has begun, and keeps one from beginning until the transaction
-    /// ends. Call it before the first write.
+    /// Checks that the term has not ended, and keeps a newer one from beginning until the
+    /// transaction ends. Call it before the first write.
+    ///
+    /// If the transaction still runs half a ttl after the end of the lease, the next candidate
+    /// closes its connection.
     ///
     /// # Errors
-    /// Returns [`Error::Stale`] if a newer term has begun, or if the term was released. Roll back
-    /// then. After any other error, PostgreSQL does not commit the transaction either.
+    /// Returns [`Error::Stale`] if the lease has ended or was released, or if a newer term has
+    /// begun. After any error, PostgreSQL does not commit the transaction.
     pub async fn check(
         &self,
         transaction: &Transaction<'_>,
         token: FencingToken,
     ) -> Result<(), Error> {
-        // Larger tokens are never granted.
-        let token = i64::try_from(token.number()).map_err(|_| Error::Stale)?;
-        let idle = i64::try_from(self.idle.as_micros()).unwrap_or(i64::from(i32::MAX));
-        let parameters = [
-            (&self.name as _, Type::TEXT),
-            (&token as _, Type::INT8),
-            (&idle.clamp(1_000, i64::from(i32::MAX)) as _, Type::INT8),
+        self.check_call(token).run(transaction).await.map(drop)
+    }
+
+    /// Does the same as [`check`](Self::check) in a transaction of `sqlx`.
+    ///
+    /// # Errors
+    /// As [`check`](Self::check).
+    #[cfg(feature = "sqlx")]
+    pub async fn check_sqlx(
+        &self,
+        transaction: &mut sqlx::PgTransaction<'_>,
+        token: FencingToken,
+    ) -> Result<(), Error> {
+        self.check_call(token).run_sqlx(transaction).await.map(drop)
+    }
+
+    /// Returns the statement of [`check`](Self::check), for a transaction of any other driver.
+    pub fn check_call(&self, token: FencingToken) -> Call {
+        // Larger tokens are never granted, and neither are negative ones.
+        let token = i64::try_from(token.number()).unwrap_or(-1);
+        let arguments = [
+            Argument::Text(Some(self.name.clone())),
+            Argument::Integer(token),
+            Argument::Integer(millis(self.idle)),
         ];
-        let found = transaction.query_typed_opt(&self.check, &parameters);
-        found.await?.map(drop).ok_or(Error::Stale)
+        Call::new(&self.function, arguments)
     }
 }

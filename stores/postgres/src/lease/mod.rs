@@ -1,6 +1,7 @@
 //! Leases for leader elections.
 
 mod fence;
+mod row;
 mod statements;
 mod store;
 

@@ -8,6 +8,7 @@ pub(super) struct Statements {
     pub(super) find: String,
     pub(super) create: String,
     pub(super) take: String,
+    pub(super) evict: String,
     pub(super) renew: String,
     pub(super) release: String,
 }
@@ -18,6 +19,7 @@ impl Statements {
             find: tables.sql(FIND),
             create: tables.sql(CREATE),
             take: tables.sql(TAKE),
+            evict: tables.sql(EVICT),
             renew: tables.sql(RENEW),
             release: tables.sql(RELEASE),
         }
@@ -27,7 +29,7 @@ impl Statements {
 /// Reads the last token, and the holder's node and remaining time if the lease is held.
 const FIND: &str = "
 SELECT token, node, CASE WHEN holder IS NOT NULL
-    THEN extract(epoch FROM expires_at - clock_timestamp())::float8 END
+    THEN extract(epoch FROM expires_at - clock_timestamp())::float8 END AS left
 FROM mainstay.leases WHERE name = $1";
 
 /// Creates a free lease.
@@ -46,10 +48,19 @@ WHERE name = $1 AND token = $2 AND (holder IS NULL OR expires_at <= clock_timest
     AND name = (SELECT name FROM mainstay.leases WHERE name = $1 FOR UPDATE SKIP LOCKED)
 RETURNING token";
 
+/// Closes the connections of the fenced transactions of a term, if its lease has been over for a
+/// time. The server does not notice a client that hangs, or whose host has failed.
+const EVICT: &str = "
+SELECT pid, pg_terminate_backend(pid) FROM mainstay.leases l JOIN pg_locks
+    ON locktype = 'advisory' AND classid = l.tableoid AND objsubid = 2
+    AND objid = hashtext(name || ' ' || token)::oid
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+WHERE name = $1 AND token = $2 AND expires_at < clock_timestamp() - $3 * interval '1 microsecond'";
+
 /// Renews the lease, even after its time, if no other term has begun.
 const RENEW: &str = "
 UPDATE mainstay.leases SET expires_at = clock_timestamp() + $4 * interval '1 microsecond'
-WHERE name = $1 AND token = $2 AND holder = $3";
+WHERE name = $1 AND token = $2 AND holder = $3 RETURNING 1";
 
 /// Frees the lease if this attempt holds it. If no attempt holds it, only the token changes: a
 /// request of this attempt that arrives later then finds another token, and gets nothing.

@@ -1,7 +1,6 @@
 //! The lease store.
 
 use std::error::Error as StdError;
-use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,38 +12,32 @@ use mainstay::{ConfigError, Rng};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::Type;
 
-use crate::{Database, Error, Fence, Pool};
+use crate::{Database, Driver, Error, Fence};
 
-use super::statements::Statements;
-
-/// How often a release is sent if the server does not respond.
-const RELEASES: usize = 3;
+use super::row::LeaseRow;
 
 /// A lease in PostgreSQL, for a
 /// [`LeaderElection`](mainstay::coordination::LeaderElection).
 ///
 /// The token is in a row that is never removed. A [`Fence`] compares it in the transactions of the
 /// leader.
+///
+/// The leases of a [`Database`] share one connection that they take out of the pool. So a leader
+/// keeps its term while slow requests use the whole pool.
 #[derive(Debug)]
-pub struct PostgresLease<P: Pool = deadpool_postgres::Pool> {
-    row: Row<P>,
+pub struct PostgresLease<P: Driver = deadpool_postgres::Pool> {
+    database: Database<P>,
+    row: LeaseRow,
     node: NodeId,
     timing: Timing,
     /// The attempt that holds the lease, or that may have been granted it.
     attempt: Option<Attempt>,
     /// True if the last attempt found another holder.
     found_leader: bool,
+    /// The token of the last term that could not be followed, and the number of such attempts.
+    blocked: (i64, u32),
     releasing: Option<JoinHandle<()>>,
-}
-
-/// The row of the lease.
-#[derive(Clone, Debug)]
-struct Row<P> {
-    database: Database<P>,
-    statements: Arc<Statements>,
-    name: Arc<str>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,15 +47,7 @@ struct Attempt {
     grant: Option<Grant>,
 }
 
-/// The state of the row.
-struct Found {
-    token: i64,
-    node: Option<NodeId>,
-    /// `None` if the lease is free.
-    left: Option<Duration>,
-}
-
-impl<P: Pool> PostgresLease<P> {
+impl<P: Driver> PostgresLease<P> {
     /// Creates the lease `name`. All nodes that use the same name compete for it.
     ///
     /// A lease lasts 5 s, and its holder stops 500 ms before its end.
@@ -77,18 +62,14 @@ impl<P: Pool> PostgresLease<P> {
         }
         let config = TimingConfig::default().ttl(Duration::from_secs(5));
         let timing = Timing::new(config.margin(Duration::from_millis(500)))?;
-        let statements = Arc::new(Statements::new(database.names()));
-        let database = database.clone().time_limit(time_limit(&timing));
         Ok(Self {
-            row: Row {
-                database,
-                statements,
-                name,
-            },
+            database: database.clone(),
+            row: LeaseRow::new(database, name, &timing),
             node: NodeId(std::process::id()),
             timing,
             attempt: None,
             found_leader: false,
+            blocked: (0, 0),
             releasing: None,
         })
     }
@@ -96,7 +77,7 @@ impl<P: Pool> PostgresLease<P> {
     /// Sets the length of the lease. All nodes must use the same times.
     #[must_use]
     pub fn timing(mut self, timing: Timing) -> Self {
-        self.row.database = self.row.database.time_limit(time_limit(&timing));
+        self.row = LeaseRow::new(&self.database, self.row.name, &timing);
         self.timing = timing;
         self
     }
@@ -110,57 +91,58 @@ impl<P: Pool> PostgresLease<P> {
 
     /// Returns the fence for transactions of the leader.
     pub fn fence(&self) -> Fence {
-        Fence::new(&self.row.database, &*self.row.name).idle(self.timing.ttl())
+        Fence::new(&self.database, &*self.row.name).idle(self.timing.ttl())
     }
 
     /// Begins a term if the lease is free.
     async fn take(
-        &self,
+        &mut self,
         holder: [u8; 16],
         floor: i64,
     ) -> Result<Result<Grant, AcquireError>, Error> {
-        let connection = self.row.database.connect_in_background().await?;
-        let statements = &self.row.statements;
-        let name = (&&*self.row.name as _, Type::TEXT);
-        let mut found = self.row.find(&connection).await?;
-        if found.is_none() {
-            connection
-                .execute_typed(&statements.create, from_ref(&name))
-                .await?;
-            found = self.row.find(&connection).await?;
-        }
-        // Another node may have created the row meanwhile. It is never removed.
-        let found = found.ok_or(Error::Contended)?;
-        if let Some(left) = found.left {
-            connection.done();
-            return Ok(Err(AcquireError::Taken {
-                leader: found.node,
-                retry: left,
-            }));
-        }
         // The lease is counted from before the request.
         let requested = BootClock.now();
-        let held = i64::try_from(self.timing.held().as_micros()).unwrap_or(i64::MAX);
-        let parameters = [
-            name,
-            (&found.token as _, Type::INT8),
-            (&floor as _, Type::INT8),
-            (&holder.as_slice() as _, Type::BYTEA),
-            (&i64::from(self.node.0) as _, Type::INT8),
-            (&held.saturating_add(1) as _, Type::INT8),
-        ];
-        let row = connection.query_typed_opt(&statements.take, &parameters);
-        let number: Option<i64> = row.await?.map(|row| row.try_get(0)).transpose()?;
-        connection.done();
-        let token = number.and_then(|number| FencingToken::from_number(number.unsigned_abs()));
-        Ok(match token {
-            Some(token) => Ok(Grant::new(token, requested, &self.timing)),
-            // Another node was faster, or a transaction of the last term has not ended.
-            None => Err(AcquireError::Taken {
-                leader: None,
-                retry: self.soon(),
-            }),
-        })
+        let (found, token) = self.row.take(holder, self.node, floor).await?;
+        if let Some(token) = token {
+            return Ok(Ok(Grant::new(token, requested, &self.timing)));
+        }
+        if let Some(retry) = found.left {
+            let leader = found.node;
+            return Ok(Err(AcquireError::Taken { leader, retry }));
+        }
+        // Another node was faster, or a transaction of the last term has not ended.
+        let (leader, retry) = (None, self.soon());
+        Ok(Err(match self.unblock(found.token).await {
+            Ok(()) => AcquireError::Taken { leader, retry },
+            Err(error) => {
+                let source = Some(shared(error));
+                AcquireError::Unavailable { retry, source }
+            }
+        }))
+    }
+
+    /// Ends the transactions of the term `token`, if that term blocks this node a second time.
+    async fn unblock(&mut self, token: i64) -> Result<(), Error> {
+        let before = Some(self.blocked).filter(|(known, _)| *known == token);
+        let before = before.map_or(0, |(_, attempts)| attempts);
+        self.blocked = (token, before.saturating_add(1));
+        let name = &*self.row.name;
+        match before {
+            0 => return Ok(()),
+            1 => tracing::warn!(
+                target: "mainstay", layer = "election", name, term = token,
+                "a transaction of the last term blocks the next one"
+            ),
+            _ => {}
+        }
+        let grace = self.timing.ttl().checked_div(2).unwrap_or_default();
+        for pid in self.row.evict(token, grace).await? {
+            tracing::warn!(
+                target: "mainstay", layer = "election", name, term = token, pid,
+                "closed the connection of a transaction that outlasted its term"
+            );
+        }
+        Ok(())
     }
 
     /// Returns a random wait of up to a twentieth of the ttl.
@@ -170,79 +152,7 @@ impl<P: Pool> PostgresLease<P> {
     }
 }
 
-impl<P: Pool> Row<P> {
-    async fn find(&self, client: &tokio_postgres::Client) -> Result<Option<Found>, Error> {
-        let name = [(&&*self.name as _, Type::TEXT)];
-        let row = client.query_typed_opt(&self.statements.find, &name);
-        let Some(row) = row.await? else {
-            return Ok(None);
-        };
-        let node: Option<i64> = row.try_get(1)?;
-        let left: Option<f64> = row.try_get(2)?;
-        let left = left.filter(|left| *left > 0.0);
-        Ok(Some(Found {
-            token: row.try_get(0)?,
-            node: node.and_then(|node| node.try_into().ok().map(NodeId)),
-            left: left.map(|left| Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX)),
-        }))
-    }
-
-    /// Returns true if the lease is known to be free.
-    async fn is_free(&self) -> bool {
-        let look = async {
-            let connection = self.database.connect_in_background().await?;
-            let found = self.find(&connection).await?;
-            connection.done();
-            Ok(found.is_none_or(|found| found.left.is_none()))
-        };
-        self.database.timed("observe", look).await.unwrap_or(false)
-    }
-
-    async fn renew(
-        &self,
-        token: FencingToken,
-        holder: [u8; 16],
-        held: Duration,
-    ) -> Result<bool, Error> {
-        let held = i64::try_from(held.as_micros()).unwrap_or(i64::MAX);
-        let connection = self.database.connect_in_background().await?;
-        let parameters = [
-            (&&*self.name as _, Type::TEXT),
-            (
-                &i64::try_from(token.number()).unwrap_or(i64::MAX) as _,
-                Type::INT8,
-            ),
-            (&holder.as_slice() as _, Type::BYTEA),
-            (&held.saturating_add(1) as _, Type::INT8),
-        ];
-        let renewed = connection.execute_typed(&self.statements.renew, &parameters);
-        let renewed = renewed.await?;
-        connection.done();
-        Ok(renewed == 1)
-    }
-
-    /// Sends the release until the server responds. If it never does, the lease ends by itself.
-    async fn release(self, holder: [u8; 16]) {
-        for _ in 0..RELEASES {
-            let release = async {
-                let connection = self.database.connect_in_background().await?;
-                let parameters = [
-                    (&&*self.name as _, Type::TEXT),
-                    (&holder.as_slice() as _, Type::BYTEA),
-                ];
-                let released = connection.execute_typed(&self.statements.release, &parameters);
-                released.await?;
-                connection.done();
-                Ok(())
-            };
-            if self.database.timed("release_lease", release).await.is_ok() {
-                return;
-            }
-        }
-    }
-}
-
-impl<P: Pool> LeaseStore for PostgresLease<P> {
+impl<P: Driver> LeaseStore for PostgresLease<P> {
     const SAFETY: Safety = Safety::Fenced;
 
     fn timing(&self) -> Timing {
@@ -264,11 +174,7 @@ impl<P: Pool> LeaseStore for PostgresLease<P> {
             grant: None,
         });
         self.found_leader = false;
-        let taken = self
-            .row
-            .database
-            .timed("acquire_lease", self.take(holder, floor));
-        match taken.await {
+        match self.take(holder, floor).await {
             Ok(Ok(grant)) => {
                 self.attempt = Some(Attempt {
                     holder,
@@ -287,7 +193,10 @@ impl<P: Pool> LeaseStore for PostgresLease<P> {
                 );
                 Err(taken)
             }
-            Err(error) if is_out_of_range(&error) => Err(AcquireError::Exhausted),
+            // The next token would not fit its column.
+            Err(error) if error.is(&SqlState::NUMERIC_VALUE_OUT_OF_RANGE) => {
+                Err(AcquireError::Exhausted)
+            }
             Err(error) => Err(AcquireError::Unavailable {
                 retry: self.soon(),
                 source: Some(shared(error)),
@@ -307,8 +216,7 @@ impl<P: Pool> LeaseStore for PostgresLease<P> {
         if requested >= grant.ends {
             return Err(RenewError::Lost);
         }
-        let renewal = self.row.renew(grant.token, holder, self.timing.held());
-        match self.row.database.timed("renew_lease", renewal).await {
+        match self.row.renew(grant.token, holder).await {
             Ok(true) => {
                 let grant = Grant::new(grant.token, requested, &self.timing);
                 self.attempt = Some(Attempt {
@@ -356,17 +264,6 @@ impl<P: Pool> LeaseStore for PostgresLease<P> {
     }
 }
 
-/// Leaves time for several attempts to renew a lease.
-fn time_limit(timing: &Timing) -> Duration {
-    timing.ttl().checked_div(4).unwrap_or_default()
-}
-
 fn shared(error: Error) -> Arc<dyn StdError + Send + Sync> {
     Arc::new(error)
-}
-
-/// Returns true if the next token would not fit its column.
-fn is_out_of_range(error: &Error) -> bool {
-    matches!(error, Error::Postgres(error)
-        if error.code() == Some(&SqlState::NUMERIC_VALUE_OUT_OF_RANGE))
 }

@@ -1,16 +1,20 @@
 //! Claims of queues, and their results.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use mainstay::context::TraceContext;
-use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use crate::{Error, Pool};
+use crate::driver::{Parameter, Row};
+use crate::server::Server;
+use crate::{Error, Tables};
 
-use super::handle::Parameter;
 use super::policy::Verdict;
-use super::{Delivery, Message, Outbox};
+use super::statements::{PLANS, QUICK, Statements};
+use super::{Delivery, Message};
 
 /// The number of new messages whose keys are added to the queues at once.
 const ARRIVALS: i64 = 1000;
@@ -18,18 +22,48 @@ const ARRIVALS: i64 = 1000;
 const MESSAGES: i64 = 16;
 /// A claim gets no further message when it has as many bytes.
 const BYTES: i64 = 64 * 1024;
+/// A larger payload is read by a statement of its own, so that it cannot make a claim time out.
+const LARGE: i64 = 256 * 1024;
 /// The states of messages in the database.
 const WAITING: i16 = 0;
 const SET_ASIDE: i16 = 2;
 
+/// The rows of one outbox.
+#[derive(Clone, Debug)]
+pub(super) struct Queues {
+    pub(super) server: Server,
+    /// The same server, for commits that need not wait for the disk.
+    quick: Server,
+    pub(super) statements: Arc<Statements>,
+}
+
 /// A claimed queue.
 #[derive(Clone, Debug)]
 pub(super) struct Claim {
-    key: String,
+    key: Vec<u8>,
     /// The end of the lease, by the server's clock. It identifies the claim.
     lease: SystemTime,
     /// The numbers of its messages. Empty: the queue has none.
-    pub(super) numbers: Vec<i64>,
+    numbers: Vec<i64>,
+    /// The number of consecutive earlier claims without a result.
+    pub(super) lost: u32,
+}
+
+/// A claimed message.
+pub(super) struct Claimed {
+    pub(super) delivery: Delivery,
+    pub(super) content: Content,
+    pub(super) age: Duration,
+}
+
+pub(super) enum Content {
+    Whole,
+    /// The payload is still in the database.
+    Large {
+        number: i64,
+    },
+    /// The row is not a valid message, for this reason.
+    Invalid(&'static str),
 }
 
 /// The result of a claim.
@@ -59,57 +93,68 @@ pub(super) struct Failed {
     pub(super) error: String,
 }
 
-impl<P: Pool> Outbox<P> {
+impl Queues {
+    pub(super) fn new(server: &Server, tables: &Tables, name: Option<&str>) -> Self {
+        Self {
+            server: server.with(server.limit(), PLANS),
+            quick: server.with(server.limit(), &format!("{PLANS}; {QUICK}")),
+            statements: Arc::new(Statements::new(tables, name)),
+        }
+    }
+
     /// Adds the keys of new messages to the queues, and claims up to `limit` queues.
     pub(super) async fn claim(
         &self,
         limit: usize,
         lease: Duration,
-    ) -> Result<Vec<(Claim, Vec<Delivery>)>, Error> {
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let lease = lease.as_secs_f64();
-        let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
-        let parameters: [Parameter<'_>; 4] = [
-            (&limit, Type::INT8),
-            (&lease, Type::FLOAT8),
+    ) -> Result<Vec<(Claim, Vec<Claimed>)>, Error> {
+        let parameters: &[Parameter<'_>] = &[
+            (&i64::try_from(limit).unwrap_or(i64::MAX), Type::INT8),
+            (&lease.as_secs_f64(), Type::FLOAT8),
             (&MESSAGES, Type::INT8),
             (&BYTES, Type::INT8),
+            (&LARGE, Type::INT8),
         ];
-        let run = async {
-            let connection = self.database.connect().await?;
-            // The server gets both at once, and runs them one after the other.
-            let (_, rows) = tokio::try_join!(
-                biased;
-                connection.query_typed(&self.statements.admit, &arrivals),
-                connection.query_typed(&self.statements.claim, &parameters),
-            )?;
-            connection.done();
+        let rows = self.quick.run("outbox_claim", |mut connection| async move {
+            let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
+            connection.query(&self.statements.admit, &arrivals).await?;
+            // Committed only after the response, so that a claim that was given up takes no queue.
+            let rows = connection.query(&self.statements.claim, parameters).await?;
+            connection.commit().await?;
             Ok(rows)
-        };
-        let rows = self.database.timed("outbox_claim", run);
-        let mut claims: Vec<(Claim, Vec<Delivery>)> = Vec::new();
+        });
+        let mut claims: Vec<(Claim, Vec<Claimed>)> = Vec::new();
         for row in rows.await? {
-            let key: String = row.try_get("key")?;
+            let key: Vec<u8> = row.get("key")?;
             if claims.last().is_none_or(|(claim, _)| claim.key != key) {
-                let lease = row.try_get("due")?;
-                let numbers = Vec::new();
-                claims.push((
-                    Claim {
-                        key,
-                        lease,
-                        numbers,
-                    },
-                    Vec::new(),
-                ));
+                let claim = Claim {
+                    key,
+                    lease: row.get("due")?,
+                    numbers: Vec::new(),
+                    lost: row.get::<i32>("lost")?.unsigned_abs().saturating_sub(1),
+                };
+                claims.push((claim, Vec::new()));
             }
-            if let (Some((claim, deliveries)), Some(number)) =
-                (claims.last_mut(), row.try_get("number")?)
+            if let (Some((claim, messages)), Some(number)) = (claims.last_mut(), row.get("number")?)
             {
-                deliveries.push(read(&row, claim.numbers.is_empty())?);
+                // After a claim without a result, only the message that it tried is claimed.
+                messages.push(self.read(&row, number, claim.lost)?);
                 claim.numbers.push(number);
             }
         }
         Ok(claims)
+    }
+
+    /// Returns the payload of a message.
+    pub(super) async fn payload(&self, number: i64) -> Result<Bytes, Error> {
+        let number: [Parameter<'_>; 1] = [(&number, Type::INT8)];
+        let payload = &self.statements.payload;
+        let rows = self
+            .server
+            .query("outbox_payload", payload, &number)
+            .await?;
+        let row = rows.first().ok_or(Error::Contended)?;
+        row.get("payload").map(Bytes::copy_from_slice)
     }
 
     /// Records results and releases the queues. It may be repeated.
@@ -126,17 +171,25 @@ impl<P: Pool> Outbox<P> {
         let delivered: Vec<i64> = delivered.collect();
         let (keys, leases) = columns(&done);
         let parameters: [Parameter<'_>; 3] = [
-            (&keys, Type::TEXT_ARRAY),
+            (&keys, Type::BYTEA_ARRAY),
             (&leases, Type::TIMESTAMPTZ_ARRAY),
             (&delivered, Type::INT8_ARRAY),
         ];
-        self.query("outbox_finish", &self.statements.finish, &parameters)
+        let finish = &self.statements.finish;
+        self.quick
+            .query("outbox_finish", finish, &parameters)
             .await?;
-        self.release(results).await
+        match self.release(results, str::to_owned).await {
+            // The encoding of the database lacks a character of an error's text.
+            Err(error) if error.is(&SqlState::UNTRANSLATABLE_CHARACTER) => {
+                self.release(results, ascii).await
+            }
+            released => released,
+        }
     }
 
-    /// Records failed attempts.
-    async fn release(&self, results: &[Settled]) -> Result<(), Error> {
+    /// Records failed attempts. `stored` converts the texts of their errors.
+    async fn release(&self, results: &[Settled], stored: fn(&str) -> String) -> Result<(), Error> {
         let (mut claims, mut numbers, mut states) = (Vec::new(), Vec::new(), Vec::new());
         let (mut attempts, mut errors, mut delays) = (Vec::new(), Vec::new(), Vec::new());
         for settled in results {
@@ -156,7 +209,7 @@ impl<P: Pool> Outbox<P> {
             numbers.push(settled.claim.numbers.get(settled.delivered));
             states.push(state);
             attempts.push(i32::try_from(failed.attempt).unwrap_or(i32::MAX));
-            errors.push(error);
+            errors.push(error.map(|error| stored(error)));
             delays.push(delay.map(|delay| delay.as_secs_f64()));
         }
         if claims.is_empty() {
@@ -164,7 +217,7 @@ impl<P: Pool> Outbox<P> {
         }
         let (keys, leases) = columns(&claims);
         let parameters: [Parameter<'_>; 7] = [
-            (&keys, Type::TEXT_ARRAY),
+            (&keys, Type::BYTEA_ARRAY),
             (&leases, Type::TIMESTAMPTZ_ARRAY),
             (&numbers, Type::INT8_ARRAY),
             (&states, Type::INT2_ARRAY),
@@ -172,51 +225,56 @@ impl<P: Pool> Outbox<P> {
             (&errors, Type::TEXT_ARRAY),
             (&delays, Type::FLOAT8_ARRAY),
         ];
-        self.query("outbox_release", &self.statements.release, &parameters)
+        let release = &self.statements.release;
+        self.server
+            .query("outbox_release", release, &parameters)
             .await?;
         Ok(())
-    }
-
-    /// Returns the age of the oldest waiting message in seconds, or zero if there is none.
-    pub(super) async fn oldest(&self) -> Result<f64, Error> {
-        let rows = self
-            .query("outbox_oldest", &self.statements.oldest, &[])
-            .await?;
-        Ok(rows.first().map_or(Ok(0.0), |row| row.try_get(0))?)
     }
 
     /// Deletes up to `limit` messages that were delivered before `retention`. Returns their number.
     pub(super) async fn clean_up(&self, retention: Duration, limit: u32) -> Result<u32, Error> {
         let (retention, limit) = (retention.as_secs_f64(), i64::from(limit));
         let parameters: [Parameter<'_>; 2] = [(&retention, Type::FLOAT8), (&limit, Type::INT8)];
-        let rows = self
-            .query("outbox_clean_up", &self.statements.clean_up, &parameters)
-            .await?;
-        Ok(rows.len().try_into().unwrap_or(u32::MAX))
+        let clean_up = &self.statements.clean_up;
+        let rows = self.server.query("outbox_clean_up", clean_up, &parameters);
+        Ok(rows.await?.len().try_into().unwrap_or(u32::MAX))
+    }
+
+    /// Reads a claimed message. `lost` attempts to deliver it have ended without a result.
+    fn read(&self, row: &Row, number: i64, lost: u32) -> Result<Claimed, Error> {
+        let (message, fault) = Message::read(row, &self.statements.prefix)?;
+        let content = match (fault, row.get::<Option<&[u8]>>("payload")?) {
+            (Some(reason), _) => Content::Invalid(reason),
+            (None, Some(_)) => Content::Whole,
+            (None, None) => Content::Large { number },
+        };
+        let failed = row.get::<i32>("attempts")?.unsigned_abs();
+        let delivery = Delivery {
+            id: row.get("id")?,
+            attempt: failed.saturating_add(lost).saturating_add(1),
+            trace: TraceContext::extract(&message),
+            message,
+        };
+        Ok(Claimed {
+            delivery,
+            content,
+            age: Duration::try_from_secs_f64(row.get("age")?).unwrap_or_default(),
+        })
     }
 }
 
 /// Returns the keys and leases of claims.
-fn columns<'a>(claims: &[&'a Claim]) -> (Vec<&'a str>, Vec<SystemTime>) {
-    let claims = claims.iter().map(|claim| (claim.key.as_str(), claim.lease));
+fn columns<'a>(claims: &[&'a Claim]) -> (Vec<&'a [u8]>, Vec<SystemTime>) {
+    let claims = claims.iter().map(|claim| (&*claim.key, claim.lease));
     claims.unzip()
 }
 
-/// Reads a claimed message.
-fn read(row: &Row, is_first: bool) -> Result<Delivery, Error> {
-    let id: String = row.try_get("id")?;
-    let message = Message::read(&id, row)?;
-    let failed = row.try_get::<_, i32>("attempts")?.unsigned_abs();
-    // Earlier claims without a result were attempts to deliver the first message.
-    let begun = if is_first {
-        row.try_get("lost")?
-    } else {
-        1_i32
-    };
-    Ok(Delivery {
-        id,
-        attempt: failed.saturating_add(begun.unsigned_abs()),
-        trace: TraceContext::extract(&message),
-        message,
-    })
+/// Escapes all characters outside ASCII.
+fn ascii(text: &str) -> String {
+    let escaped = text.chars().map(|character| match character {
+        '\0'..='\x7f' => character.to_string(),
+        _ => character.escape_unicode().to_string(),
+    });
+    escaped.collect()
 }

@@ -59,7 +59,7 @@ impl RelayConfig {
 
     /// How long a message belongs to a relay. Default: 30 s. Range: 1 s to 1 day.
     ///
-    /// A delivery is cancelled after three quarters of it. The messages of a relay that crashed are
+    /// A delivery is cancelled after half of it. The messages of a relay that crashed are
     /// delivered when it has ended.
     pub const fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
@@ -68,6 +68,9 @@ impl RelayConfig {
 
     /// The number of attempts before a message is set aside. Default: 20, which takes about 45
     /// minutes.
+    ///
+    /// While the service delivers no other message either, a message gets further attempts. With 1,
+    /// every failure sets the message aside.
     pub const fn attempts(mut self, attempts: NonZeroU32) -> Self {
         self.attempts = attempts;
         self

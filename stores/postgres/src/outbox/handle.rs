@@ -1,35 +1,63 @@
-//! The outbox as the program uses it: stages messages, and manages those that were set aside.
+//! The outbox as the program uses it: stages messages.
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
 
+use mainstay::ConfigError;
 use tokio::sync::Notify;
-use tokio_postgres::types::Type;
-use tokio_postgres::{Row, Transaction};
+use tokio_postgres::Transaction;
 
-use crate::{Database, Error, Pool};
+use crate::call::Argument;
+use crate::{Call, Database, Driver, Error};
 
 use super::Message;
-use super::statements::Statements;
+use super::claims::Queues;
+use super::status::Gauges;
 
 /// Stores messages in the transaction that they belong to. A [`Relay`](super::Relay) delivers them.
 ///
 /// Clones are the same outbox.
 #[derive(Clone)]
 pub struct Outbox<P = deadpool_postgres::Pool> {
-    pub(super) database: Database<P>,
-    pub(super) statements: Arc<Statements>,
+    database: Database<P>,
+    name: Option<Arc<str>>,
+    pub(super) queues: Queues,
     pub(super) staged: Arc<Notify>,
+    pub(super) gauges: Arc<Gauges>,
 }
 
-impl<P: Pool> Outbox<P> {
-    /// Uses the tables of `database`, which [`Database::migrate`] creates.
+impl<P: Driver> Outbox<P> {
+    /// Uses the outbox without a name, in the tables of `database`. [`Database::migrate`] creates
+    /// them.
+    ///
+    /// All programs that call this with the same tables share their messages. If other services use
+    /// the database too, call [`named`](Self::named).
     pub fn new(database: &Database<P>) -> Self {
+        Self::open(database, None)
+    }
+
+    /// Uses the outbox `name`. Its relays take only its messages, so give each service and each
+    /// destination an outbox of its own.
+    ///
+    /// # Errors
+    /// Returns an error unless the name has 1 to 63 ASCII letters, digits, `_`, `.` and `-`.
+    pub fn named(database: &Database<P>, name: impl Into<Arc<str>>) -> Result<Self, ConfigError> {
+        let name = name.into();
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+        if !(1..=63).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            let allowed = "1 to 63 ASCII letters, digits, `_`, `.` and `-`";
+            return Err(ConfigError::new("name", name.escape_debug(), allowed));
+        }
+        Ok(Self::open(database, Some(name)))
+    }
+
+    fn open(database: &Database<P>, name: Option<Arc<str>>) -> Self {
         Self {
-            statements: Arc::new(Statements::new(|sql| database.sql(sql))),
+            queues: Queues::new(&database.server(), &database.tables, name.as_deref()),
             database: database.clone(),
+            name,
             staged: Arc::default(),
+            gauges: Arc::default(),
         }
     }
 
@@ -43,22 +71,33 @@ impl<P: Pool> Outbox<P> {
     pub async fn stage(
         &self,
         transaction: &Transaction<'_>,
-        mut message: Message,
+        message: Message,
     ) -> Result<String, Error> {
-        message.trace();
-        let (names, values): (Vec<_>, Vec<_>) = message.headers().unzip();
-        let payload = &*message.payload;
-        let parameters: [Parameter<'_>; 5] = [
-            (&message.key, Type::TEXT),
-            (&message.topic, Type::TEXT),
-            (&names, Type::TEXT_ARRAY),
-            (&values, Type::BYTEA_ARRAY),
-            (&payload, Type::BYTEA),
-        ];
-        let staged = transaction.query_typed_one(&self.statements.stage, &parameters);
-        let id = staged.await?.try_get(0)?;
+        let id = self.call(message).run(transaction).await?;
         self.wake();
         Ok(id)
+    }
+
+    /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx`.
+    ///
+    /// # Errors
+    /// As [`stage`](Self::stage).
+    #[cfg(feature = "sqlx")]
+    pub async fn stage_sqlx(
+        &self,
+        transaction: &mut sqlx::PgTransaction<'_>,
+        message: Message,
+    ) -> Result<String, Error> {
+        let id = self.call(message).run_sqlx(transaction).await?;
+        self.wake();
+        Ok(id)
+    }
+
+    /// Returns the statement of [`stage`](Self::stage), for a transaction of any other driver. Its
+    /// result is the id of the message.
+    pub fn stage_call(&self, message: Message) -> Call {
+        self.wake();
+        self.call(message)
     }
 
     /// Makes a relay of this process look for messages now.
@@ -69,131 +108,25 @@ impl<P: Pool> Outbox<P> {
         self.staged.notify_one();
     }
 
-    /// Returns up to `limit` messages that were set aside, the oldest first.
-    ///
-    /// # Errors
-    /// Returns an error if the database does not respond in time.
-    pub async fn set_aside(&self, limit: u32) -> Result<Vec<SetAside>, Error> {
-        let limit = i64::from(limit);
-        let limit: [Parameter<'_>; 1] = [(&limit, Type::INT8)];
-        let rows = self
-            .query("outbox_list", &self.statements.list, &limit)
-            .await?;
-        rows.iter().map(SetAside::read).collect()
-    }
-
-    /// Delivers messages that were set aside, with new attempts. Messages of their key that waited
-    /// for them follow. Returns the number of messages that were found.
-    ///
-    /// # Errors
-    /// Returns an error if the database does not respond in time.
-    pub async fn retry(&self, ids: &[impl AsRef<str>]) -> Result<u64, Error> {
-        let count = self
-            .resolve("outbox_retry", &self.statements.retry, ids)
-            .await?;
-        self.wake();
-        Ok(count)
-    }
-
-    /// Deletes messages that were set aside. Messages of their key that waited for them are
-    /// delivered. Returns the number of messages that were found.
-    ///
-    /// # Errors
-    /// Returns an error if the database does not respond in time.
-    pub async fn delete(&self, ids: &[impl AsRef<str>]) -> Result<u64, Error> {
-        let count = self
-            .resolve("outbox_delete", &self.statements.delete, ids)
-            .await?;
-        self.wake();
-        Ok(count)
-    }
-
-    async fn resolve(
-        &self,
-        operation: &'static str,
-        statement: &str,
-        ids: &[impl AsRef<str>],
-    ) -> Result<u64, Error> {
-        let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
-        let ids: [Parameter<'_>; 1] = [(&ids, Type::TEXT_ARRAY)];
-        let rows = self.query(operation, statement, &ids).await?;
-        let count: i64 = rows.first().map_or(Ok(0), |row| row.try_get(0))?;
-        Ok(count.unsigned_abs())
-    }
-
-    /// Runs a statement in a transaction of its own.
-    pub(super) async fn query(
-        &self,
-        operation: &'static str,
-        statement: &str,
-        parameters: &[Parameter<'_>],
-    ) -> Result<Vec<Row>, Error> {
-        let run = async {
-            let connection = self.database.connect().await?;
-            let rows = connection.query_typed(statement, parameters).await?;
-            connection.done();
-            Ok(rows)
-        };
-        self.database.timed(operation, run).await
+    fn call(&self, mut message: Message) -> Call {
+        message.trace();
+        let (names, values) = message.headers.into_iter().unzip();
+        let arguments = [
+            Argument::Text(self.name.as_deref().map(str::to_owned)),
+            Argument::Text(Some(message.topic)),
+            Argument::Text(message.key),
+            Argument::Bytes(Some(message.payload.into())),
+            Argument::TextArray(names),
+            Argument::BytesArray(values),
+        ];
+        Call::new(&self.queues.statements.stage, arguments)
     }
 }
-
-/// A value for a statement, with its type.
-pub(super) type Parameter<'a> = (&'a (dyn tokio_postgres::types::ToSql + Sync), Type);
 
 impl<P> fmt::Debug for Outbox<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut debug = f.debug_struct("Outbox");
-        debug
-            .field("database", &self.database)
-            .finish_non_exhaustive()
-    }
-}
-
-/// A message that was set aside after its last attempt.
-#[derive(Clone, Debug)]
-pub struct SetAside {
-    id: String,
-    message: Message,
-    attempts: u32,
-    error: String,
-    at: SystemTime,
-}
-
-impl SetAside {
-    fn read(row: &Row) -> Result<Self, Error> {
-        let id: String = row.try_get("id")?;
-        Ok(Self {
-            message: Message::read(&id, row)?,
-            attempts: row.try_get::<_, i32>("attempts")?.unsigned_abs(),
-            error: row.try_get("error")?,
-            at: row.try_get("settled_at")?,
-            id,
-        })
-    }
-
-    /// Returns the id of the message.
-    pub fn id(&self) -> &str {
-        &self.id
-    }
-
-    /// Returns the message.
-    pub fn message(&self) -> &Message {
-        &self.message
-    }
-
-    /// Returns the number of attempts.
-    pub fn attempts(&self) -> u32 {
-        self.attempts
-    }
-
-    /// Returns the error of the last attempt.
-    pub fn error(&self) -> &str {
-        &self.error
-    }
-
-    /// Returns when the message was set aside, by the server's clock.
-    pub fn at(&self) -> SystemTime {
-        self.at
+        debug.field("database", &self.database);
+        debug.field("name", &self.name).finish_non_exhaustive()
     }
 }

@@ -5,7 +5,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use mainstay::context::{Carrier, Field, TraceContext};
-use tokio_postgres::{Error, Row};
+
+use crate::Error;
+use crate::driver::Row;
 
 /// A message that is sent if its transaction commits.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,17 +64,36 @@ impl Message {
         &self.payload
     }
 
-    /// Reads a row of the table of messages.
-    pub(super) fn read(id: &str, row: &Row) -> Result<Self, Error> {
-        let names: Vec<String> = row.try_get("header_names")?;
-        let values: Vec<Vec<u8>> = row.try_get("header_values")?;
-        let key: String = row.try_get("key")?;
-        Ok(Self {
-            topic: row.try_get("topic")?,
+    /// Reads a row of the table of messages. Its key begins with `prefix`.
+    ///
+    /// Other programs write such rows too. For a row that is not a valid message, this returns the
+    /// readable parts and the reason.
+    pub(super) fn read(row: &Row, prefix: &str) -> Result<(Self, Option<&'static str>), Error> {
+        let id: &str = row.get("id")?;
+        let names: Vec<Option<&[u8]>> = row.get("header_names")?;
+        let values: Vec<Option<&[u8]>> = row.get("header_values")?;
+        let is_paired = names.len() == values.len() && !names.contains(&None);
+        let is_paired = is_paired && !values.contains(&None);
+        let mut fault = (!is_paired).then_some("a header lacks its name or its value");
+        let mut text = |bytes: &[u8]| {
+            String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| {
+                fault = Some("a text of the message is not UTF-8");
+                String::from_utf8_lossy(bytes).into_owned()
+            })
+        };
+        let key: &[u8] = row.get("key")?;
+        let key = text(key.strip_prefix(prefix.as_bytes()).unwrap_or(key));
+        let topic = text(row.get("topic")?);
+        let headers = names.into_iter().zip(values);
+        let headers = headers.filter_map(|(name, value)| Some((text(name?), value?.to_vec())));
+        let payload: Option<&[u8]> = row.get("payload")?;
+        let message = Self {
+            topic,
             key: Some(key).filter(|key| key != id),
-            headers: names.into_iter().zip(values).collect(),
-            payload: Bytes::from(row.try_get::<_, Vec<u8>>("payload")?),
-        })
+            headers: headers.collect(),
+            payload: Bytes::copy_from_slice(payload.unwrap_or_default()),
+        };
+        Ok((message, fault))
     }
 
     /// Adds the trace of the running code, unless the message has one.

@@ -2,24 +2,21 @@
 
 mod claims;
 mod config;
+mod deliver;
 mod handle;
+mod health;
 mod message;
 mod policy;
 mod relay;
+mod set_aside;
 mod statements;
+mod status;
 mod telemetry;
 mod worker;
 
 pub use config::{Poisoned, RelayConfig};
-pub use handle::{Outbox, SetAside};
+pub use handle::Outbox;
 pub use message::{Delivery, Message};
 pub use relay::Relay;
-
-use crate::migrations::Migration;
-
-/// The SQL files of the outbox.
-pub(crate) const MIGRATIONS: &[Migration] = &[Migration {
-    part: "outbox",
-    version: 1,
-    sql: include_str!("../../sql/outbox/1.sql"),
-}];
+pub use set_aside::SetAside;
+pub use status::Status;

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - O1: a message is set aside only after a failure that a retry does not cure, or after
-//!   `attempts` attempts. A rejection by a layer of the service is not an attempt.
+//!   `attempts` attempts while the service works. A rejection by a layer of the service is not an
+//!   attempt.
 //! - O2: no wait is above `max_delay`, unless the service asked for a longer one.
 
 use std::time::Duration;
@@ -27,14 +28,22 @@ pub(super) enum Verdict {
     SetAside { stops: bool },
 }
 
-/// Decides about attempt number `attempt`, counted from 1.
-pub(super) fn decide(config: &RelayConfig, attempt: u32, outcome: Outcome, rng: &Rng) -> Verdict {
+/// Decides about attempt number `attempt`, counted from 1. `is_outage` is true if the service may
+/// have failed for all messages.
+pub(super) fn decide(
+    config: &RelayConfig,
+    attempt: u32,
+    outcome: Outcome,
+    is_outage: bool,
+    rng: &Rng,
+) -> Verdict {
     match outcome {
         Outcome::Success => Verdict::Delivered,
         Outcome::Failure(failure) => {
             let pushback = failure.requested_pushback();
             let is_hopeless = !failure.is_transient() || pushback == Pushback::Never;
-            if is_hopeless || attempt >= config.attempts.get() {
+            let attempts = config.attempts.get();
+            if is_hopeless || attempts == 1 || attempt >= attempts && !is_outage {
                 return set_aside(config);
             }
             let asked = match pushback {
@@ -78,7 +87,13 @@ mod tests {
 
     fn after(attempt: u32, failure: Failure) -> Verdict {
         let config = RelayConfig::default().attempts(NonZeroU32::new(9).unwrap());
-        decide(&config, attempt, Outcome::Failure(failure), &Rng::thread())
+        decide(
+            &config,
+            attempt,
+            Outcome::Failure(failure),
+            false,
+            &Rng::thread(),
+        )
     }
 
     #[test]
@@ -113,10 +128,23 @@ mod tests {
     }
 
     #[test]
+    fn outage_sets_aside_only_without_retries_o1() {
+        let failed = Outcome::Failure(Failure::transient());
+        let config = RelayConfig::default();
+        for attempt in [19, 20, u32::MAX] {
+            let verdict = decide(&config, attempt, failed, true, &Rng::thread());
+            assert!(matches!(verdict, Verdict::Failed { .. }), "{verdict:?}");
+        }
+        let config = config.attempts(NonZeroU32::MIN);
+        let verdict = decide(&config, 1, failed, true, &Rng::thread());
+        assert_eq!(verdict, Verdict::SetAside { stops: true });
+    }
+
+    #[test]
     fn rejection_never_sets_aside_o1() {
         for attempt in [1, 20, u32::MAX] {
             let config = RelayConfig::default();
-            let verdict = decide(&config, attempt, Outcome::Ignored, &Rng::thread());
+            let verdict = decide(&config, attempt, Outcome::Ignored, false, &Rng::thread());
             let Verdict::Rejected { delay } = verdict else {
                 panic!("{verdict:?}");
             };

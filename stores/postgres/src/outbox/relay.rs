@@ -7,13 +7,14 @@ use mainstay::{Classify, ConfigError, Name, StackError};
 use tokio::time::sleep;
 use tower::{BoxError, Service};
 
-use crate::Pool;
+use crate::Driver;
 
+use super::claims::Queues;
 use super::telemetry::Telemetry;
 use super::worker::Worker;
 use super::{Delivery, Outbox, RelayConfig};
 
-/// The time between two rounds of cleanup, and between two looks at the oldest message.
+/// The time between two rounds of cleanup.
 const UPKEEP: Duration = Duration::from_secs(10);
 /// The number of messages that one statement deletes.
 const BATCH: u32 = 1000;
@@ -31,8 +32,9 @@ pub struct Relay<S, P = deadpool_postgres::Pool, C = ByError> {
     pub(super) telemetry: Telemetry,
 }
 
-impl<S, P: Pool> Relay<S, P> {
-    /// Creates a relay. `name` is the label of its metrics and events.
+impl<S, P: Driver> Relay<S, P> {
+    /// Creates a relay. `name` is only the label of its metrics and events: the relay takes all
+    /// messages of `outbox`. To keep messages apart, use [`Outbox::named`].
     ///
     /// A message counts as delivered when `service` returns `Ok`. The response is `()`, so that the
     /// service has to turn a response such as a status 503 into an error.
@@ -56,7 +58,7 @@ impl<S, P: Pool> Relay<S, P> {
     }
 }
 
-impl<S, P: Pool, C> Relay<S, P, C> {
+impl<S, P: Driver, C> Relay<S, P, C> {
     /// Sets which errors are worth another attempt. By default, all are.
     ///
     /// After a permanent failure, the message is set aside at once. An ignored result is that of a
@@ -83,11 +85,8 @@ impl<S, P: Pool, C> Relay<S, P, C> {
         S::Future: Send,
         C: Classify<(), S::Error>,
     {
-        let upkeep = upkeep(
-            self.outbox.clone(),
-            self.telemetry.clone(),
-            self.config.retention,
-        );
+        self.outbox.measure(&self.telemetry, self.config.poisoned);
+        let upkeep = upkeep(self.outbox.queues.clone(), self.config.retention);
         tokio::select! {
             () = Worker::new(self).run(shutdown) => {}
             () = upkeep => {}
@@ -95,14 +94,11 @@ impl<S, P: Pool, C> Relay<S, P, C> {
     }
 }
 
-/// Deletes old messages and measures the oldest waiting one, for ever.
-async fn upkeep<P: Pool>(outbox: Outbox<P>, telemetry: Telemetry, retention: Duration) {
+/// Deletes old messages, for ever.
+async fn upkeep(queues: Queues, retention: Duration) {
     loop {
-        // The worker reports errors, and what failed is done in the next round.
-        if let Ok(seconds) = outbox.oldest().await {
-            telemetry.oldest(seconds);
-        }
-        while let Ok(BATCH..) = outbox.clean_up(retention, BATCH).await {}
+        // The worker reports errors, and the next round tries again.
+        while let Ok(BATCH..) = queues.clean_up(retention, BATCH).await {}
         sleep(UPKEEP).await;
     }
 }

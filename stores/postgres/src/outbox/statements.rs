@@ -1,11 +1,11 @@
 //! The SQL of the outbox.
 //!
-//! Each statement is a transaction of its own and works behind a transaction pooler. Statements
-//! that wait for rows of queues lock them in the order of their keys, so that relays do not
-//! deadlock.
+//! Statements that wait for rows of queues lock them in the order of their keys, so that relays do
+//! not deadlock.
 //!
-//! The frequent ones do not wait until their commit is on the disk. If a crash undoes them,
-//! messages are delivered again, in the same order.
+//! The statistics of a queue are usually those of an empty table, so the planner must have no
+//! choice. Rows are reached by `= ANY` or by a subquery, never by a join alone. Conditions that
+//! would fit a second index are written so that they do not: `NOT IN`, `IS NOT DISTINCT FROM`.
 //!
 //! # Invariants
 //! - Q1: a key with waiting messages has a queue or an arrival. So no message is forgotten, however
@@ -16,70 +16,89 @@
 //! - Q3: only relays change queues of keys. So relays never wait for a transaction of the user, and
 //!   these never wait for each other.
 
-/// The statements with the names of the tables.
+use crate::Tables;
+
+/// Leaves the planner only index scans in the order of the index. The few sorts that remain get a
+/// huge estimated cost, which would start the compiler.
+pub(super) const PLANS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; \
+    SET LOCAL enable_sort = off; SET LOCAL jit = off";
+
+/// Frequent statements do not wait until their commit is on the disk. If a crash undoes them,
+/// messages are delivered again, in the same order.
+pub(super) const QUICK: &str = "SET LOCAL synchronous_commit = off";
+
+/// The encoding in which texts are read as bytes. A database in `SQL_ASCII` accepts any bytes, and
+/// a conversion of one bad row would fail the whole statement.
+const ENCODING: &str =
+    "(CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)::name";
+
+/// The columns that `Message::read` needs, without key and payload. Any array becomes a flat one.
+const MESSAGE: &str = "id::text, attempts, convert_to(topic, {encoding}) AS topic,
+    ARRAY(SELECT convert_to(unnest(header_names), {encoding})) AS header_names,
+    ARRAY(SELECT unnest(header_values)) AS header_values";
+
+/// The statements of one outbox.
 #[derive(Debug)]
 pub(super) struct Statements {
+    /// The beginning of each stored key.
+    pub(super) prefix: String,
+    /// The name of the function.
     pub(super) stage: String,
     pub(super) admit: String,
     pub(super) claim: String,
+    pub(super) payload: String,
     pub(super) finish: String,
     pub(super) release: String,
     pub(super) clean_up: String,
-    pub(super) oldest: String,
+    pub(super) status: String,
     pub(super) list: String,
     pub(super) retry: String,
     pub(super) delete: String,
 }
 
 impl Statements {
-    /// Writes the statements. `named` puts the names of the tables into one.
-    pub(super) fn new(named: impl Fn(&str) -> String) -> Self {
+    /// Writes the statements. `name` has no character that needs an escape.
+    pub(super) fn new(tables: &Tables, name: Option<&str>) -> Self {
+        let (first, mine) = match name {
+            Some(name) => ("mainstay.named_outbox_", format!("outbox = '{name}'")),
+            None => ("mainstay.outbox_", "true".to_owned()),
+        };
+        let fill = |sql: &str| {
+            let sql = sql.replace("{message}", MESSAGE);
+            let sql = sql.replace("{encoding}", ENCODING);
+            let sql = sql.replace("mainstay.outbox_", first);
+            // The name of the outbox comes last, because it may look like the name of a table.
+            tables.sql(&sql).replace("{mine}", &mine)
+        };
         Self {
-            stage: named(STAGE),
-            admit: named(ADMIT),
-            claim: named(CLAIM),
-            finish: named(FINISH),
-            release: named(RELEASE),
-            clean_up: named(CLEAN_UP),
-            oldest: named(OLDEST),
-            list: named(LIST),
-            retry: named(RETRY),
-            delete: named(DELETE),
+            prefix: name.map(|name| format!("{name}/")).unwrap_or_default(),
+            stage: tables.sql("mainstay.stage"),
+            admit: fill(ADMIT),
+            claim: fill(CLAIM),
+            payload: fill(PAYLOAD),
+            finish: fill(FINISH),
+            release: fill(RELEASE),
+            clean_up: fill(CLEAN_UP),
+            status: fill(STATUS),
+            list: fill(LIST),
+            retry: fill(RETRY),
+            delete: fill(DELETE),
         }
     }
 }
 
-/// A message without a key has a queue of its own, which no other transaction can have. A message
-/// with a key leaves an arrival instead of changing the queue (Q3).
-const STAGE: &str = "
-WITH new AS MATERIALIZED (
-    SELECT gen_random_uuid() AS id
-), message AS (
-    INSERT INTO mainstay.outbox_messages (id, key, topic, header_names, header_values, payload)
-    SELECT id, coalesce($1, id::text), $2, $3, $4, $5 FROM new
-    RETURNING id, key
-), arrival AS (
-    INSERT INTO mainstay.outbox_arrivals (key) SELECT key FROM message WHERE $1 IS NOT NULL
-), queue AS (
-    INSERT INTO mainstay.outbox_queues (key, due)
-    SELECT key, clock_timestamp() FROM message WHERE $1 IS NULL
-)
-SELECT id::text FROM message";
-
 /// Adds the keys of new messages to the queues. Rows appear here when their transaction commits, so
 /// their numbers do not matter.
 const ADMIT: &str = "
-WITH quick AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-), arrived AS (
-    DELETE FROM mainstay.outbox_arrivals WHERE number = ANY (ARRAY(
-        SELECT number FROM mainstay.outbox_arrivals ORDER BY number LIMIT $1
+WITH arrived AS (
+    DELETE FROM mainstay.outbox_arrivals WHERE {mine} AND number = ANY (ARRAY(
+        SELECT number FROM mainstay.outbox_arrivals WHERE {mine} ORDER BY number LIMIT $1
         FOR UPDATE SKIP LOCKED
     ))
     RETURNING key
 )
 INSERT INTO mainstay.outbox_queues (key, due)
-SELECT key, clock_timestamp() FROM arrived, quick GROUP BY key ORDER BY key
+SELECT key, clock_timestamp() FROM arrived GROUP BY key ORDER BY key
 ON CONFLICT (key) DO UPDATE SET has_more = true";
 
 /// Claims due queues and returns the first messages of each.
@@ -90,19 +109,18 @@ ON CONFLICT (key) DO UPDATE SET has_more = true";
 /// - After a claim without a result, only one message is claimed, so that only the message that
 ///   ends its relays uses up its attempts. The `size` of the first message is 1.
 const CLAIM: &str = "
-WITH quick AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-), due AS MATERIALIZED (
-    SELECT key FROM mainstay.outbox_queues WHERE due <= statement_timestamp()
-    ORDER BY due LIMIT $1 FOR UPDATE SKIP LOCKED
-), claimed AS (
-    UPDATE mainstay.outbox_queues q
-    SET due = clock_timestamp() + make_interval(secs => $2), lost = q.lost + 1
-    FROM due, quick WHERE q.key = due.key
-    RETURNING q.key, q.due, q.lost
+WITH claimed AS (
+    UPDATE mainstay.outbox_queues
+    SET due = clock_timestamp() + make_interval(secs => $2), lost = lost + 1
+    WHERE key = ANY (ARRAY(
+        SELECT key FROM mainstay.outbox_queues WHERE {mine} AND due <= statement_timestamp()
+        ORDER BY due LIMIT $1 FOR UPDATE SKIP LOCKED
+    ))
+    RETURNING key, due, lost
 )
-SELECT c.key, c.due, c.lost, m.number, m.attempts, m.id::text, m.topic, m.header_names,
-    m.header_values, m.payload
+SELECT convert_to(c.key, {encoding}) AS key, due, lost, number, {message},
+    CASE WHEN octet_length(payload) <= $5 THEN payload END AS payload,
+    (extract(epoch FROM clock_timestamp()) - extract(epoch FROM staged_at))::float8 AS age
 FROM claimed c LEFT JOIN LATERAL (
     SELECT *, sum(octet_length(payload) + 1) OVER (ORDER BY number) - octet_length(payload) AS size
     FROM (
@@ -113,95 +131,114 @@ FROM claimed c LEFT JOIN LATERAL (
 ) m ON m.size <= CASE c.lost WHEN 1 THEN $4 ELSE 1 END
 ORDER BY c.key, m.number";
 
+const PAYLOAD: &str = "SELECT payload FROM mainstay.outbox_messages WHERE number = $1";
+
 /// Marks messages as delivered. Deletes the queues that are empty, and releases the others.
 ///
 /// A queue whose lease has ended may belong to another relay: its end, `due`, has then changed. An
 /// arrival that this statement cannot see yet has set `has_more` when the queue is locked.
-const FINISH: &str = "
-WITH quick AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-), delivered AS (
+const FINISH: &str = r#"
+WITH delivered AS (
     UPDATE mainstay.outbox_messages SET state = 1, settled_at = clock_timestamp()
-    FROM quick WHERE number = ANY ($3) AND state = 0
+    WHERE number = ANY ($3) AND state NOT IN (1, 2)
+), result AS MATERIALIZED (
+    SELECT convert_from(key, {encoding}) COLLATE "C" AS key, lease
+    FROM unnest($1, $2) AS r (key, lease) ORDER BY 1
 ), held AS MATERIALIZED (
-    SELECT q.key, q.has_more
-    FROM mainstay.outbox_queues q JOIN unnest($1, $2) AS c (key, lease)
-        ON q.key = c.key AND q.due = c.lease
-    ORDER BY q.key FOR UPDATE OF q
-), emptied AS (
-    DELETE FROM mainstay.outbox_queues q USING held h
-    WHERE q.key = h.key AND NOT h.has_more AND (
+    SELECT r.key, NOT q.has_more AND (
         SELECT m.number FROM mainstay.outbox_messages m
-        WHERE (m.key, m.number) >= (h.key, 0) AND m.key <= h.key AND m.state = 0
+        WHERE (m.key, m.number) >= (r.key, 0) AND m.key <= r.key AND m.state = 0
             AND m.number <> ALL ($3)
         ORDER BY m.key, m.number LIMIT 1
-    ) IS NULL
-    RETURNING q.key
+    ) IS NULL AS is_empty
+    FROM result r, LATERAL (
+        SELECT has_more FROM mainstay.outbox_queues
+        WHERE key = r.key AND due IS NOT DISTINCT FROM r.lease FOR UPDATE
+    ) q
+), emptied AS (
+    DELETE FROM mainstay.outbox_queues WHERE key = ANY (ARRAY(SELECT key FROM held WHERE is_empty))
 )
-UPDATE mainstay.outbox_queues q SET due = clock_timestamp(), lost = 0, has_more = false
-FROM held h WHERE q.key = h.key AND NOT EXISTS (SELECT FROM emptied e WHERE e.key = h.key)";
+UPDATE mainstay.outbox_queues SET due = clock_timestamp(), lost = 0, has_more = false
+WHERE key = ANY (ARRAY(SELECT key FROM held WHERE NOT is_empty))"#;
 
 /// Records failed attempts, and releases the queues after a wait.
 ///
 /// A wait of NULL stops the queue until the message is retried or deleted. If another relay has
 /// delivered the message meanwhile, there is nothing to retry, and the queue continues.
-const RELEASE: &str = "
+const RELEASE: &str = r#"
 WITH result AS MATERIALIZED (
-    SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7)
-        AS r (key, lease, number, state, attempts, error, delay)
+    SELECT convert_from(bytes, {encoding}) COLLATE "C" AS key, *
+    FROM unnest($1, $2, $3, $4, $5, $6, $7)
+        AS r (bytes, lease, number, state, attempts, error, delay)
+    ORDER BY 1
 ), held AS MATERIALIZED (
-    SELECT r.* FROM mainstay.outbox_queues q JOIN result r ON q.key = r.key AND q.due = r.lease
-    ORDER BY q.key FOR UPDATE OF q
+    SELECT r.* FROM result r, LATERAL (
+        SELECT FROM mainstay.outbox_queues
+        WHERE key = r.key AND due IS NOT DISTINCT FROM r.lease FOR UPDATE
+    ) q
 ), failed AS (
-    UPDATE mainstay.outbox_messages m
-    SET state = h.state, attempts = h.attempts, error = h.error,
-        settled_at = CASE h.state WHEN 2 THEN clock_timestamp() END
-    FROM held h WHERE m.number = h.number AND m.state = 0 AND h.error IS NOT NULL
-    RETURNING m.number
+    UPDATE mainstay.outbox_messages m SET (state, attempts, error, settled_at) = (
+        SELECT state, attempts, error, CASE state WHEN 2 THEN clock_timestamp() END
+        FROM held h WHERE h.number = m.number)
+    WHERE number = ANY (ARRAY(SELECT number FROM held WHERE error IS NOT NULL))
+        AND state NOT IN (1, 2)
+    RETURNING number
 )
-UPDATE mainstay.outbox_queues q
-SET lost = 0, due = CASE
-    WHEN h.delay IS NOT NULL THEN clock_timestamp() + make_interval(secs => h.delay)
-    WHEN f.number IS NULL THEN clock_timestamp()
-    ELSE 'infinity'
-END
-FROM held h LEFT JOIN failed f ON f.number = h.number WHERE q.key = h.key";
+UPDATE mainstay.outbox_queues q SET lost = 0, due = (
+    SELECT CASE
+        WHEN delay IS NOT NULL THEN clock_timestamp() + make_interval(secs => delay)
+        WHEN number IN (TABLE failed) THEN 'infinity'
+        ELSE clock_timestamp()
+    END FROM held h WHERE h.key = q.key)
+WHERE key = ANY (ARRAY(SELECT key FROM held))"#;
 
 const CLEAN_UP: &str = "
 DELETE FROM mainstay.outbox_messages WHERE number = ANY (ARRAY(
     SELECT number FROM mainstay.outbox_messages
-    WHERE state = 1 AND settled_at <= statement_timestamp() - make_interval(secs => $1)
+    WHERE {mine} AND state = 1 AND settled_at <= statement_timestamp() - make_interval(secs => $1)
     ORDER BY settled_at LIMIT $2 FOR UPDATE SKIP LOCKED
 ))
 RETURNING number";
 
-const OLDEST: &str = "
-SELECT extract(epoch FROM clock_timestamp() - staged_at)::float8
-FROM mainstay.outbox_messages WHERE state = 0 ORDER BY staged_at LIMIT 1";
+const STATUS: &str = "
+SELECT count(*) AS set_aside,
+    extract(epoch FROM clock_timestamp() - min(staged_at))::float8 AS oldest_set_aside,
+    (SELECT extract(epoch FROM clock_timestamp() - staged_at)::float8 FROM mainstay.outbox_messages
+        WHERE {mine} AND state = 0 ORDER BY staged_at LIMIT 1) AS oldest_waiting
+FROM mainstay.outbox_messages WHERE {mine} AND state = 2";
 
 const LIST: &str = "
-SELECT id::text, key, topic, header_names, header_values, payload, attempts, error, settled_at
-FROM mainstay.outbox_messages WHERE state = 2 ORDER BY number LIMIT $1";
+SELECT convert_to(key, {encoding}) AS key, {message}, payload,
+    convert_to(coalesce(error, ''), {encoding}) AS error,
+    coalesce(settled_at, staged_at) AS settled_at
+FROM mainstay.outbox_messages WHERE {mine} AND state = 2 ORDER BY number LIMIT $1";
 
+/// Retries messages after the number `$2`: those with the ids `$1`, or all if that is NULL.
 const RETRY: &str = "
 WITH retried AS (
     UPDATE mainstay.outbox_messages SET state = 0, attempts = 0, settled_at = NULL
-    WHERE state = 2 AND id::text = ANY ($1) RETURNING key
+    WHERE state NOT IN (0, 1) AND number = ANY (ARRAY(
+        SELECT number FROM mainstay.outbox_messages
+        WHERE {mine} AND state = 2 AND number > $2 AND ($1 IS NULL OR id::text = ANY ($1))
+        ORDER BY number LIMIT $3
+    ))
+    RETURNING key, number
 ), continued AS (
     INSERT INTO mainstay.outbox_queues AS q (key, due)
     SELECT key, clock_timestamp() FROM retried GROUP BY key ORDER BY key
     ON CONFLICT (key) DO UPDATE SET has_more = true,
         due = CASE q.due WHEN 'infinity' THEN clock_timestamp() ELSE q.due END
 )
-SELECT count(*) FROM retried";
+SELECT number FROM retried ORDER BY number";
 
 const DELETE: &str = "
 WITH deleted AS (
-    DELETE FROM mainstay.outbox_messages WHERE state = 2 AND id::text = ANY ($1) RETURNING key
-), stopped AS MATERIALIZED (
-    SELECT key FROM mainstay.outbox_queues
-    WHERE key IN (SELECT key FROM deleted) AND due = 'infinity' ORDER BY key FOR UPDATE
+    DELETE FROM mainstay.outbox_messages WHERE {mine} AND state = 2 AND id::text = ANY ($1)
+    RETURNING key
 ), continued AS (
-    UPDATE mainstay.outbox_queues q SET due = clock_timestamp() FROM stopped s WHERE q.key = s.key
+    UPDATE mainstay.outbox_queues SET due = clock_timestamp() WHERE key = ANY (ARRAY(
+        SELECT key FROM mainstay.outbox_queues
+        WHERE key = ANY (ARRAY(TABLE deleted)) AND NOT isfinite(due) ORDER BY key FOR UPDATE
+    ))
 )
-SELECT count(*) FROM deleted";
+SELECT 1 FROM deleted";

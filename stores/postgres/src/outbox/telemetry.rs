@@ -1,29 +1,31 @@
 //! Metrics and events of a relay.
 
-use std::error::Error as StdError;
-use std::iter;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mainstay::Name;
 use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, gauge};
 
 use crate::Error;
+use crate::error::text;
 
 use super::claims::{Failed, Settled};
 use super::policy::Verdict;
 
 const DELIVERIES: &str = "mainstay_postgres_outbox_deliveries_total";
 const OLDEST: &str = "mainstay_postgres_outbox_oldest_seconds";
+const SET_ASIDE: &str = "mainstay_postgres_outbox_set_aside_messages";
 
 /// The metrics of a relay.
 #[derive(Clone, Debug)]
 pub(super) struct Telemetry {
-    name: Name,
+    pub(super) name: Name,
     delivered: Counter,
     failed: Counter,
     rejected: Counter,
     set_aside: Counter,
     oldest: Gauge,
+    aside: Gauge,
 }
 
 impl Telemetry {
@@ -32,6 +34,7 @@ impl Telemetry {
         describe_counter!(DELIVERIES, Unit::Count, text);
         let text = "Age of the oldest message that waits for its delivery.";
         describe_gauge!(OLDEST, Unit::Seconds, text);
+        describe_gauge!(SET_ASIDE, Unit::Count, "Messages that are set aside.");
         let label = Arc::<str>::from(&*name);
         let deliveries = |outcome: &'static str| counter!(DELIVERIES, "name" => Arc::clone(&label), "outcome" => outcome);
         Self {
@@ -40,6 +43,7 @@ impl Telemetry {
             rejected: deliveries("rejected"),
             set_aside: deliveries("set_aside"),
             oldest: gauge!(OLDEST, "name" => Arc::clone(&label)),
+            aside: gauge!(SET_ASIDE, "name" => Arc::clone(&label)),
             name,
         }
     }
@@ -75,9 +79,11 @@ impl Telemetry {
         }
     }
 
-    /// Records the age of the oldest waiting message.
-    pub(super) fn oldest(&self, seconds: f64) {
-        self.oldest.set(seconds);
+    /// Records the age of the oldest message, and the number of messages that are set aside.
+    pub(super) fn measured(&self, oldest: Duration, set_aside: u64) {
+        self.oldest.set(oldest);
+        let set_aside = u32::try_from(set_aside).unwrap_or(u32::MAX);
+        self.aside.set(f64::from(set_aside));
     }
 
     /// Logs that operations fail.
@@ -96,16 +102,4 @@ impl Telemetry {
             "the relay can use the database again"
         );
     }
-}
-
-/// Returns the text of an error and of its causes, in a form that PostgreSQL accepts.
-pub(super) fn text(error: &(dyn StdError + 'static)) -> String {
-    let causes = iter::successors(Some(error), |error| (*error).source());
-    let texts: Vec<_> = causes.map(ToString::to_string).collect();
-    texts
-        .join(": ")
-        .replace('\0', "")
-        .chars()
-        .take(1000)
-        .collect()
 }

@@ -1,20 +1,20 @@
 //! The loop of a relay: claims messages, delivers them and records the results.
 
-use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use mainstay::{Classify, Deadline, Failure, Outcome, Rng, StackError};
+use mainstay::{Classify, Failure, Outcome, Rng, StackError};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
-use tower::{BoxError, Service, ServiceExt as _};
+use tower::{BoxError, Service};
 
-use crate::{Error, Pool};
+use crate::error::text;
+use crate::{Driver, Error};
 
-use super::claims::{Claim, Failed, Settled};
+use super::claims::{Claim, Claimed, Failed, Settled};
+use super::deliver::{Ended, Unsent, deliver};
+use super::health::Health;
 use super::policy::{self, Verdict};
-use super::telemetry::text;
 use super::{Delivery, Relay};
 
 /// The shortest wait between two looks for messages.
@@ -23,7 +23,8 @@ const SHORTEST: Duration = Duration::from_millis(5);
 pub(super) struct Worker<S: Service<Delivery>, P, C> {
     relay: Relay<S, P, C>,
     rng: Rng,
-    running: JoinSet<Ended<S::Error>>,
+    /// Each with the result of [`Health::is_outage`] at its start.
+    running: JoinSet<(Ended<S::Error>, bool)>,
     /// Results that are not in the database yet.
     results: Vec<Settled>,
     /// The wait until the next look for messages.
@@ -32,21 +33,7 @@ pub(super) struct Worker<S: Service<Delivery>, P, C> {
     resume: Instant,
     /// The last operation on the database failed.
     is_down: bool,
-}
-
-/// A claim whose deliveries have ended.
-struct Ended<E> {
-    claim: Claim,
-    delivered: usize,
-    /// The id, the attempt and the end of the delivery that failed.
-    failed: Option<(String, u32, Unsent<E>)>,
-}
-
-/// Why a delivery failed.
-enum Unsent<E> {
-    Error(E),
-    Panic,
-    TimedOut,
+    health: Health,
 }
 
 impl<S, P, C> Worker<S, P, C>
@@ -54,7 +41,7 @@ where
     S: Service<Delivery, Response = ()> + Clone + Send + 'static,
     S::Error: StackError + Into<BoxError> + Send + 'static,
     S::Future: Send,
-    P: Pool,
+    P: Driver,
     C: Classify<(), S::Error>,
 {
     pub(super) fn new(relay: Relay<S, P, C>) -> Self {
@@ -66,6 +53,7 @@ where
             pause: SHORTEST,
             resume: Instant::now(),
             is_down: false,
+            health: Health::default(),
         }
     }
 
@@ -115,21 +103,21 @@ where
         }
         // The lease begins later, when the server has the request.
         let began = Instant::now();
-        let claims = self.relay.outbox.claim(free, config.lease).await?;
+        let claims = self.relay.outbox.queues.claim(free, config.lease).await?;
         let count = claims.len();
-        for (claim, deliveries) in claims {
-            self.start(claim, deliveries, began);
+        for (claim, messages) in claims {
+            self.start(claim, messages, began);
         }
         Ok(count)
     }
 
-    fn start(&mut self, claim: Claim, deliveries: Vec<Delivery>, began: Instant) {
+    fn start(&mut self, claim: Claim, messages: Vec<Claimed>, began: Instant) {
         let config = &self.relay.config;
-        let lost = deliveries.first();
-        if let Some(lost) = lost.filter(|first| first.attempt > config.attempts.get()) {
+        let is_lost = claim.lost >= config.attempts.get();
+        if let Some(first) = messages.first().filter(|_| is_lost) {
             let failed = Failed {
-                id: lost.id.clone(),
-                attempt: lost.attempt.saturating_sub(1),
+                id: first.delivery.id.clone(),
+                attempt: first.delivery.attempt.saturating_sub(1),
                 verdict: policy::set_aside(config),
                 error: "each relay that tried it ended or lost its lease".to_owned(),
             };
@@ -139,25 +127,31 @@ where
                 failed: Some(failed),
             });
         }
-        let service = self.relay.service.clone();
-        let deliveries = deliver(service, claim, deliveries, began, config.lease);
-        self.running.spawn(deliveries);
+        let (service, queues) = (self.relay.service.clone(), self.relay.outbox.queues.clone());
+        let is_outage = messages.first().is_none_or(|first| {
+            let staged = began.checked_sub(first.age);
+            self.health.is_outage(&first.delivery.id, staged)
+        });
+        let deliveries = deliver(service, queues, claim, messages, began, config.lease);
+        self.running
+            .spawn(async move { (deliveries.await, is_outage) });
     }
 
     /// Decides about a claim that has ended, and about all others that have.
-    fn record(&mut self, ended: Result<Ended<S::Error>, JoinError>) {
+    fn record(&mut self, ended: Result<(Ended<S::Error>, bool), JoinError>) {
         let mut next = Some(ended);
         while let Some(ended) = next {
             // Tasks neither panic nor are cancelled.
-            if let Ok(ended) = ended {
-                let settled = self.decide(ended);
+            if let Ok((ended, is_outage)) = ended {
+                let settled = self.decide(ended, is_outage);
+                self.health.record(&settled, Instant::now());
                 self.results.push(settled);
             }
             next = self.running.try_join_next();
         }
     }
 
-    fn decide(&self, ended: Ended<S::Error>) -> Settled {
+    fn decide(&self, ended: Ended<S::Error>, is_outage: bool) -> Settled {
         let Ended {
             claim,
             delivered,
@@ -176,11 +170,13 @@ where
                 let outcome = self.relay.classifier.classify(Err(&error));
                 (outcome, text(&*error.into()))
             }
+            Unsent::Invalid(reason) => (Outcome::Failure(Failure::permanent()), reason.to_owned()),
+            Unsent::Unread(error) => (transient, text(&error)),
             Unsent::Panic => (transient, "the service panicked".to_owned()),
             Unsent::TimedOut => (transient, "no response within half of the lease".to_owned()),
         };
         let config = &self.relay.config;
-        match policy::decide(config, attempt, outcome, &self.rng) {
+        match policy::decide(config, attempt, outcome, is_outage, &self.rng) {
             Verdict::Delivered => Settled {
                 claim,
                 delivered: delivered.saturating_add(1),
@@ -201,7 +197,7 @@ where
 
     /// Writes the results to the database.
     async fn settle(&mut self) -> Result<(), Error> {
-        self.relay.outbox.settle(&self.results).await?;
+        self.relay.outbox.queues.settle(&self.results).await?;
         if !self.results.is_empty() && self.results.iter().all(Settled::is_rejected) {
             let pause = Instant::now().checked_add(self.relay.config.poll_interval);
             self.resume = pause.unwrap_or(self.resume);
@@ -222,62 +218,5 @@ where
             _ => {}
         }
         result.ok()
-    }
-}
-
-/// Delivers the messages of a claim one after another, until one fails.
-///
-/// Each has half of the lease. None begins after a quarter of it, so that the results are recorded
-/// before the lease ends.
-async fn deliver<S>(
-    service: S,
-    claim: Claim,
-    deliveries: Vec<Delivery>,
-    began: Instant,
-    lease: Duration,
-) -> Ended<S::Error>
-where
-    S: Service<Delivery, Response = ()> + Clone,
-{
-    let mut delivered: usize = 0;
-    let mut failed = None;
-    for delivery in deliveries {
-        if delivered > 0 && began.elapsed() > lease.mul_f64(0.25) {
-            break;
-        }
-        let (id, attempt) = (delivery.id.clone(), delivery.attempt);
-        match send(service.clone(), delivery, lease.mul_f64(0.5)).await {
-            Ok(()) => delivered = delivered.saturating_add(1),
-            Err(unsent) => {
-                failed = Some((id, attempt, unsent));
-                break;
-            }
-        }
-    }
-    Ended {
-        claim,
-        delivered,
-        failed,
-    }
-}
-
-/// Delivers a message in its trace, and cancels the delivery after `limit`.
-async fn send<S>(service: S, delivery: Delivery, limit: Duration) -> Result<(), Unsent<S::Error>>
-where
-    S: Service<Delivery, Response = ()>,
-{
-    let trace = delivery.trace.clone();
-    let deadline = Deadline::within(limit);
-    let call = deadline.scope(async { service.oneshot(delivery).await });
-    let call = async {
-        match trace {
-            Some(trace) => trace.in_scope(call).await,
-            None => call.await,
-        }
-    };
-    match timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
-        Ok(Ok(result)) => result.map_err(Unsent::Error),
-        Ok(Err(_panic)) => Err(Unsent::Panic),
-        Err(_elapsed) => Err(Unsent::TimedOut),
     }
 }

@@ -4,6 +4,7 @@ mod committed;
 mod cost;
 mod crashes;
 mod formats;
+mod isolation;
 mod order;
 mod relays;
 mod set_aside;

@@ -58,3 +58,34 @@ async fn outcomes_and_the_oldest_message_are_measured() {
     assert!(measured["deliveries_total broker rejected"] >= 1);
     assert!((3600..3700).contains(&measured["oldest_seconds broker"]));
 }
+
+#[tokio::test]
+async fn gauges_show_a_stopped_key_after_the_relay_has_ended() {
+    let Some(fixture) = Fixture::new().await else {
+        return;
+    };
+    let service = service_fn(|_: Delivery| async { Ok::<_, BoxError>(()) });
+    let recorder = DebuggingRecorder::new();
+    let relay = metrics::with_local_recorder(&recorder, || {
+        Relay::new("broker", fixture.outbox.clone(), service, quick()).unwrap()
+    });
+    relay.run(a_while()).await;
+    fixture.commit([Message::new("t", "")]).await;
+    let set_aside = format!(
+        "UPDATE {}.outbox_messages SET state = 2, staged_at = now() - interval '1 hour'",
+        fixture.schema
+    );
+    let client = fixture.pool.get().await.unwrap();
+    client.batch_execute(&set_aside).await.unwrap();
+    eventually(async || {
+        let measured = recorder.snapshotter().snapshot().into_vec();
+        let is_above = |name: &str, least: f64| {
+            measured.iter().any(|(key, _, _, value)| {
+                key.key().name().ends_with(name)
+                    && matches!(value, DebugValue::Gauge(value) if **value > least)
+            })
+        };
+        is_above("oldest_seconds", 3599.0) && is_above("set_aside_messages", 0.5)
+    })
+    .await;
+}

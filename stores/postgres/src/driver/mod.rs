@@ -1,0 +1,82 @@
+//! The drivers, behind two traits. All other modules work with any of them.
+
+mod pool;
+mod reserve;
+mod row;
+#[cfg(feature = "sqlx")]
+pub(crate) mod sqlx;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio_postgres::types::{ToSql, Type};
+
+use crate::Error;
+
+pub use pool::{Borrowed, Pool};
+pub(crate) use reserve::Reserve;
+pub(crate) use row::Row;
+
+/// A pool that a [`Database`](crate::Database) can use: any [`Pool`], and with the feature `sqlx`
+/// a `sqlx::PgPool`.
+pub trait Driver: sealed::Sealed + Clone + Send + Sync + 'static {}
+
+impl<P: Pool> Driver for P {}
+
+#[cfg(feature = "sqlx")]
+impl Driver for ::sqlx::PgPool {}
+
+/// The value and the type of a parameter.
+pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
+
+/// Lends connections.
+pub(crate) trait Source: Send + Sync + 'static {
+    fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>>;
+}
+
+/// A connection of any driver. Dropping it returns it to its [`Source`].
+pub(crate) trait Link: Send + 'static {
+    /// Runs statements without parameters.
+    fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Runs the parts of `request` in order, and returns the first error.
+    fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>>;
+
+    /// Returns true if the connection is known to be broken.
+    fn is_closed(&self) -> bool;
+
+    /// Closes the connection, so that it is not lent again.
+    fn close(self: Box<Self>);
+
+    /// Takes the connection out of its pool, which may then open another. Returns it as the error
+    /// if the pool cannot do that.
+    fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>>;
+}
+
+/// A statement, with the commands that begin and end its transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) before: Option<&'a str>,
+    pub(crate) sql: &'a str,
+    pub(crate) parameters: &'a [Parameter<'a>],
+    pub(crate) is_prepared: bool,
+    pub(crate) after: Option<&'a str>,
+}
+
+mod sealed {
+    use super::{Arc, Source};
+
+    /// A pool without its type.
+    #[expect(missing_debug_implementations, reason = "users cannot name it")]
+    pub struct Erased(pub(crate) Arc<dyn Source>);
+
+    pub trait Sealed {
+        fn erase(self) -> Erased;
+    }
+
+    impl<P: Source> Sealed for P {
+        fn erase(self) -> Erased {
+            Erased(Arc::new(self))
+        }
+    }
+}

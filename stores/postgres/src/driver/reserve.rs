@@ -1,0 +1,106 @@
+//! A connection beside the pool, so that leases are renewed while requests use the whole pool.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::sleep;
+
+use crate::Error;
+use crate::server::within;
+
+use super::{Link, Request, Row, Source};
+
+/// How long a pool may try to open a connection after its caller has left.
+const CONNECTING: Duration = Duration::from_secs(10);
+/// How long an operation waits for the reserve before it also asks the pool.
+const PATIENCE: Duration = Duration::from_millis(20);
+
+type Slot = Option<Box<dyn Link>>;
+
+/// Keeps the first connection that the pool lends, until that connection breaks.
+pub(crate) struct Reserve {
+    pool: Arc<dyn Source>,
+    slot: Arc<Mutex<Slot>>,
+}
+
+impl Reserve {
+    pub(crate) fn new(pool: Arc<dyn Source>) -> Self {
+        Self {
+            pool,
+            slot: Arc::default(),
+        }
+    }
+}
+
+impl Source for Reserve {
+    fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
+        Box::pin(async {
+            // Another lease may wait for a lock with the connection.
+            let pooled = async {
+                sleep(PATIENCE).await;
+                self.pool.lend().await
+            };
+            let slot = tokio::select! {
+                biased;
+                slot = Arc::clone(&self.slot).lock_owned() => slot,
+                lent = pooled => return lent,
+            };
+            if slot.as_ref().is_some_and(|link| !link.is_closed()) {
+                return Ok(Box::new(Reserved(slot)) as _);
+            }
+            // In a task, so that the next attempt finds the connection if this future is dropped.
+            // Otherwise, a slow server would never be reached within the short limits of a lease.
+            let filled = tokio::spawn(fill(slot, Arc::clone(&self.pool))).await;
+            filled.map_err(|ended| Error::Pool(ended.into()))?
+        })
+    }
+}
+
+async fn fill(
+    mut slot: OwnedMutexGuard<Slot>,
+    pool: Arc<dyn Source>,
+) -> Result<Box<dyn Link>, Error> {
+    Ok(match within(CONNECTING, pool.lend()).await?.detach() {
+        Ok(detached) => {
+            *slot = Some(detached);
+            Box::new(Reserved(slot))
+        }
+        Err(pooled) => pooled,
+    })
+}
+
+/// The connection of a [`Reserve`], while an operation uses it.
+struct Reserved(OwnedMutexGuard<Slot>);
+
+impl Reserved {
+    fn link(&mut self) -> &mut dyn Link {
+        match self.0.as_deref_mut() {
+            Some(link) => link,
+            None => unreachable!("only a filled slot is lent"),
+        }
+    }
+}
+
+impl Link for Reserved {
+    fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        self.link().batch(sql)
+    }
+
+    fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
+        self.link().query(request)
+    }
+
+    fn is_closed(&self) -> bool {
+        self.0.as_ref().is_none_or(|link| link.is_closed())
+    }
+
+    fn close(mut self: Box<Self>) {
+        *self.0 = None;
+    }
+
+    fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>> {
+        Err(self)
+    }
+}

@@ -1,0 +1,140 @@
+//! Pools of `sqlx`.
+//!
+//! Both drivers send PostgreSQL's binary format, so values are converted by the same code.
+
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use sqlx::encode::IsNull;
+use sqlx::error::BoxDynError;
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::types::Oid;
+use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
+use sqlx::{Column as _, Executor as _, Row as _, ValueRef as _};
+use sqlx::{Encode, PgConnection, PgPool, Postgres};
+use tokio_postgres::types::{self, FromSql, Type};
+
+use crate::Error;
+
+use super::{Link, Parameter, Request, Row, Source};
+
+enum Lent {
+    Pooled(PoolConnection<Postgres>),
+    Detached(PgConnection),
+}
+
+impl Source for PgPool {
+    fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
+        Box::pin(async {
+            let connection = self.acquire().await;
+            let connection = connection.map_err(|error| Error::Pool(error.into()))?;
+            Ok(Box::new(Lent::Pooled(connection)) as _)
+        })
+    }
+}
+
+impl Lent {
+    fn connection(&mut self) -> &mut PgConnection {
+        match self {
+            Self::Pooled(connection) => connection,
+            Self::Detached(connection) => connection,
+        }
+    }
+
+    fn into_connection(self) -> PgConnection {
+        match self {
+            Self::Pooled(connection) => connection.detach(),
+            Self::Detached(connection) => connection,
+        }
+    }
+}
+
+impl Link for Lent {
+    fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            self.connection().execute(sql).await?;
+            Ok(())
+        })
+    }
+
+    fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
+        Box::pin(async move {
+            if let Some(before) = request.before {
+                self.batch(before).await?;
+            }
+            let (sql, parameters) = (request.sql, request.parameters);
+            let rows = query(self.connection(), sql, parameters, request.is_prepared).await?;
+            if let Some(after) = request.after {
+                self.batch(after).await?;
+            }
+            Ok(rows)
+        })
+    }
+
+    /// `sqlx` notices a broken connection only when it uses it.
+    fn is_closed(&self) -> bool {
+        false
+    }
+
+    fn close(self: Box<Self>) {
+        drop(self.into_connection());
+    }
+
+    fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>> {
+        Ok(Box::new(Self::Detached(self.into_connection())))
+    }
+}
+
+/// Runs a statement. Behind a pooler, that must be in a transaction: `sqlx` parses and runs it in
+/// two round trips.
+pub(crate) async fn query(
+    connection: &mut PgConnection,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+    is_prepared: bool,
+) -> Result<Vec<Row>, Error> {
+    let query = sqlx::query(sql).persistent(is_prepared);
+    let values = parameters.iter().map(Value);
+    let query = values.fold(query, sqlx::query::Query::bind);
+    let rows = connection.fetch_all(query).await?;
+    Ok(rows.into_iter().map(Row::Sqlx).collect())
+}
+
+pub(super) fn decode<'a, T: FromSql<'a>>(row: &'a PgRow, column: &str) -> Result<T, sqlx::Error> {
+    let oid = row.try_column(column)?.type_info().oid();
+    let kind = oid.and_then(|oid| Type::from_oid(oid.0));
+    let Some(kind) = kind.filter(T::accepts) else {
+        let message = format!("the column {column} has an unexpected type");
+        return Err(sqlx::Error::Decode(message.into()));
+    };
+    let value = row.try_get_raw(column)?;
+    let bytes = (!value.is_null()).then(|| value.as_bytes()).transpose();
+    let decoded = bytes.and_then(|bytes| T::from_sql_nullable(&kind, bytes));
+    decoded.map_err(sqlx::Error::Decode)
+}
+
+/// A parameter in the form that `sqlx` binds.
+struct Value<'a>(&'a Parameter<'a>);
+
+impl sqlx::Type<Postgres> for Value<'_> {
+    /// Never used, because each value returns its own type.
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(Oid(Type::UNKNOWN.oid()))
+    }
+}
+
+impl Encode<'_, Postgres> for Value<'_> {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        let (value, kind) = self.0;
+        let mut bytes = BytesMut::new();
+        let is_null = value.to_sql_checked(kind, &mut bytes)?;
+        buffer.extend_from_slice(&bytes);
+        Ok(match is_null {
+            types::IsNull::Yes => IsNull::Yes,
+            types::IsNull::No => IsNull::No,
+        })
+    }
+
+    fn produces(&self) -> Option<PgTypeInfo> {
+        Some(PgTypeInfo::with_oid(Oid(self.0.1.oid())))
+    }
+}

@@ -1,0 +1,81 @@
+//! The end of a key in the transaction of its handler.
+
+use mainstay::idempotency::{Claim, Stored};
+use tokio_postgres::Transaction;
+
+use crate::call::Argument;
+use crate::server::{micros, millis};
+use crate::{Call, Driver, Error};
+
+use super::PostgresStore;
+use super::store::{columns, owner};
+
+impl<P: Driver> PostgresStore<P> {
+    /// Finishes a key in a transaction of its handler, at any isolation level. The handler's rows
+    /// and the result are then committed together, or not at all. Only one such transaction commits
+    /// for a key, however often the handler retries it.
+    ///
+    /// The layer finishes the key once more, which keeps this result. Call this last:
+    /// until you commit, duplicate requests find the first one in flight.
+    ///
+    /// # Errors
+    /// - [`Error::AlreadyFinished`] if an earlier transaction of this execution has committed.
+    /// - [`Error::Superseded`] if another execution has taken the key over.
+    ///
+    /// Roll back after any error. PostgreSQL commits the transaction only if the result was stored,
+    /// even if the error is ignored.
+    pub async fn finish_in(
+        &self,
+        transaction: &Transaction<'_>,
+        claim: &Claim,
+        result: Stored,
+    ) -> Result<(), Error> {
+        let call = self.finish_call(claim, result);
+        let finished = self.server.timed("finish_in", call.run(transaction));
+        finished.await.map(drop)
+    }
+
+    /// Does the same as [`finish_in`](Self::finish_in) in a transaction of `sqlx`.
+    ///
+    /// # Errors
+    /// As [`finish_in`](Self::finish_in).
+    #[cfg(feature = "sqlx")]
+    pub async fn finish_in_sqlx(
+        &self,
+        transaction: &mut sqlx::PgTransaction<'_>,
+        claim: &Claim,
+        result: Stored,
+    ) -> Result<(), Error> {
+        let call = self.finish_call(claim, result);
+        let finished = self.server.timed("finish_in", call.run_sqlx(transaction));
+        finished.await.map(drop)
+    }
+
+    /// Returns the statement of [`finish_in`](Self::finish_in), for a transaction of any other
+    /// driver.
+    pub fn finish_call(&self, claim: &Claim, result: Stored) -> Call {
+        let (record, tombstone) = columns(&result);
+        let arguments = [
+            Argument::Bytes(Some(claim.key.as_bytes().to_vec())),
+            Argument::Bytes(Some(claim.fingerprint.as_bytes().to_vec())),
+            Argument::Bytes(Some(owner(claim).to_vec())),
+            Argument::Bytes(record.map(<[u8]>::to_vec)),
+            Argument::Text(tombstone.map(str::to_owned)),
+            Argument::Integer(micros(claim.retention)),
+            Argument::Integer(millis(self.server.limit())),
+        ];
+        Call::new(&self.statements.finish_in, arguments)
+    }
+
+    /// Returns the result that is stored for the request of `claim`, if its key is finished. Use it
+    /// after [`Error::AlreadyFinished`], when the handler has returned its connection to the pool.
+    ///
+    /// # Errors
+    /// Returns an error if the database does not respond in time.
+    pub async fn stored(&self, claim: &Claim) -> Result<Option<Stored>, Error> {
+        let found = self.server.run("stored", |mut connection| async move {
+            self.find(&mut connection, &claim.key).await
+        });
+        Ok(found.await?.and_then(|entry| entry.stored(claim)))
+    }
+}
