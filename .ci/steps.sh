@@ -139,7 +139,7 @@ step_loom() {
 
 step_counts() {
     need valgrind valgrind libc6-dbg
-    CARGO_TARGET_DIR=$target python3 .ci/counts.py
+    CARGO_TARGET_DIR=$target CARGO_PROFILE_RELEASE_DEBUG=false python3 .ci/counts.py
 }
 
 step_features() {
