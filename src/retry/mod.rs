@@ -124,7 +124,8 @@
 //! - An outage delays attempts for at most `max_delay`. If the service never returns, the items
 //!   then fail at the pace of their backoff and of the circuit's probes.
 //! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a
-//!   circuit that is forced open pauses the job.
+//!   circuit that is forced open pauses the job. A call whose time ends before the `retry_after`
+//!   waits until that end, so that the job does not run through its items.
 //! - A call ends with its rejection if `max_waiting` calls already wait, or if `retry_after` is
 //!   above `max_delay`.
 //!

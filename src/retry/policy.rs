@@ -135,8 +135,16 @@ impl RetryState {
         if asked > *config.max_delay {
             return Err(Stop::Pushback);
         }
-        let least = self.end_of_wait(asked.max(SHORTEST_WAIT), now)?;
-        Ok(self.next_check(least, rng))
+        match self.end_of_wait(asked.max(SHORTEST_WAIT), now) {
+            Ok(least) => Ok(self.next_check(least, rng)),
+            // The call uses up its time. If it ended now, so would the next item, and the next.
+            Err(stop) => self.end().filter(|end| now < *end).ok_or(stop),
+        }
+    }
+
+    /// Returns the instant from which no attempt may be sent.
+    fn end(&self) -> Option<Instant> {
+        time::sooner(self.deadline.instant(), self.gives_up_at)
     }
 
     /// Returns the instant of a waiting call's next check, which is not before `from`.
@@ -154,8 +162,7 @@ impl RetryState {
 
     /// Returns half of the time that is left at `from`. The other half is kept for the attempt.
     fn spare_time(&self, from: Instant) -> Duration {
-        let end = time::sooner(self.deadline.instant(), self.gives_up_at);
-        end.map_or(Duration::MAX, |end| {
+        self.end().map_or(Duration::MAX, |end| {
             backoff::part(end.saturating_duration_since(from), 2)
         })
     }
@@ -234,8 +241,7 @@ impl RetryState {
 
     /// Returns how long to wait for readiness, starting at `now`. `None` means no limit.
     pub(super) fn ready_by(&self, ready_max: Duration, now: Instant) -> Option<Instant> {
-        let limit = time::sooner(self.deadline.instant(), self.gives_up_at);
-        time::sooner(time::after(now, ready_max), limit)
+        time::sooner(time::after(now, ready_max), self.end())
     }
 }
 

@@ -178,6 +178,16 @@ async fn deadline_ends_the_wait() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_deadlines_do_not_end_the_job_in_an_outage() {
+    let stack = batch().deadline(SECOND / 4).build().unwrap();
+    let status = |at, _| if at < 10 * SECOND { 500 } else { 200 };
+    let client = stack.boxed(service(status).0);
+    // Without layers, each of the 10 workers loses an item in 200 ms.
+    let failed = failed(&client, 2000, 10).await;
+    assert!(failed <= 520, "{failed}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_calls_are_bounded_and_dropped_ones_leave() {
     let stack = batch().retry(RetryConfig::default().max_waiting(2));
     let stack = stack.build().unwrap();

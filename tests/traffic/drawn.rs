@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
-use crate::generated::traffic::{Patience, Trouble};
+use crate::generated::traffic::Trouble;
 use crate::generated::{Compared, FIRST_SEED, LOSS, Traffic, compare, draw, run};
 use crate::is_thorough;
 
@@ -54,11 +54,10 @@ fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
 
 /// Returns true for the kinds of large loss that `docs/figures.md` names.
 fn has_known_limit(traffic: &Traffic) -> bool {
-    let is_hurried = matches!(traffic.patience, Patience::Deadline(..1.0));
     let stalls = traffic
         .incident
         .is_some_and(|it| it.trouble == Trouble::Stall);
-    traffic.finishes_abandoned() || (traffic.is_job() && is_hurried) || stalls
+    traffic.finishes_abandoned() || stalls
 }
 
 #[test]
