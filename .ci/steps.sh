@@ -137,6 +137,17 @@ step_loom() {
     }
 }
 
+step_traffic() {
+    MAINSTAY_SITUATIONS=300 traffic drawn::
+    MAINSTAY_TRAFFIC='' traffic recommended_stack_is_never_worse
+}
+
+# Runs the simulations of traffic. They spend their time in this crate and in tokio, so both are optimised.
+traffic() {
+    CARGO_INCREMENTAL=0 cargo test --locked --quiet --test traffic \
+        --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- "$@"
+}
+
 step_counts() {
     need valgrind valgrind libc6-dbg
     CARGO_TARGET_DIR=$target CARGO_PROFILE_RELEASE_DEBUG=false python3 .ci/counts.py
@@ -177,8 +188,13 @@ step_benches() {
 }
 
 step_seeds() {
+    local file tests=()
     export MAINSTAY_THOROUGH=1
-    cargo test --locked --quiet --tests
+    for file in tests/*/main.rs; do
+        [ "$file" = tests/traffic/main.rs ] || tests+=(--test "$(basename "$(dirname "$file")")")
+    done
+    cargo test --locked --quiet --lib "${tests[@]}"
+    traffic --include-ignored
     cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
     step_stores
 }

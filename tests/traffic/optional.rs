@@ -1,6 +1,6 @@
 //! Compares the recommended client with and without each of its optional parts.
 //!
-//! The tests with the most calls run only with `MAINSTAY_THOROUGH`.
+//! The tests with the most calls run only with `--ignored`.
 
 use mainstay::Rng;
 use mainstay::bulkhead::BulkheadConfig;
@@ -13,7 +13,7 @@ use tower::{Layer, ServiceExt};
 
 use crate::lab::stacks::{RECOMMENDED, Stack};
 use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Situation, ms};
-use crate::{FEWER_ANSWERS, LATER_RECOVERY, compare, is_thorough, one_in, table};
+use crate::{FEWER_ANSWERS, LATER_RECOVERY, compare, one_in, table};
 
 macro_rules! with {
     ($part:expr) => {
@@ -80,10 +80,8 @@ fn hedge_halves_p99_for_at_most_five_percent_more_load() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn hedge_and_quota_keep_p99_near_a_rate_limit() {
-    if !is_thorough() {
-        return;
-    }
     let name = "rate limit of 100 a second, offered 90";
     let near = lab::all().into_iter().find(|each| each.name == name);
     for stack in [HEDGE, QUOTA] {
@@ -93,10 +91,8 @@ fn hedge_and_quota_keep_p99_near_a_rate_limit() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
-    if !is_thorough() {
-        return;
-    }
     let flood = Situation::new("sheds what is above 40 a second, offered 200", 4, 200.0);
     let flood = flood.service(|request| match request.in_second {
         ..40 => Reply::ok(),
@@ -154,20 +150,16 @@ fn assert_keeps_answers(situation: Situation, stack: Stack) {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn quota_leaves_calls_time_to_run_after_a_backlog() {
-    if !is_thorough() {
-        return;
-    }
     let slow = Situation::new("known limit, offered 150, calls of 200 ms", 1, 150.0);
     let slow = slow.service(|request| bucket(request, 100, 200));
     assert_keeps_answers(slow, with!(QuotaConfig::from(Rate::per_second(100))));
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn quota_keeps_the_answers_of_a_small_bucket() {
-    if !is_thorough() {
-        return;
-    }
     for small in [
         Situation::new("bucket of 10, offered 90", 1, 90.0),
         Situation::new("bucket of 10, offered 90 by four clients", 4, 90.0),
@@ -179,10 +171,8 @@ fn quota_keeps_the_answers_of_a_small_bucket() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn quota_soon_learns_that_waits_are_too_long() {
-    if !is_thorough() {
-        return;
-    }
     for situation in [
         Situation::new("bucket of 10, always asks for 2 s", 1, 90.0)
             .service(|request| bucket(request, 10, 20).retry_after(2)),
@@ -195,10 +185,8 @@ fn quota_soon_learns_that_waits_are_too_long() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn quota_rarely_tests_a_fixed_window_of_one_second() {
-    if !is_thorough() {
-        return;
-    }
     let fixed = Situation::new("reported window of 10 a second, offered 15", 1, 15.0);
     let fixed = fixed
         .seconds(1200)
@@ -213,10 +201,8 @@ fn quota_rarely_tests_a_fixed_window_of_one_second() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn adaptive_limits_of_four_clients_keep_p99_low() {
-    if !is_thorough() {
-        return;
-    }
     let server = |name, rate| {
         Situation::new(name, 4, rate)
             .seconds(180)
@@ -230,10 +216,8 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/run seeds` runs it"]
 fn adaptive_limit_keeps_p99_low_at_twice_the_capacity() {
-    if !is_thorough() {
-        return;
-    }
     let server = |name, rate| {
         Situation::new(name, 1, rate)
             .workers(10)
