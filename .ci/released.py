@@ -100,11 +100,11 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
     return copy, taken
 
 
-def targets(taken: list[str], package: str) -> list[str]:
-    """Returns cargo's flags for the released tests and examples of the packages that match a pattern."""
+def targets(taken: list[str], package: str, kind: str) -> list[str]:
+    """Returns cargo's flags for the released tests or examples. `package` and `kind` are patterns."""
     flags = set()
     for name in taken:
-        if found := re.fullmatch(package + r"(test|example)s/(\w+)(?:/main)?\.rs", name):
+        if found := re.fullmatch(rf"{package}({kind})s/(\w+)(?:/main)?\.rs", name):
             flags.add(f"--{found[1]}={found[2]}")
     return sorted(flags)
 
@@ -196,7 +196,7 @@ def read_changed(path: Path) -> dict[str, str]:
 def check(commit: str) -> None:
     check_kept(commit)
     copy, taken = take_out(commit)
-    flags = targets(taken, r"(?:stores/\w+/)?")
+    flags = targets(taken, r"(?:stores/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
     bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
     cargo(commit, copy, "check", "--workspace", "--all-features", *bins, *flags)
@@ -208,8 +208,9 @@ def run_all(commit: str) -> list[str]:
     listed = f".ci/released/{commit}.txt"
     changed = read_changed(ROOT / listed)
     copy, taken = take_out(commit)
-    programs = cargo(commit, copy, "test", "--no-run", *targets(taken, ""))
-    if stores := targets(taken, r"stores/\w+/"):
+    programs = cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
+    programs += cargo(commit, copy, "build", *targets(taken, "", "example"))
+    if stores := targets(taken, r"stores/\w+/", "test"):
         others = ["--workspace", "--exclude", "mainstay", "--all-features"]
         programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
     examples = [program for program in programs if program.is_example and program.name not in ENDLESS]

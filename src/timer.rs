@@ -1,7 +1,6 @@
 //! A timer that is created only when it is needed.
 
 use std::future::poll_fn;
-use std::mem;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
@@ -21,15 +20,11 @@ use crate::time::{self, Instant};
 pub(crate) struct Timer {
     #[pin]
     sleep: Option<Sleep>,
-    is_registered: bool,
 }
 
 impl Timer {
     pub(crate) const fn unarmed() -> Self {
-        Self {
-            sleep: None,
-            is_registered: false,
-        }
+        Self { sleep: None }
     }
 
     /// Creates an armed timer.
@@ -37,7 +32,6 @@ impl Timer {
     pub(crate) fn at(layer: &'static str, at: Instant) -> Self {
         Self {
             sleep: Some(sleep(layer, at)),
-            is_registered: false,
         }
     }
 
@@ -57,9 +51,7 @@ impl Timer {
 
     /// Arms the timer, or replaces its instant. If `at` is `None`, the timer becomes unarmed.
     pub(crate) fn arm(self: Pin<&mut Self>, layer: &'static str, at: Option<Instant>) {
-        let mut this = self.project();
-        this.sleep.set(at.map(|at| sleep(layer, at)));
-        *this.is_registered = false;
+        self.project().sleep.set(at.map(|at| sleep(layer, at)));
     }
 
     /// Returns `Ready` once the instant has passed. An unarmed timer is pending and registers no
@@ -69,14 +61,13 @@ impl Timer {
     /// exhausts the budget at every poll could delay the timer indefinitely.
     #[inline]
     pub(crate) fn poll_fired(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let this = self.project();
-        let Some(mut sleep) = this.sleep.as_pin_mut() else {
+        let Some(mut sleep) = self.project().sleep.as_pin_mut() else {
             return Poll::Pending;
         };
         // The runtime can shut down while the inner service blocks the thread. Polling a `Sleep`
-        // then panics. Registering it does not: it elapses early.
+        // then panics. `reset` registers it without a panic, and it elapses early.
         let at = sleep.deadline();
-        if !mem::replace(this.is_registered, true) {
+        if !sleep.is_elapsed() {
             sleep.as_mut().reset(at);
         }
         if !sleep.is_elapsed() {
