@@ -95,6 +95,14 @@ impl<S> RetryGuard<S> {
             .ok_or(Stop::NotTransient)
     }
 
+    /// Delays the end of a job's call that cannot be sent again. Its worker would otherwise send
+    /// the next item into the same outage or rate limit, and lose that too.
+    pub(super) fn pause(&mut self, stop: Stop, failure: Failure, now: Instant) -> Instant {
+        self.state.ends_with = Some(stop);
+        let config = self.shared.settings().get();
+        self.state.paused_until(&config, failure, now)
+    }
+
     /// Returns when to check again if an outage delays the next attempt of a job. `until` holds the
     /// end of the delay between the checks.
     pub(super) fn wait_for_service(
@@ -105,10 +113,12 @@ impl<S> RetryGuard<S> {
         let (waiters, rng) = (self.shared.waiters(), &self.shared.rng);
         let max_delay = *self.shared.settings().get().max_delay;
         // The first retry is not delayed: it ends a short failure, or follows a rate limit's reset.
-        if self.state.attempt().number() == 2 || !waiters.is_outage(max_delay, now) {
+        let is_first_retry = self.state.attempt().number() == 2 && self.state.ends_with.is_none();
+        if is_first_retry || !waiters.is_outage(max_delay, now) {
             return None;
         }
-        let draw = || self.state.delayed_until(waiters.longest_delay(), now, rng);
+        let longest = waiters.longest_delay(self.state.ends_with.is_some());
+        let draw = || self.state.delayed_until(longest, now, rng);
         let until = *until.get_or_insert_with(draw);
         (now < until).then(|| self.state.next_check(now, rng).min(until))
     }

@@ -118,9 +118,12 @@
 //! | its attempt fails | is retried as usual. The default budget does not apply, because the number of workers limits the load. A [budget that you set](RetryLayer::budget) applies |
 //! | the service asks for a wait | adds its growing backoff to that wait |
 //! | 10 consecutive first attempts have failed, and no attempt has succeeded since | saves its attempts from the second retry on: all waiting calls together send about one attempt in 5 s, until one succeeds |
+//! | it cannot be sent again, such as a POST without a key | returns its failure only after the wait that the service asked for, or after such a delay. So its worker does not lose the next item too |
 //!
 //! - The random time grows with the wait, from 250 ms to 20 s. So the calls return gradually.
 //! - A call never runs more than `attempts` times. An item that always fails ends after them.
+//!   So a long outage still costs an item in about `attempts` × 5 s.
+//! - Many adjacent items that always fail look like an outage, and slow the job in the same way.
 //! - An outage delays attempts for at most `max_delay`. If the service never returns, the items
 //!   then fail at the pace of their backoff and of the circuit's probes.
 //! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a

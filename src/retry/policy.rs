@@ -6,8 +6,8 @@
 //! - I3: a request that is not safe to run twice is retried only if it did not run.
 //! - I4: no retry is sent earlier than the service asked for. Callers that were asked to wait do
 //!   not all return at once.
-//! - I5: no wait starts that would end at or after the deadline or `max_elapsed`, or that never
-//!   ends. No retry is sent at or after these instants.
+//! - I5: no wait for a retry starts that would end at or after the deadline or `max_elapsed`, or
+//!   that never ends. No retry is sent at or after these instants.
 //! - I6: each call records whether an attempt before the last one may have run.
 //! - I7: a rejection that a job waits for uses no attempt. The wait is never zero.
 
@@ -61,6 +61,8 @@ pub(super) struct RetryState {
     checks: u8,
     /// Whether the call counts toward `max_waiting`.
     pub(super) is_waiting: bool,
+    /// `Some` if the call is not retried, and waits only to pause its worker.
+    pub(super) ends_with: Option<Stop>,
 }
 
 /// The wait before a retry.
@@ -82,6 +84,7 @@ impl RetryState {
             is_job: false,
             checks: 0,
             is_waiting: false,
+            ends_with: None,
         }
     }
 
@@ -140,6 +143,20 @@ impl RetryState {
             // The call uses up its time. If it ended now, so would the next item, and the next.
             Err(stop) => self.end().filter(|end| now < *end).ok_or(stop),
         }
+    }
+
+    /// Returns when a job's call ends that cannot be retried, if no outage delays it further.
+    pub(super) fn paused_until(
+        &self,
+        config: &RetryConfig,
+        failure: Failure,
+        now: Instant,
+    ) -> Instant {
+        let asked = match failure.requested_pushback() {
+            Pushback::After(asked) if asked <= *config.max_delay => asked,
+            _ => Duration::ZERO,
+        };
+        time::after(now, asked.min(self.spare_time(now))).unwrap_or(now)
     }
 
     /// Returns the instant from which no attempt may be sent.

@@ -81,7 +81,8 @@ where
     }
 
     /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,
-    /// which the budget has then allowed. Returns `None` if the call ends with `result`.
+    /// which the budget has then allowed, or if a job pauses.
+    /// Returns `None` if the call ends with `result`.
     pub(super) fn on_result(
         &mut self,
         outcome: Outcome,
@@ -135,6 +136,12 @@ where
         let now = time::now();
         let next = self.guard.decide(failure, safety, now);
         let stop = match next {
+            RetryDecision::Stop(stop @ (Stop::NotSafe | Stop::NotReplayable))
+                if self.guard.state.is_waiting =>
+            {
+                let until = self.guard.pause(stop, failure, now);
+                return Some(Timer::armed("retry", (until > now).then_some(until)));
+            }
             RetryDecision::Stop(stop) => stop,
             RetryDecision::RetryAt(_) if !self.guard.withdraw(now, failure) => Stop::Budget,
             RetryDecision::RetryAt(at) if at > now => return Some(Timer::at("retry", at)),
@@ -175,6 +182,9 @@ where
                 wait.timer.as_mut().arm("retry", check);
             }
             if !wait.timer.is_armed() {
+                if let Some(stop) = self.guard.state.ends_with {
+                    return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
+                }
                 *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));
             }
         }

@@ -79,9 +79,10 @@ impl Waiters {
         since.is_some_and(|since| now.saturating_duration_since(since) < max_delay)
     }
 
-    /// Returns the longest delay of a waiting call in an outage.
-    pub(super) fn longest_delay(&self) -> Duration {
+    /// Returns the longest delay of a waiting call in an outage. A single call needs none if it
+    /// has a backoff, which its last attempt does not.
+    pub(super) fn longest_delay(&self, is_last: bool) -> Duration {
         let others = self.counts.lock().waiting.saturating_sub(1);
-        DELAY_PER_WAITER.saturating_mul(others)
+        DELAY_PER_WAITER.saturating_mul(others.max(is_last.into()))
     }
 }

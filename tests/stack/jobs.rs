@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use http::{Request, Response};
 use mainstay::breaker::BreakerHandle;
 use mainstay::quota::{QuotaLayer, Rate};
-use mainstay::retry::{RetryConfig, TokenBudget, TokenConfig};
+use mainstay::retry::{RetryConfig, Stop, TokenBudget, TokenConfig};
 use mainstay::stack::{
     HttpClient, Outer, Part, Preset, Registry, Stack, StackBuilder, StackHandle,
 };
@@ -185,6 +185,41 @@ async fn short_deadlines_do_not_end_the_job_in_an_outage() {
     // Without layers, each of the 10 workers loses an item in 200 ms.
     let failed = failed(&client, 2000, 10).await;
     assert!(failed <= 520, "{failed}");
+}
+
+/// Runs a job of 3,000 POSTs, and returns the numbers of failed items and of requests.
+async fn posts(
+    status: impl Fn(Duration, usize) -> u16 + Copy + Send + Sync + 'static,
+    workers: usize,
+) -> (usize, usize) {
+    let (service, log) = service(status);
+    let post = |request: Request<usize>| Request::post("/").body(*request.body()).unwrap();
+    let client = Client::new(batch().build().unwrap().boxed(service).map_request(post));
+    (failed(&client, 3000, workers).await, log.count(|_, _| true))
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_of_posts_pauses_in_an_outage() {
+    for workers in [1, 50] {
+        let (failed, requests) = posts(|at, _| if at < MINUTE { 502 } else { 200 }, workers).await;
+        assert!(failed <= workers + 30, "{failed} with {workers} workers");
+        assert_eq!(requests, 3000);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_of_posts_pauses_for_a_retry_after() {
+    let limited = |at, _| if at < 5 * MINUTE { 429 } else { 200 };
+    assert_eq!(posts(limited, 5).await, (5, 3000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_failed_post_of_a_job_ends_at_once() {
+    let client = batch().build().unwrap().boxed(service(|_, _| 500).0);
+    let (start, post) = (Instant::now(), Request::post("/").body(0).unwrap());
+    let response = client.oneshot(post).await.unwrap();
+    assert_eq!(response.extensions().get(), Some(&Stop::NotSafe));
+    assert_eq!(start.elapsed(), SECOND / 5);
 }
 
 #[tokio::test(start_paused = true)]
