@@ -56,7 +56,9 @@ fn millis(headers: &HeaderMap) -> Option<Duration> {
 fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
     let reset = |name| numeric_reset(text(headers, name)?, headers);
     match status {
-        403 if text(headers, "x-ratelimit-remaining") == Some("0") => reset("x-ratelimit-reset"),
+        403 | 429 if text(headers, "x-ratelimit-remaining") == Some("0") => {
+            reset("x-ratelimit-reset-after").or_else(|| reset("x-ratelimit-reset"))
+        }
         // Beside the remaining tokens, the reset is the time until the limit is full.
         429 if !headers.contains_key("x-ratelimit-remaining-tokens") => {
             reset("x-ratelimit-reset-tokens").or_else(|| reset("x-rate-limit-reset-tokens"))

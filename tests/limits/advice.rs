@@ -42,6 +42,7 @@ fn forbidden_is_a_rate_limit_only_with_a_wait() {
     let limit = |left| format!("x-ratelimit-remaining: {left}\nx-ratelimit-reset: 1700000090");
     let failure = RATE_LIMIT.with_pushback(Pushback::After(90 * SECOND));
     assert_eq!(outcome(403, &limit(0)).failure(), Some(failure));
+    assert_eq!(outcome(429, &limit(0)).failure(), Some(failure));
     for (status, headers) in [
         (403, ""),
         (403, "retry-after: soon"),
