@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::frequency::Rate;
+use crate::settings::Defaulted;
 
 use super::Dimension;
 
@@ -19,10 +20,10 @@ pub struct QuotaConfig {
     pub(super) output_tokens: Vec<Rate>,
     pub(super) clients: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) max_wait: Duration,
+    pub(crate) max_wait: Defaulted<Duration>,
     pub(super) queue: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) max_report_age: Duration,
+    pub(crate) max_report_age: Defaulted<Duration>,
     #[cfg_attr(
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
@@ -38,9 +39,9 @@ impl Default for QuotaConfig {
             input_tokens: Vec::new(),
             output_tokens: Vec::new(),
             clients: 1,
-            max_wait: Duration::from_secs(30),
+            max_wait: Defaulted::unset(Duration::from_secs(30)),
             queue: 1000,
-            max_report_age: Duration::from_secs(15 * 60),
+            max_report_age: Defaulted::unset(Duration::from_secs(15 * 60)),
             enabled: true,
         }
     }
@@ -92,7 +93,7 @@ impl QuotaConfig {
     /// [`Deadline`](crate::Deadline), is rejected at once. Default: 30 s. Zero means that no call
     /// waits, and [`Duration::MAX`] means no limit.
     pub const fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = max_wait;
+        self.max_wait = Defaulted::set(max_wait);
         self
     }
 
@@ -106,7 +107,7 @@ impl QuotaConfig {
     /// Otherwise one wrong date could stop all calls for years. Default: 15 min. Range: above zero.
     /// [`Duration::MAX`] means never.
     pub const fn max_report_age(mut self, max_report_age: Duration) -> Self {
-        self.max_report_age = max_report_age;
+        self.max_report_age = Defaulted::set(max_report_age);
         self
     }
 
@@ -137,7 +138,7 @@ impl QuotaConfig {
             return Err(ConfigError::new("clients", 0, "at least 1"));
         }
         if self.max_report_age.is_zero() {
-            let age = self.max_report_age;
+            let age = *self.max_report_age;
             return Err(ConfigError::duration("max_report_age", age, "above zero"));
         }
         Ok(())

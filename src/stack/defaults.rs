@@ -10,6 +10,9 @@ use super::{PartConfig, Preset};
 /// The longest wait of a job for a permit. The retry layer then queues the call again.
 const JOB_WAIT: Duration = Duration::from_secs(3600);
 
+/// The longest window of common rate limits, such as GitHub's.
+const LONGEST_WINDOW: Duration = Duration::from_secs(3600);
+
 /// The calls in flight of a client. It only guards memory: a client that does not know the capacity
 /// of the service must not reject a burst.
 const CLIENT_CONCURRENCY: u32 = 10_000;
@@ -63,6 +66,7 @@ defaulted! {
     BodyTimeout: first, idle;
     Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend;
     Breaker: probe_lease, probes, min_calls, open_base;
+    Quota: max_wait, max_report_age;
     Bulkhead: concurrency, queue, max_wait;
 }
 
@@ -113,6 +117,17 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
                 let max_wait = &mut bulkhead.max_wait;
                 max_wait.follow(|own| if is_job { JOB_WAIT } else { own });
             }
+            PartConfig::Quota(quota) => {
+                // A job waits for the quota's rejections in its retry layer.
+                let retry_waits = if is_job {
+                    Duration::ZERO
+                } else {
+                    leading.max_delay
+                };
+                quota.max_wait.follow(|own| own.max(retry_waits));
+                let waits = quota.max_wait.min(LONGEST_WINDOW);
+                quota.max_report_age.follow(|own| own.max(waits));
+            }
             _ => {}
         }
     }
@@ -140,6 +155,7 @@ struct Leading {
     /// [`Duration::MAX`] unless the user has set it.
     lease: Duration,
     max_waiting: u32,
+    max_delay: Duration,
 }
 
 impl Leading {
@@ -149,6 +165,7 @@ impl Leading {
             total: Duration::MAX,
             lease: Duration::MAX,
             max_waiting: 0,
+            max_delay: Duration::ZERO,
         };
         for config in configs {
             match config {
@@ -159,7 +176,9 @@ impl Leading {
                 PartConfig::Breaker(own) if own.enabled && own.probe_lease.is_set() => {
                     leading.lease = *own.probe_lease;
                 }
-                PartConfig::Retry(own) if own.enabled => leading.max_waiting = *own.max_waiting,
+                PartConfig::Retry(own) if own.enabled => {
+                    (leading.max_waiting, leading.max_delay) = (*own.max_waiting, *own.max_delay);
+                }
                 _ => {}
             }
         }

@@ -85,6 +85,8 @@
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
 //! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
+//! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in a job |
+//! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`, up to an hour |
 //!
 //! [`StackBuilder::build`] rejects two settings that you set and that contradict each other, such
 //! as an attempt that may outlast the whole call. The handle of a single layer changes only that

@@ -6,6 +6,7 @@ use mainstay::breaker::{BreakerConfig, Window};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::deadline::DeadlineConfig;
 use mainstay::http::BodyTimeoutConfig;
+use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{PartConfig, Preset, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
@@ -207,4 +208,25 @@ fn timeout_follows_over_the_preset_of_a_file() {
     let file = json!({ "a": { "preset": "interactive", "timeout": { "limit": "1m" } } });
     registry.apply(file).unwrap();
     assert_eq!(times(stack.handle()), json!(["1m", "1m", "1m", "1m", "1m"]));
+}
+
+#[test]
+fn quota_waits_as_long_as_its_stack() {
+    let seconds = Duration::from_secs;
+    let followed = |preset, config| {
+        let quota = QuotaLayer::http("model", config).unwrap();
+        let stack = Stack::preset(preset, "model").quota(quota.clone());
+        drop(stack.build().unwrap());
+        quota.handle().config()
+    };
+    let waits = |wait| QuotaConfig::default().max_wait(wait);
+    let unset = QuotaConfig::default;
+    assert_eq!(followed(Preset::LanguageModel, unset()), waits(seconds(60)));
+    assert_eq!(followed(Preset::Batch, unset()), unset());
+    let short = waits(seconds(1));
+    assert_eq!(followed(Preset::LanguageModel, short.clone()), short);
+    assert_eq!(
+        followed(Preset::Critical, waits(Duration::MAX)),
+        waits(Duration::MAX).max_report_age(seconds(3600))
+    );
 }
