@@ -321,6 +321,10 @@ impl Circuit {
         self.shards.phase().mode.state()
     }
 
+    pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+        self.policy.lock().is_at_rest(idle, now)
+    }
+
     pub(super) fn preload(&self) {
         self.reports.calls.preload();
         self.shards.preload();

@@ -30,8 +30,8 @@ const OUTLIVES: u32 = 4;
 const SURVIVORS: usize = 3;
 /// An outage must have lasted this many times the delay with which its end will be noticed.
 const PAYOFF: u32 = 10;
-/// A failure after a longer pause begins a new [`Wave`].
-const PAUSE: Duration = Duration::from_secs(10);
+/// A failure after a longer pause begins a new [`Wave`]. An outage expires no sooner.
+pub(super) const PAUSE: Duration = Duration::from_secs(10);
 
 /// The calls of all shards since they were last asked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -156,6 +156,11 @@ impl Evidence {
         let (old, new) = (share(run.mean_failure), share(failed.took));
         let rest = run.mean_failure.saturating_sub(old.unwrap_or_default());
         run.mean_failure = rest.saturating_add(new.unwrap_or_default());
+    }
+
+    /// Forgets the run of failures, but not the usual share of failures.
+    pub(super) const fn forget_run(&mut self) {
+        self.run = None;
     }
 
     /// Forgets all failures.

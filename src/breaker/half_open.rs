@@ -98,12 +98,10 @@ impl HalfOpen {
         let free = self.slots.iter().position(|slot| *slot == Slot::Free);
         let number = free.unwrap_or(self.slots.len());
         let id = u8::try_from(number).map(ProbeId).map_err(|_| Full(None))?;
-        let doublings = self.in_flight().saturating_sub(CROWDED) / 16;
-        let blocks = self.hang_after.saturating_mul(1 << doublings);
         let in_flight = Slot::InFlight(Running {
             id,
             started: now,
-            blocks_until: time::after(now, blocks.min(lease)),
+            blocks_until: time::after(now, self.blocks().min(lease)),
             lease_ends: time::after(now, lease),
         });
         match self.slots.get_mut(number) {
@@ -193,8 +191,10 @@ impl HalfOpen {
         })
     }
 
-    pub(super) const fn hang_after(&self) -> Duration {
-        self.hang_after
+    /// Returns the time for which a new probe blocks others.
+    pub(super) fn blocks(&self) -> Duration {
+        let doublings = self.in_flight().saturating_sub(CROWDED) / 16;
+        self.hang_after.saturating_mul(1 << doublings)
     }
 
     pub(super) const fn successes(&self) -> u8 {

@@ -170,6 +170,11 @@ impl BreakerHandle {
         self.circuit.reports.turned()
     }
 
+    /// Returns true if a new circuit can replace this one, which has had no call for `idle`.
+    pub(crate) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+        self.circuit.is_at_rest(idle, now)
+    }
+
     /// Returns the current settings.
     pub fn config(&self) -> BreakerConfig {
         self.circuit.config()

@@ -123,6 +123,8 @@
 //!   that long.
 //! - If no call came for a fiftieth of the outage, and for one open duration, a burst passes beside
 //!   the next probe. The limit is twice the calls that were in flight when the service failed.
+//! - If that pause also exceeds 10 s, the outage has expired, and the next call closes the circuit.
+//!   A service that is still down opens it again, by the same evidence as the first time.
 //! - Unless `open_max` is set, a time that the service requests is cut to a fiftieth of the outage,
 //!   or to 1 s if that is longer. The retry layer still waits for the whole time.
 //!

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::time::{self, Instant};
 
-use super::evidence::Evidence;
+use super::evidence::{Evidence, PAUSE};
 use super::open_duration::BadResult;
 
 /// The rules accept the loss of calls for one part in this many of the outage's time.
@@ -29,14 +29,17 @@ impl Outage {
         self.companions = 0;
     }
 
+    /// Returns true if no call came for so long that the failures are no evidence any more.
+    pub(super) fn has_expired(&self, evidence: &Evidence, open: Duration, now: Instant) -> bool {
+        self.follows_pause(evidence, open.max(PAUSE), now)
+    }
+
     /// Records a probe that blocks others for `blocks`.
     ///
-    /// If no call came for a long time, the probe may be the first of a burst. To reject the rest
-    /// would lose the calls of that whole time, on old evidence.
+    /// After a pause, the probe may be the first of a burst. To reject the rest would lose the
+    /// calls of that whole time, on old evidence.
     pub(super) fn probe(&mut self, evidence: &Evidence, blocks: Duration, now: Instant) {
-        let pause = now.saturating_duration_since(self.probe_due.unwrap_or(now));
-        let is_long = pause > blocks.max(acceptable_loss(evidence));
-        self.companions = if is_long {
+        self.companions = if self.follows_pause(evidence, blocks, now) {
             evidence.most_in_flight().saturating_mul(2)
         } else {
             0
@@ -53,6 +56,12 @@ impl Outage {
         let is_admitted = self.would_admit_companion(now);
         self.companions = self.companions.saturating_sub(1);
         is_admitted
+    }
+
+    /// Returns true if a probe has been due for longer than `least` and the acceptable loss.
+    fn follows_pause(&self, evidence: &Evidence, least: Duration, now: Instant) -> bool {
+        let pause = now.saturating_duration_since(self.probe_due.unwrap_or(now));
+        pause > least.max(acceptable_loss(evidence))
     }
 }
 

@@ -4,7 +4,7 @@
 //! - B1: every transition begins a new epoch. Results of other epochs never open a circuit.
 //!   They close it only if they are successes from the same outage, and the handle was not used.
 //! - B2: an open circuit admits nothing before its open duration ends. The first admitted call is a
-//!   probe.
+//!   probe, unless the outage has expired.
 //! - B3: the open duration starts at `open_base` after closing, doubles each time the probes fail,
 //!   and never exceeds `open_max`. A time that the service requests replaces it. A duration set by
 //!   the handle is not limited.
@@ -25,7 +25,7 @@ use super::config::BreakerConfig;
 use super::evidence::Evidence;
 use super::half_open::{Full, HalfOpen, ProbeId, ProbeResult};
 use super::late_probes::LateProbes;
-use super::open_duration::{BadResult, trip_duration};
+use super::open_duration::{BadResult, backoff_duration, trip_duration};
 use super::opening::{self, CallStats};
 use super::outage::Outage;
 use super::ramp::{Ramp, RampDecision};
@@ -94,7 +94,12 @@ impl Policy {
         &mut self,
         now: Instant,
     ) -> (Result<AdmittedAs, Rejected>, Option<Transition>) {
-        if self.outage.is_some() && self.do_probes_survive(now) {
+        let has_expired = self.has_outage_expired(now);
+        if has_expired {
+            // Otherwise the run would count as usual failures, and delay the next opening.
+            self.evidence.forget_run();
+        }
+        if has_expired || (self.outage.is_some() && self.do_probes_survive(now)) {
             let transition = self.close(now);
             return (self.admit(now).0, Some(transition));
         }
@@ -116,7 +121,7 @@ impl Policy {
                 match half_open.admit(now, *self.config.probe_lease) {
                     Ok(probe) => {
                         if let Some(outage) = outage {
-                            outage.probe(&self.evidence, half_open.hang_after(), now);
+                            outage.probe(&self.evidence, half_open.blocks(), now);
                         }
                         Ok(AdmittedAs::Probe(probe))
                     }
@@ -277,6 +282,19 @@ impl Policy {
         }
     }
 
+    /// Returns true if a new circuit can replace this one, which has had no call for `idle`.
+    pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+        let is_long_past = |until| now.saturating_duration_since(until) >= idle;
+        match &self.state {
+            CircuitState::Closed(_) => true,
+            CircuitState::Disabled => !self.config.enabled,
+            CircuitState::ForcedOpen => false,
+            _ if self.last_cause == Some(Cause::Handle) => false,
+            CircuitState::Open(until) => until.is_some_and(is_long_past),
+            CircuitState::HalfOpen(half_open) => half_open.in_flight() == 0,
+        }
+    }
+
     pub(super) fn probes_in_flight(&self) -> usize {
         match &self.state {
             CircuitState::HalfOpen(half_open) => half_open.in_flight(),
@@ -323,6 +341,13 @@ impl Policy {
             return (ProbeResult::Undecided, None);
         }
         (ProbeResult::Passed, Some(self.close(now)))
+    }
+
+    fn has_outage_expired(&self, now: Instant) -> bool {
+        self.outage.as_ref().is_some_and(|outage| {
+            let open = backoff_duration(&self.config, self.failed_probations);
+            outage.has_expired(&self.evidence, open, now)
+        })
     }
 
     /// Returns true if several probes have outlived the failures, and do not seem to hang. Their

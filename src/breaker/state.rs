@@ -161,7 +161,7 @@ impl BreakerSnapshot {
 
     /// Returns how long an open circuit still rejects calls.
     ///
-    /// - Zero: the next call is a probe.
+    /// - Zero: the next call is admitted, usually as a probe.
     /// - [`Duration::MAX`]: the circuit is open until it is reset.
     /// - `None`: the circuit is not open.
     pub const fn time_left(&self) -> Option<Duration> {

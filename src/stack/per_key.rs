@@ -14,7 +14,6 @@ use pin_project::pin_project;
 use tower::util::Oneshot;
 use tower::{Layer, Service};
 
-use crate::breaker::State;
 use crate::error::ConfigError;
 use crate::keyed::{AtRest, Keyed};
 use crate::name::Name;
@@ -70,8 +69,9 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 ///   names, and the [handle](Self::handle) replaces the parts that it gets, for all keys.
 /// - At most `capacity` keys have a stack. All further keys share one more, and
 ///   `mainstay_keys_without_room_total` counts their calls.
-/// - A stack that was not used for a minute makes room for a new key, if its circuit is closed and
-///   no call is in flight.
+/// - A stack that was not used for a minute makes room for a new key, if no call is in flight. If
+///   its circuit is open, the open duration must have ended a minute ago. A circuit that its handle
+///   opened or disabled keeps its place.
 /// - The metrics of all keys add up under the name of the layer. Rejections and events name the
 ///   key.
 ///
@@ -239,7 +239,7 @@ impl<L> Instance<L> {
 impl<L> AtRest for Instance<L> {
     fn is_at_rest(&self, now: Instant) -> bool {
         self.layer.handle().parts().iter().all(|part| match part {
-            Part::Breaker(breaker) => breaker.state() == State::Closed,
+            Part::Breaker(breaker) => breaker.is_at_rest(Self::IDLE_AFTER, now),
             Part::Bulkhead(bulkhead) => bulkhead.in_flight() == 0,
             Part::Rate(rate) => rate.is_at_rest(now),
             Part::Quota(quota) => quota.is_at_rest(now),

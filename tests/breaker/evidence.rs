@@ -195,6 +195,41 @@ async fn burst_after_a_pause_passes_if_bursts_are_usual() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn outage_expires_after_a_pause_unless_settings_object() {
+    let default = BreakerConfig::default;
+    let half = default().failure_ratio(Ratio::percent(50).unwrap());
+    for (config, pause, answers) in [
+        (default(), 10, 1),
+        (default(), 11, 100),
+        (default().open_base(60 * SECOND), 100, 1),
+        (default().open_base(60 * SECOND), 121, 100),
+        (half, 600, 1),
+    ] {
+        let (service, _) = breaker(config);
+        calls(&service, 20, Act::fail()).await;
+        sleep(pause * SECOND).await;
+        let answered = burst(&service, 100, |_| Act::answer().after(3 * SECOND)).await;
+        assert_eq!(answered, answers, "after {pause} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_outage_opens_again_at_min_calls() {
+    let (service, handle) = default_breaker();
+    for _ in 0..3 {
+        calls(&service, 19, Act::fail()).await;
+        assert_eq!(handle.state(), State::Closed);
+        calls(&service, 1, Act::fail()).await;
+        assert_eq!(handle.state(), State::Open);
+        sleep(600 * SECOND).await;
+    }
+    handle.open_for(SECOND);
+    sleep(600 * SECOND).await;
+    let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
+    assert_eq!(answered, 1, "an opening by the handle does not expire");
+}
+
+#[tokio::test(start_paused = true)]
 async fn requested_time_is_cut_unless_open_max_is_set() {
     let wait = Failure::overload().with_pushback(Pushback::After(30 * SECOND));
     let default = BreakerConfig::default();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
-use mainstay::breaker::{BreakerConfig, State};
+use mainstay::breaker::{BreakerConfig, BreakerHandle, State};
 use mainstay::stack::{ByHost, Part, PerKeyLayer, Stack};
 use mainstay::timeout::TimeoutConfig;
 use mainstay::{Kind, Rejection, StackError};
@@ -84,6 +84,41 @@ async fn flood_of_hosts_leaves_known_hosts_alone() -> Result<(), BoxError> {
     assert!(partners.handle().keys().len() <= ROOM);
     let state = circuit().unwrap().state();
     assert_eq!(state, State::ForcedOpen, "an open circuit is never dropped");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_open_circuit_makes_room_unless_the_handle_set_it() -> Result<(), BoxError> {
+    const OPEN: Duration = Duration::from_secs(300);
+    const DAY: Duration = Duration::from_secs(86_400);
+    let untouched: fn(&BreakerHandle) = |_| {};
+    let turn_off = |it: &BreakerHandle| it.reconfigure(it.config().enabled(false)).unwrap();
+    for (control, idle, listed) in [
+        (untouched, OPEN, "old.example"),
+        (untouched, OPEN + Duration::from_secs(60), "new.example"),
+        (turn_off, DAY, "new.example"),
+        (BreakerHandle::force_open, DAY, "old.example"),
+        (BreakerHandle::disable, DAY, "old.example"),
+        (|it| it.open_for(OPEN), DAY, "old.example"),
+    ] {
+        let partners = PerKeyLayer::new("partners", ByHost, 1, |host| {
+            let breaker = BreakerConfig::default().min_calls(1).open_base(OPEN);
+            Stack::client(host).breaker(breaker).without_retry().build()
+        })?;
+        let client = partners.layer(tower::service_fn(async |_: Request<String>| {
+            Response::builder().status(500).body(String::new())
+        }));
+        client.clone().oneshot(to("old.example")).await?;
+        for part in partners.handle().keys().remove(0).1.parts() {
+            if let Part::Breaker(breaker) = part {
+                assert_eq!(breaker.state(), State::Open);
+                control(breaker);
+            }
+        }
+        tokio::time::advance(idle).await;
+        client.oneshot(to("new.example")).await?;
+        assert_eq!(&*partners.handle().keys()[0].0, listed, "after {idle:?}");
+    }
     Ok(())
 }
 

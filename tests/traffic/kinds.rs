@@ -87,6 +87,20 @@ fn burst_arrives_long_after_an_outage() {
     });
 }
 
+/// Quick failures leave few calls in flight, and slow successes come too late to close the circuit.
+#[test]
+fn burst_of_slow_calls_arrives_long_after_quick_failures() {
+    for every in [15.0, 600.0] {
+        let mut traffic = Traffic {
+            arrivals: Arrivals::Bursts { calls: 200, every },
+            incident: Some(outage(0.0, every)),
+            ..Traffic::steady(0.0, 3.0, 2.0 * every)
+        };
+        traffic.failure.takes = 0.0;
+        assert_keeps_answers(traffic);
+    }
+}
+
 #[test]
 fn retry_after_outlasts_the_outage() {
     assert_keeps_answers(Traffic {
