@@ -4,13 +4,21 @@ RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     idle CONSTANT text = 'idle_in_transaction_session_timeout';
     leases oid;
+    ends timestamptz;
 BEGIN
     -- Without the end of the lease, overlapping transactions could keep the row locked for ever.
-    -- `now()` is before the snapshot, so a renewal that the transaction cannot see does not matter.
-    SELECT tableoid INTO leases FROM mainstay.leases
+    SELECT tableoid, expires_at INTO leases, ends FROM mainstay.leases
     WHERE name = _name AND token = _token AND expires_at > now() FOR KEY SHARE;
     IF NOT FOUND THEN
         RAISE SQLSTATE 'MS003' USING MESSAGE = 'the term has ended';
+    ELSIF ends <= clock_timestamp() THEN
+        -- Above READ COMMITTED, the snapshot may hide a renewal. This lock fails if it does.
+        BEGIN
+            PERFORM FROM mainstay.leases WHERE name = _name FOR SHARE;
+            RAISE SQLSTATE 'MS003' USING MESSAGE = 'the term has ended';
+        EXCEPTION WHEN serialization_failure THEN
+            -- The end of the renewed lease cannot be read. No other term has begun.
+        END;
     END IF;
 
     -- Lets a candidate find this transaction in `pg_locks`, which does not show locks of rows.

@@ -32,6 +32,11 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 /// Lends connections.
 pub(crate) trait Source: Send + Sync + 'static {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>>;
+
+    /// Opens a connection beside the pool, without the pool's hooks. `None` if that is impossible.
+    fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
+        None
+    }
 }
 
 /// A connection of any driver. Dropping it returns it to its [`Source`].

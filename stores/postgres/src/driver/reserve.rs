@@ -1,11 +1,13 @@
 //! A connection beside the pool, so that leases are renewed while requests use the whole pool.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::time::sleep;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::Error;
 use crate::server::within;
@@ -16,8 +18,16 @@ use super::{Link, Request, Row, Source};
 const CONNECTING: Duration = Duration::from_secs(10);
 /// How long an operation waits for the reserve before it also asks the pool.
 const PATIENCE: Duration = Duration::from_millis(20);
+/// How long an empty reserve waits for the pool before it opens a connection itself.
+const POOL_WAIT: Duration = Duration::from_millis(100);
 
-type Slot = Option<Box<dyn Link>>;
+#[derive(Default)]
+struct Slot {
+    link: Option<Box<dyn Link>>,
+    /// Waits for a connection of the pool, while `link` is one that the pool's hooks have not set
+    /// up.
+    successor: JoinSet<Box<dyn Link>>,
+}
 
 /// Keeps the first connection that the pool lends, until that connection breaks.
 pub(crate) struct Reserve {
@@ -42,12 +52,15 @@ impl Source for Reserve {
                 sleep(PATIENCE).await;
                 self.pool.lend().await
             };
-            let slot = tokio::select! {
+            let mut slot = tokio::select! {
                 biased;
                 slot = Arc::clone(&self.slot).lock_owned() => slot,
                 lent = pooled => return lent,
             };
-            if slot.as_ref().is_some_and(|link| !link.is_closed()) {
+            if let Some(Ok(successor)) = slot.successor.try_join_next() {
+                slot.link = Some(successor);
+            }
+            if slot.link.as_ref().is_some_and(|link| !link.is_closed()) {
                 return Ok(Box::new(Reserved(slot)) as _);
             }
             // In a task, so that the next attempt finds the connection if this future is dropped.
@@ -62,13 +75,36 @@ async fn fill(
     mut slot: OwnedMutexGuard<Slot>,
     pool: Arc<dyn Source>,
 ) -> Result<Box<dyn Link>, Error> {
-    Ok(match within(CONNECTING, pool.lend()).await?.detach() {
+    let mut pooled = pin!(within(CONNECTING, pool.lend()));
+    let lent = match (timeout(POOL_WAIT, &mut pooled).await, pool.open()) {
+        (Ok(Ok(lent)), _) => lent,
+        (_, Some(open)) => {
+            let opened = within(CONNECTING, open).await?;
+            if slot.successor.is_empty() {
+                slot.successor.spawn(successor(Arc::clone(&pool)));
+            }
+            opened
+        }
+        (Ok(Err(error)), None) => return Err(error),
+        (Err(_), None) => pooled.await?,
+    };
+    Ok(match lent.detach() {
         Ok(detached) => {
-            *slot = Some(detached);
+            slot.link = Some(detached);
             Box::new(Reserved(slot))
         }
         Err(pooled) => pooled,
     })
+}
+
+/// Takes a connection out of the pool, however long that takes.
+async fn successor(pool: Arc<dyn Source>) -> Box<dyn Link> {
+    loop {
+        if let Ok(Ok(detached)) = pool.lend().await.map(Link::detach) {
+            return detached;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// The connection of a [`Reserve`], while an operation uses it.
@@ -76,7 +112,7 @@ struct Reserved(OwnedMutexGuard<Slot>);
 
 impl Reserved {
     fn link(&mut self) -> &mut dyn Link {
-        match self.0.as_deref_mut() {
+        match self.0.link.as_deref_mut() {
             Some(link) => link,
             None => unreachable!("only a filled slot is lent"),
         }
@@ -93,11 +129,11 @@ impl Link for Reserved {
     }
 
     fn is_closed(&self) -> bool {
-        self.0.as_ref().is_none_or(|link| link.is_closed())
+        self.0.link.as_ref().is_none_or(|link| link.is_closed())
     }
 
     fn close(mut self: Box<Self>) {
-        *self.0 = None;
+        self.0.link = None;
     }
 
     fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>> {

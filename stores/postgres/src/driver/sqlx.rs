@@ -9,7 +9,7 @@ use sqlx::error::BoxDynError;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
-use sqlx::{Column as _, Executor as _, Row as _, ValueRef as _};
+use sqlx::{Column as _, ConnectOptions as _, Executor as _, Row as _, ValueRef as _};
 use sqlx::{Encode, PgConnection, PgPool, Postgres};
 use tokio_postgres::types::{self, FromSql, Type};
 
@@ -29,6 +29,15 @@ impl Source for PgPool {
             let connection = connection.map_err(|error| Error::Pool(error.into()))?;
             Ok(Box::new(Lent::Pooled(connection)) as _)
         })
+    }
+
+    fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
+        let options = (!self.is_closed()).then(|| self.connect_options())?;
+        Some(Box::pin(async move {
+            let connection = options.connect().await;
+            let connection = connection.map_err(|error| Error::Pool(error.into()))?;
+            Ok(Box::new(Lent::Detached(connection)) as _)
+        }))
     }
 }
 

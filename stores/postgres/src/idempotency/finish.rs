@@ -7,23 +7,26 @@ use crate::call::Argument;
 use crate::server::{micros, millis};
 use crate::{Call, Driver, Error};
 
-use super::PostgresStore;
 use super::store::{columns, owner};
+use super::{PostgresStore, offers};
 
 impl<P: Driver> PostgresStore<P> {
     /// Finishes a key in a transaction of its handler, at any isolation level. The handler's rows
     /// and the result are then committed together, or not at all. Only one such transaction commits
     /// for a key, however often the handler retries it.
     ///
-    /// The layer finishes the key once more, which keeps this result. Call this last:
-    /// until you commit, duplicate requests find the first one in flight.
+    /// Call this last: until you commit, duplicate requests find the first one in flight. The layer
+    /// keeps the committed result. If no transaction has committed, and the handler still returns
+    /// this result or an HTTP status below 400, the layer stores nothing. It rejects the request
+    /// with `outcome_unknown`, and its `on_lapse` decides about the next one.
     ///
     /// # Errors
     /// - [`Error::AlreadyFinished`] if an earlier transaction of this execution has committed.
     /// - [`Error::Superseded`] if another execution has taken the key over.
     ///
-    /// Roll back after any error. PostgreSQL commits the transaction only if the result was stored,
-    /// even if the error is ignored.
+    /// After any error, roll the **outermost** transaction back. An error aborts it, unless the
+    /// call ran in a savepoint, such as a nested transaction. A rollback to that savepoint undoes
+    /// the call and its error, and the earlier writes can then commit a second time.
     pub async fn finish_in(
         &self,
         transaction: &Transaction<'_>,
@@ -52,8 +55,9 @@ impl<P: Driver> PostgresStore<P> {
     }
 
     /// Returns the statement of [`finish_in`](Self::finish_in), for a transaction of any other
-    /// driver.
+    /// driver. From now on, only a transaction can store a success for `claim`.
     pub fn finish_call(&self, claim: &Claim, result: Stored) -> Call {
+        offers::remember(claim, &result);
         let (record, tombstone) = columns(&result);
         let arguments = [
             Argument::Bytes(Some(claim.key.as_bytes().to_vec())),

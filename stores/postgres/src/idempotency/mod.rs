@@ -3,6 +3,7 @@
 mod cleanup;
 mod entry;
 mod finish;
+mod offers;
 mod statements;
 mod store;
 

@@ -23,6 +23,7 @@ pub(super) struct Statements {
     pub(super) finish: String,
     pub(super) finish_missing: String,
     pub(super) finish_in: String,
+    pub(super) abandon: String,
     pub(super) release: String,
     pub(super) purge: String,
     pub(super) clean: String,
@@ -38,6 +39,7 @@ impl Statements {
             finish: tables.sql(FINISH),
             finish_missing: tables.sql(FINISH_MISSING),
             finish_in: tables.sql("mainstay.finish"),
+            abandon: tables.sql(ABANDON),
             release: tables.sql(RELEASE),
             purge: tables.sql(PURGE),
             clean: tables.sql(CLEAN),
@@ -110,6 +112,16 @@ ON CONFLICT (key) DO UPDATE SET
     lease_until = NULL, owner = $2, record = $3, tombstone = $4, fingerprint = $6,
     expires_at = clock_timestamp() + $5 * interval '1 microsecond'
 WHERE known.expires_at <= clock_timestamp() OR known.owner IS NULL AND known.fingerprint = $6
+RETURNING 1";
+
+/// Leaves an unfinished key without an owner, so that its outcome is unknown. It waits for a commit
+/// that is under way.
+const ABANDON: &str = "
+INSERT INTO mainstay.idempotency AS known (key, fingerprint, attempt, lease_until, expires_at)
+VALUES ($1, $3, 1, clock_timestamp(), clock_timestamp() + $4 * interval '1 microsecond')
+ON CONFLICT (key) DO UPDATE SET
+    owner = NULL, lease_until = excluded.lease_until, expires_at = excluded.expires_at
+WHERE known.owner = $2 AND known.lease_until IS NOT NULL
 RETURNING 1";
 
 /// Waits for the unanswered claims of an owner.

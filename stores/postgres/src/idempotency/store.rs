@@ -12,6 +12,7 @@ use crate::server::{Server, micros};
 use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
+use super::offers;
 use super::statements::{AWAIT_CLAIMS, Statements};
 
 /// How often an operation is tried if others change the key meanwhile.
@@ -122,6 +123,33 @@ impl<P: Driver> PostgresStore<P> {
         Err(Error::Contended)
     }
 
+    /// Stores nothing, because only the handler's transaction may finish the key. If that has not
+    /// committed, the layer finds a key without an owner, and rejects the request.
+    async fn confirm_on(
+        &self,
+        mut connection: Connection<'_>,
+        claim: &Claim,
+    ) -> Result<Fenced, Error> {
+        let owner = owner(claim);
+        let parameters = [
+            (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
+            (&owner.as_slice() as _, Type::BYTEA),
+            (&claim.fingerprint.as_bytes().as_slice() as _, Type::BYTEA),
+            (&micros(claim.retention) as _, Type::INT8),
+        ];
+        let abandoned = connection.query_and_commit(&self.statements.abandon, &parameters);
+        if !abandoned.await?.is_empty() {
+            tracing::warn!(
+                target: "mainstay", layer = "idempotency",
+                "a handler returned a result whose transaction did not commit; it was not stored"
+            );
+            return Ok(Fenced::Superseded);
+        }
+        let found = self.find(&mut connection, &claim.key).await?;
+        let response = found.and_then(|entry| entry.finish(claim));
+        Ok(response.unwrap_or(Fenced::Superseded))
+    }
+
     /// Runs a renewal or a release. `finished` is the response for the owner of a finished key.
     async fn update_on(
         &self,
@@ -168,11 +196,22 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
-        let run = |connection| self.finish_on(connection, claim, &result);
-        self.server.run("finish", run).await
+        let response = if offers::needs_commit(claim, &result) {
+            let run = |connection| self.confirm_on(connection, claim);
+            self.server.run("finish", run).await?
+        } else {
+            let run = |connection| self.finish_on(connection, claim, &result);
+            self.server.run("finish", run).await?
+        };
+        // After any other response, the layer may send the result again.
+        if response == Fenced::Applied {
+            offers::forget(claim);
+        }
+        Ok(response)
     }
 
     async fn release(&self, claim: &Claim) -> Result<Fenced, Error> {
+        offers::forget(claim);
         let owner = owner(claim);
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),

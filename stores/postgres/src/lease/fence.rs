@@ -54,14 +54,21 @@ impl Fence {
     }
 
     /// Checks that the term has not ended, and keeps a newer one from beginning until the
-    /// transaction ends. Call it before the first write.
+    /// transaction ends. Call it before the first write, in the **outermost** transaction. A
+    /// rollback to a savepoint, such as that of a nested transaction, undoes a check in it: later
+    /// writes are not fenced.
     ///
     /// If the transaction still runs half a ttl after the end of the lease, the next candidate
     /// closes its connection.
     ///
     /// # Errors
     /// Returns [`Error::Stale`] if the lease has ended or was released, or if a newer term has
-    /// begun. After any error, PostgreSQL does not commit the transaction.
+    /// begun. Any error aborts the transaction.
+    ///
+    /// Above READ COMMITTED, the transaction cannot read changes after its first statement:
+    /// - If the term was released or followed since then, the error is a serialization failure
+    ///   (`40001`). A retry of the transaction gets `Stale`.
+    /// - If the lease was renewed since then, the check passes until a release or the next term.
     pub async fn check(
         &self,
         transaction: &Transaction<'_>,

@@ -24,7 +24,8 @@ use super::row::LeaseRow;
 /// leader.
 ///
 /// The leases of a [`Database`] share one connection that they take out of the pool. So a leader
-/// keeps its term while slow requests use the whole pool.
+/// keeps its term while slow requests use the whole pool. If that connection breaks, a pool of
+/// `sqlx` is bypassed. Any other pool must lend the next one before the lease ends.
 #[derive(Debug)]
 pub struct PostgresLease<P: Driver = deadpool_postgres::Pool> {
     database: Database<P>,

@@ -53,7 +53,6 @@ pub(super) struct Claim {
 pub(super) struct Claimed {
     pub(super) delivery: Delivery,
     pub(super) content: Content,
-    pub(super) age: Duration,
 }
 
 pub(super) enum Content {
@@ -256,11 +255,7 @@ impl Queues {
             trace: TraceContext::extract(&message),
             message,
         };
-        Ok(Claimed {
-            delivery,
-            content,
-            age: Duration::try_from_secs_f64(row.get("age")?).unwrap_or_default(),
-        })
+        Ok(Claimed { delivery, content })
     }
 }
 

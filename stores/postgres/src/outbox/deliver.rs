@@ -16,6 +16,7 @@ use super::claims::{Claim, Claimed, Content, Queues};
 /// A claim whose deliveries have ended.
 pub(super) struct Ended<E> {
     pub(super) claim: Claim,
+    pub(super) began: Instant,
     pub(super) delivered: usize,
     /// The id, the attempt and the end of the delivery that failed.
     pub(super) failed: Option<(String, u32, Unsent<E>)>,
@@ -64,6 +65,7 @@ where
     }
     Ended {
         claim,
+        began,
         delivered,
         failed,
     }

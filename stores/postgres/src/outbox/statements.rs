@@ -119,8 +119,7 @@ WITH claimed AS (
     RETURNING key, due, lost
 )
 SELECT convert_to(c.key, {encoding}) AS key, due, lost, number, {message},
-    CASE WHEN octet_length(payload) <= $5 THEN payload END AS payload,
-    (extract(epoch FROM clock_timestamp()) - extract(epoch FROM staged_at))::float8 AS age
+    CASE WHEN octet_length(payload) <= $5 THEN payload END AS payload
 FROM claimed c LEFT JOIN LATERAL (
     SELECT *, sum(octet_length(payload) + 1) OVER (ORDER BY number) - octet_length(payload) AS size
     FROM (

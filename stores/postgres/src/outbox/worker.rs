@@ -128,10 +128,9 @@ where
             });
         }
         let (service, queues) = (self.relay.service.clone(), self.relay.outbox.queues.clone());
-        let is_outage = messages.first().is_none_or(|first| {
-            let staged = began.checked_sub(first.age);
-            self.health.is_outage(&first.delivery.id, staged)
-        });
+        let is_outage = messages
+            .first()
+            .is_none_or(|first| self.health.is_outage(&first.delivery.id));
         let deliveries = deliver(service, queues, claim, messages, began, config.lease);
         self.running
             .spawn(async move { (deliveries.await, is_outage) });
@@ -143,8 +142,9 @@ where
         while let Some(ended) = next {
             // Tasks neither panic nor are cancelled.
             if let Ok((ended, is_outage)) = ended {
+                let began = ended.began;
                 let settled = self.decide(ended, is_outage);
-                self.health.record(&settled, Instant::now());
+                self.health.record(&settled, began);
                 self.results.push(settled);
             }
             next = self.running.try_join_next();
@@ -156,6 +156,7 @@ where
             claim,
             delivered,
             failed,
+            ..
         } = ended;
         let Some((id, attempt, unsent)) = failed else {
             return Settled {

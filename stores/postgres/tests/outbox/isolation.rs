@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use deadpool_postgres::{Manager, Pool};
@@ -196,6 +196,47 @@ async fn outage_sets_nothing_aside() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn deliveries_before_an_outage_set_nothing_aside() {
+    // The outage begins within the messages of a key, or between two claims.
+    for (key, claimed) in [("same", 32), ("other", 1)] {
+        let Some(fixture) = Fixture::new().await else {
+            return;
+        };
+        let messages = [key, "same", "same"].map(|key| Message::new("t", "").with_key(key));
+        fixture.commit(messages).await;
+        let (received, accepts) = (Received::default(), Arc::new(AtomicUsize::new(1)));
+        let left = Arc::clone(&accepts);
+        let config = quick().attempts(NonZeroU32::new(2).unwrap());
+        let config = config.concurrency(claimed.try_into().unwrap());
+        let _relay = received.relay(&fixture.outbox, config, move |_| {
+            let taken = left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            async move { taken.map(drop).map_err(|_| "down".into()) }
+        });
+        eventually(async || fixture.count("messages", "attempts > 4").await > 0).await;
+        accepts.store(usize::MAX, Relaxed);
+        eventually(async || fixture.count("messages", "state = 1").await == 3).await;
+    }
+}
+
+#[tokio::test]
+async fn statement_of_the_page_keeps_backslashes() {
+    let Some(fixture) = Fixture::new().await else {
+        return;
+    };
+    let mut page = include_str!("../../docs/outbox.md").lines();
+    let stage = page.find(|line| line.contains("SELECT mainstay.stage"));
+    let json = r#"{"path":"C:\\new","text":"a\nb"}"#;
+    let stage = stage.unwrap().replace(r#"{"account":7,"amount":5}"#, json);
+    let stage = stage.replace("mainstay", &fixture.schema);
+    let client = fixture.pool.get().await.unwrap();
+    let stage = stage.replace("'payments'", "NULL");
+    client.batch_execute(&stage).await.unwrap();
+    let received = Received::default();
+    let _relay = received.accepting(&fixture.outbox, quick());
+    assert_eq!(received.wait_for(1).await[0], json);
 }
 
 /// Counts the rows that three relays read, with the statistics of an empty and bloated queue.

@@ -6,6 +6,7 @@ use mainstay::coordination::LeaseStore as _;
 use mainstay_postgres::{Database, Error, PostgresLease};
 use mainstay_store_tests::Proxy;
 use tokio::time::sleep;
+use tokio_postgres::IsolationLevel::{ReadCommitted, RepeatableRead, Serializable};
 
 use super::support::{Postgres, pool};
 use super::{count, eventually, timing};
@@ -83,4 +84,76 @@ async fn leases_work_while_requests_use_the_whole_pool() {
     }
     let connections = "pg_stat_activity WHERE backend_type = 'client backend'";
     eventually(async || count(&busy.0, connections).await == 3).await;
+}
+
+#[tokio::test]
+async fn lease_of_sqlx_reconnects_while_the_pool_is_full() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let admin = postgres.pool().get().await.unwrap();
+    let pool = super::sqlx_pool(postgres.server.address(), 1);
+    let database = Database::new(pool.clone());
+    database.migrate().await.unwrap();
+    let mut leader = PostgresLease::new(&database, "a")
+        .unwrap()
+        .timing(timing(20));
+    leader.acquire(None).await.unwrap();
+    let busy = pool.acquire().await.unwrap();
+    let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+        WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    for _ in 0..2 {
+        admin.batch_execute(end).await.unwrap();
+        eventually(async || leader.renew().await.is_err()).await;
+        eventually(async || leader.renew().await.is_ok()).await;
+    }
+
+    // A connection of the pool replaces the one that was opened without it.
+    let options = pool.connect_options().as_ref().clone();
+    pool.set_connect_options(options.application_name("pooled"));
+    drop(busy);
+    let others = "pg_stat_activity WHERE backend_type = 'client backend'
+        AND pid <> pg_backend_pid() AND application_name <> 'pooled'";
+    eventually(async || leader.renew().await.is_ok() && count(&admin, others).await == 0).await;
+}
+
+#[tokio::test]
+async fn fence_reads_the_clock_at_the_check() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let (database, pool) = (postgres.database().await, postgres.pool());
+    let (admin, mut client) = (pool.get().await.unwrap(), pool.get().await.unwrap());
+    let end = "UPDATE mainstay.leases SET expires_at = clock_timestamp()";
+    for level in [ReadCommitted, RepeatableRead, Serializable] {
+        for change in ["none", "renewal", "release"] {
+            let lease = PostgresLease::new(&database, format!("{level:?} {change}"));
+            let mut leader = lease.unwrap().timing(timing(60));
+            let token = leader.acquire(None).await.unwrap().token;
+            // The lease ends after the transaction has begun, and before its snapshot.
+            let transaction = client.build_transaction().isolation_level(level);
+            let transaction = transaction.start().await.unwrap();
+            admin.batch_execute(end).await.unwrap();
+            transaction.batch_execute("SELECT 1").await.unwrap();
+            match change {
+                "renewal" => _ = leader.renew().await.unwrap(),
+                "release" => leader.release().await,
+                _ => {}
+            }
+            match (
+                change,
+                level,
+                leader.fence().check(&transaction, token).await,
+            ) {
+                ("renewal", _, Ok(()))
+                | ("none", _, Err(Error::Stale))
+                | ("release", ReadCommitted, Err(Error::Stale)) => {}
+                ("release", RepeatableRead | Serializable, Err(Error::Postgres(error))) => {
+                    assert_eq!(error.code().unwrap().code(), "40001");
+                }
+                unexpected => panic!("{unexpected:?}"),
+            }
+            transaction.rollback().await.unwrap();
+        }
+    }
 }

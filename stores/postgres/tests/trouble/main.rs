@@ -6,6 +6,7 @@ mod drivers;
 mod first_release;
 mod leaders;
 mod random;
+mod rollbacks;
 #[path = "../support/mod.rs"]
 mod support;
 mod transactions;
