@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::keyed::{AtRest, Keyed};
-use crate::sync::{Lock, Switch};
+use crate::sync::Lock;
 use crate::telemetry::Counter;
 use crate::time::{self, Instant};
 
+use super::RateKey;
+use super::ledger::Ledger;
 use super::policy::{Admission, Arrivals, Limits, Payment};
-use super::{Meter, RateKey};
 
 /// The buckets of all keys of a layer.
 #[derive(Debug)]
@@ -27,8 +28,8 @@ pub(super) struct Bucket {
     /// The clock of the arrival times.
     start: Instant,
     arrivals: Lock<Arrivals>,
-    /// Is on if calls have paid here since the last response of the store of a shared limit.
-    pub(super) is_ahead: Switch,
+    /// Only for a shared limit. It is locked before `arrivals`.
+    ledger: Lock<Option<Box<Ledger>>>,
 }
 
 impl Buckets {
@@ -93,7 +94,7 @@ impl Bucket {
         Self {
             start,
             arrivals: Lock::new(Arrivals::default()),
-            is_ahead: Switch::new(false),
+            ledger: Lock::new(None),
         }
     }
 
@@ -116,10 +117,17 @@ impl Bucket {
         (admission, Payment { before, after })
     }
 
-    /// Takes over the state that a store has reported for a request sent at `now`.
-    pub(super) fn follow(&self, meters: &[Meter], now: u64) {
-        *self.arrivals.lock() = Arrivals::of(meters, now);
-        self.is_ahead.turn(false);
+    /// Calls `update` with the state of a shared limit, measured in `limits`.
+    pub(super) fn with_ledger<T>(
+        &self,
+        limits: &Limits,
+        now: u64,
+        update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T,
+    ) -> T {
+        let (mut ledger, mut arrivals) = (self.ledger.lock(), self.arrivals.lock());
+        let ledger = ledger.get_or_insert_with(|| Box::new(Ledger::new(*limits)));
+        ledger.convert(limits, &mut arrivals, now);
+        update(ledger, &mut arrivals)
     }
 
     pub(super) fn undo(&self, payment: Payment) {

@@ -81,8 +81,8 @@ impl RateLayer {
         Self::build(name.into(), config.into(), None)
     }
 
-    /// Creates a layer that shares its limits with all processes that have the same `name`, limits
-    /// and store. See [the page of this module](super#a-limit-for-several-processes).
+    /// Creates a layer that shares its limits with all processes that have the same `name` and
+    /// store. See [the page of this module](super#a-limit-for-several-processes).
     ///
     /// # Errors
     /// If a setting is out of range.
@@ -229,6 +229,7 @@ impl RateHandle {
     /// Replaces the settings. Each key keeps the time at which a limit is full again, for the limit
     /// at the same place in the list. A used-up key that was waiting for longer than the new limit
     /// takes to fill waits for that time from its next call. Waiting calls keep their times.
+    /// A [shared](RateLayer::shared) limit keeps its used units instead.
     ///
     /// # Errors
     /// If a setting is out of range. The old settings then stay.

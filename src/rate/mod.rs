@@ -98,9 +98,15 @@
 //! Each call asks the store once, and waits at most for the [`timeout`](Sharing::timeout).
 //!
 //! - While the store fails, each process admits its share: the limits divided by the number of
-//!   processes. Calls do not wait then, except for one probe every 100 ms.
-//! - When the store is back, it continues from the shares that were used. This assumes that the
-//!   calls of a key are spread evenly over the processes.
+//!   processes. A share admits at least one call, so ten processes admit ten calls of a limit of 5.
+//! - Calls do not wait then, except for one probe at a time. The pause before a probe is four times
+//!   as long as the failed request took, and at least 100 ms. After a successful probe, its call
+//!   asks the store as usual.
+//! - When the store is back, a process reports the calls of its share with its next call of the
+//!   same key. Until then, other processes can use these units again. A request that timed out
+//!   counts as charged.
+//! - A limit is known by its period. It keeps its used units when its count, its burst or other
+//!   limits change, also while the processes have different settings. A new period starts unused.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
 //! - A caller that leaves does not get its units back from the store.
 //! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
@@ -151,6 +157,7 @@ mod config;
 mod future;
 mod key;
 mod layer;
+mod ledger;
 mod policy;
 #[cfg(all(test, not(mainstay_loom)))]
 mod policy_tests;

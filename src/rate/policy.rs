@@ -14,27 +14,18 @@ use std::time::Duration;
 
 use crate::time;
 
+use super::Rate;
 use super::config::{LIMITS_MAX, RateConfig};
 use super::key::common_hash;
-use super::{Meter, Rate};
 
 /// The arrival times of one key, one for each limit, in nanoseconds since the layer was made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Arrivals([u64; LIMITS_MAX]);
+pub(super) struct Arrivals(pub(super) [u64; LIMITS_MAX]);
 
 impl Arrivals {
     /// Returns true if a new key would be treated in the same way.
     pub(super) fn are_over(&self, now: u64) -> bool {
         self.0.iter().all(|arrival| *arrival <= now)
-    }
-
-    /// Returns the arrival times that a store has reported at `now`.
-    pub(super) fn of(meters: &[Meter], now: u64) -> Self {
-        let mut arrivals = Self::default();
-        for (arrival, meter) in arrivals.0.iter_mut().zip(meters) {
-            *arrival = now.saturating_add(time::nanos(meter.used));
-        }
-        arrivals
     }
 }
 
@@ -56,12 +47,14 @@ impl Payment {
 }
 
 /// One limit, in nanoseconds.
-#[derive(Clone, Copy, Debug, Default)]
-struct Limit {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Limit {
+    /// The name of the limit in a store. It stays when the count or the burst changes.
+    pub(super) id: u64,
     /// The time for one unit.
-    interval: u64,
+    pub(super) interval: u64,
     /// The time for a burst.
-    capacity: u64,
+    pub(super) capacity: u64,
 }
 
 /// The limits of a layer.
@@ -91,7 +84,10 @@ impl Limits {
         let mut limits = [Limit::default(); LIMITS_MAX];
         for (limit, rate) in limits.iter_mut().zip(&config.limits) {
             let interval = rate.interval();
+            let is_below = |other: &&Rate| other.period == rate.period && other.count < rate.count;
+            let rank = config.limits.iter().filter(is_below).count();
             *limit = Limit {
+                id: common_hash(&(rate.period.as_nanos(), rank)),
                 interval,
                 capacity: interval.saturating_mul(rate.units().into()),
             };
@@ -157,22 +153,8 @@ impl Limits {
         Duration::from_nanos(self.max_wait)
     }
 
-    /// Returns a number that is the same in all processes with these limits.
-    pub(super) fn id(&self) -> u64 {
-        common_hash(&self.all.map(|limit| (limit.interval, limit.capacity)))
-    }
-
-    /// Returns the request to a store for a call, with the use of each limit at `now`.
-    pub(super) fn meters(&self, mut arrivals: Arrivals, cost: u32, now: u64) -> Vec<Meter> {
-        let meters = self.of(&mut arrivals).map(|(limit, arrival)| {
-            let most = limit.capacity.saturating_add(self.max_wait);
-            Meter {
-                price: Duration::from_nanos(limit.price(cost)),
-                capacity: Duration::from_nanos(limit.capacity),
-                used: Duration::from_nanos(arrival.saturating_sub(now).min(most)),
-            }
-        });
-        meters.collect()
+    pub(super) fn list(&self) -> &[Limit] {
+        self.all.get(..self.count).unwrap_or(&self.all)
     }
 
     #[inline]
@@ -205,7 +187,7 @@ impl Limits {
 
 impl Limit {
     #[inline]
-    fn price(&self, cost: u32) -> u64 {
+    pub(super) fn price(&self, cost: u32) -> u64 {
         self.interval.saturating_mul(cost.into())
     }
 

@@ -1,7 +1,7 @@
 //! Asks the store of a shared limit, and falls back to this process's share while the store fails.
 //!
 //! The local bucket of a key follows each response of the store. So the local share continues where
-//! the store stopped, and the store continues where the share stopped.
+//! the store stopped. The calls that the share admits are reported with the key's next request.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -18,12 +18,16 @@ use crate::timer::Timer;
 use super::bucket::Bucket;
 use super::future::Turn;
 use super::layer::Shared;
-use super::policy::{Admission, Limits, Payment};
+use super::ledger::{Call, Ledger};
+use super::policy::{Admission, Arrivals, Limits, Payment};
 use super::store::BoxFuture;
-use super::{RateKey, Sharing};
+use super::{Meter, RateKey, Sharing};
 
-/// While the store fails, one call in this time asks it.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest pause between a failed request and the next probe.
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause is this many times as long as the failed request took. So a caller with one call after
+/// the other spends at most a fifth of its time on probes.
+const PAUSE_PER_WAIT: u32 = 4;
 
 /// The store of a layer, and its health.
 #[derive(Debug)]
@@ -75,6 +79,15 @@ pub(super) struct Exceeded {
 /// The turn of a call, or `None` if it may pass now.
 pub(super) type Verdict = Result<Option<Turn>, Exceeded>;
 
+/// The reason why a call has no response from the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Missed {
+    /// The store was not asked to charge the call, or has failed.
+    Uncharged,
+    /// The request is still on its way, and a slow store will charge it.
+    Late,
+}
+
 impl Remote {
     pub(super) fn new(sharing: Sharing, scope: &Scope) -> Self {
         Self {
@@ -85,15 +98,13 @@ impl Remote {
         }
     }
 
-    /// Returns true if the store works, or if this call is the probe.
-    fn should_ask(&self, now: Instant) -> bool {
-        if !self.outages.is_failing() {
-            return true;
-        }
+    /// Returns true if this call is the probe of a failing store.
+    fn starts_probe(&self, now: Instant) -> bool {
         let mut next_probe = self.next_probe.lock();
         let is_probe = next_probe.is_none_or(|next| next <= now);
         if is_probe {
-            *next_probe = time::after(now, PROBE_INTERVAL);
+            // For a probe whose caller leaves.
+            *next_probe = time::after(now, self.sharing.timeout.saturating_add(PROBE_PAUSE));
         }
         is_probe
     }
@@ -101,81 +112,119 @@ impl Remote {
 
 impl Applicant {
     pub(super) async fn apply(self) -> Verdict {
-        let now = time::now();
-        if self.remote.should_ask(now) {
-            if let Some(verdict) = self.ask_store(now).await {
-                return verdict;
-            }
-        }
-        self.use_share(time::now())
+        let verdict = self.ask_store().await;
+        verdict.unwrap_or_else(|missed| self.use_share(time::now(), missed))
     }
 
-    /// Returns `None` if the store fails.
-    async fn ask_store(&self, sent_at: Instant) -> Option<Verdict> {
-        let Sharing { store, timeout, .. } = &self.remote.sharing;
-        let scope = self.shared.calls().scope();
-        let left = self.deadline.instant();
-        let left = left.map_or(Duration::MAX, |at| at.saturating_duration_since(sent_at));
-        let max_wait = self.limits.max_wait().min(left);
+    async fn ask_store(&self) -> Result<Verdict, Missed> {
+        if self.remote.outages.is_failing() {
+            if !self.remote.starts_probe(time::now()) {
+                return Err(Missed::Uncharged);
+            }
+            // A probe charges nothing, because a stalled store runs all probes when it is back.
+            let probe = self.request(&mut [], Duration::ZERO).await;
+            probe.map_err(|_| Missed::Uncharged)?;
+        }
+        let (sharing, sent_at) = (&self.remote.sharing, time::now());
+        let max_wait = self.limits.max_wait().min(self.left(sent_at));
         let now = self.bucket.nanos(sent_at);
+        let call = Call {
+            cost: self.cost,
+            processes: sharing.processes,
+            now,
+        };
         // A copy of the store's state is off by the time of a request. Without this allowance, each
         // slow request would use up units.
-        let known_at = if self.bucket.is_ahead.is_on() {
-            now
+        let known_at = now.saturating_add(time::nanos(sharing.timeout));
+        let mut meters = self.update(now, |ledger, share| ledger.meters(*share, call, known_at));
+        let response = self.request(&mut meters, max_wait).await;
+        if response == Err(Missed::Uncharged) {
+            self.update(now, |ledger, _| ledger.owe_again(&meters));
+        }
+        let wait = response?;
+        self.remote.outages.succeeded(self.shared.calls().scope());
+        self.update(now, |ledger, share| *share = ledger.confirm(&meters, now));
+        Ok(if wait > max_wait {
+            Err(Exceeded {
+                retry_after: wait,
+                cost: self.cost,
+            })
         } else {
-            now.saturating_add(time::nanos(*timeout))
-        };
-        let mut meters = self
-            .limits
-            .meters(self.bucket.arrivals(), self.cost, known_at);
-        let key = self.store_key(scope);
-        let charge = store.charge(&key, &mut meters, max_wait);
-        // Half of a short deadline is left for the call itself.
-        let patience = left.checked_div(2).unwrap_or(left).min(*timeout);
-        let cause = match within(time::after(sent_at, patience), charge).await {
-            Some(Ok(wait)) => {
-                self.remote.outages.succeeded(scope);
-                self.bucket.follow(&meters, now);
-                return Some(if wait > max_wait {
-                    Err(Exceeded {
-                        retry_after: wait,
-                        cost: self.cost,
-                    })
-                } else {
-                    Ok(self.turn(time::now(), wait, None))
-                });
-            }
-            Some(Err(error)) => Causes(&*error).to_string(),
-            // One caller's short deadline is not a failure of the store.
-            None if patience < *timeout => return None,
-            None => format!("the store did not respond within {timeout:?}"),
-        };
-        let message = "the store failed, so this process admits its share of the rate limit";
-        self.remote.outages.failed(scope, message, &cause);
-        None
+            Ok(self.turn(time::now(), wait, None))
+        })
     }
 
-    /// Returns the name of the key in the store. It contains the limits, so that processes with
-    /// different settings do not change each other's state.
+    /// Sends one request to the store, and records its failure.
+    async fn request(&self, meters: &mut [Meter], max_wait: Duration) -> Result<Duration, Missed> {
+        let Sharing { store, timeout, .. } = &self.remote.sharing;
+        let (scope, sent_at) = (self.shared.calls().scope(), time::now());
+        let key = self.store_key(scope);
+        let charge = store.charge(&key, meters, max_wait);
+        // Half of a short deadline is left for the call itself.
+        let left = self.left(sent_at);
+        let patience = left.checked_div(2).unwrap_or(left).min(*timeout);
+        let (missed, cause) = match within(time::after(sent_at, patience), charge).await {
+            Some(Ok(wait)) => return Ok(wait),
+            Some(Err(error)) => (Missed::Uncharged, Causes(&*error).to_string()),
+            // One caller's short deadline is not a failure of the store.
+            None if patience < *timeout => return Err(Missed::Late),
+            None => (
+                Missed::Late,
+                format!("the store did not respond within {timeout:?}"),
+            ),
+        };
+        let now = time::now();
+        let waited = now.saturating_duration_since(sent_at).min(*timeout);
+        let pause = waited.saturating_mul(PAUSE_PER_WAIT).max(PROBE_PAUSE);
+        *self.remote.next_probe.lock() = time::after(now, pause);
+        let message = "the store failed, so this process admits its share of the rate limit";
+        self.remote.outages.failed(scope, message, &cause);
+        Err(missed)
+    }
+
+    /// Returns the time until the deadline.
+    fn left(&self, now: Instant) -> Duration {
+        let ends = self.deadline.instant();
+        ends.map_or(Duration::MAX, |at| at.saturating_duration_since(now))
+    }
+
+    fn update<T>(&self, now: u64, update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T) -> T {
+        self.bucket.with_ledger(&self.limits, now, update)
+    }
+
+    /// Returns the name of the key in the store.
     fn store_key(&self, scope: &Scope) -> String {
-        let (name, limits) = (&*scope.name(), self.limits.id());
+        let name = &*scope.name();
         match self.owner {
-            Owner::Unkeyed => format!("{name}:{limits:016x}:unkeyed"),
-            Owner::Key(key) => format!("{name}:{limits:016x}:{:016x}", key.common()),
-            Owner::WithoutRoom => format!("{name}:{limits:016x}:others"),
+            Owner::Unkeyed => format!("{name}:unkeyed"),
+            Owner::Key(key) => format!("{name}:{:016x}", key.common()),
+            Owner::WithoutRoom => format!("{name}:others"),
         }
     }
 
-    fn use_share(&self, now: Instant) -> Verdict {
+    fn use_share(&self, now: Instant, missed: Missed) -> Verdict {
         self.remote.local_calls.increment(1);
         let (bucket, shares) = (&self.bucket, self.remote.sharing.processes);
-        bucket.is_ahead.turn(true);
         let arrival = bucket.nanos(now);
         let ends = self
             .deadline
             .instant()
             .map_or(u64::MAX, |at| bucket.nanos(at));
-        match bucket.admit(&self.limits.share(shares), self.cost, arrival, ends) {
+        let admission = self.update(arrival, |ledger, share| {
+            let (before, limits) = (*share, self.limits.share(shares));
+            let admission = limits.admit(share, self.cost, arrival, ends);
+            if matches!(admission, Admission::At(_)) && missed == Missed::Uncharged {
+                ledger.owe(self.cost);
+            }
+            (
+                admission,
+                Payment {
+                    before,
+                    after: *share,
+                },
+            )
+        });
+        match admission {
             (Admission::At(at), payment) => {
                 let wait = Duration::from_nanos(at.saturating_sub(arrival));
                 Ok(self.turn(now, wait, Some(payment)))

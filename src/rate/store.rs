@@ -17,13 +17,15 @@ pub trait RateStore: Send + Sync + 'static {
     /// Charges a call to all limits of `key` or to none, in one atomic step on the store's clock.
     /// Returns the time that the call must wait, and sets the `used` of each meter.
     ///
-    /// 1. A limit's use is the larger of its stored use and the meter's `used`. A stored use
-    ///    shrinks as time passes, and is zero for an unknown key.
+    /// 1. A limit's use is the larger of its stored use and the meter's `used`, plus the meter's
+    ///    `unreported`. A stored use shrinks as time passes, and is zero for an unknown `id`. If
+    ///    it was stored with another `unit`, it is converted to the same number of units.
     /// 2. The wait is the largest `use + price - capacity` of all limits, and at least zero.
     /// 3. If the wait is at most `max_wait`, each use becomes `max(use, wait) + price`.
     ///
-    /// A key always comes with the same limits in the same order. The store may forget a key when
-    /// all its uses are zero.
+    /// The uses are stored also if the call is rejected. Other limits of the key stay as they are.
+    /// The store may forget a key when all its uses are zero. A request without meters is a probe,
+    /// and changes nothing.
     fn charge(
         &self,
         key: &str,
@@ -36,6 +38,11 @@ pub trait RateStore: Send + Sync + 'static {
 /// come back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meter {
+    /// The name of the limit within its key. It follows from the period, so it stays when the count
+    /// or the burst changes.
+    pub id: u64,
+    /// The time in which one unit comes back.
+    pub unit: Duration,
     /// The cost of the call.
     pub price: Duration,
     /// The burst of the limit.
@@ -43,6 +50,8 @@ pub struct Meter {
     /// The time until the limit is full again. In a request, it is the least that this process
     /// knows of. So a store that has lost its data does not grant a new burst.
     pub used: Duration,
+    /// The cost of the calls that this process has admitted without the store.
+    pub unreported: Duration,
 }
 
 /// Settings of a limit that several processes share; see
@@ -66,7 +75,7 @@ impl Sharing {
         }
     }
 
-    /// The longest time that a call waits for the store. Default: 50 ms. Range: above zero.
+    /// The longest wait for a response of the store. Default: 50 ms. Range: above zero.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

@@ -22,8 +22,8 @@ struct MapStore(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// The times at which the limits of each key are full.
-    keys: HashMap<String, Vec<Instant>>,
+    /// The times at which the limits of each key are full, and their units.
+    keys: HashMap<String, HashMap<u64, (Instant, Duration)>>,
     health: Health,
     requests: u32,
 }
@@ -73,17 +73,19 @@ impl RateStore for MapStore {
         }
         let (now, mut state) = (Instant::now(), self.0.lock().unwrap());
         let full = state.keys.entry(key.to_owned()).or_default();
-        full.resize(meters.len(), now);
         let mut wait = Duration::ZERO;
-        for (meter, full) in meters.iter_mut().zip(&*full) {
-            meter.used = meter.used.max(*full - now);
+        for meter in &mut *meters {
+            let (at, unit) = *full.get(&meter.id).unwrap_or(&(now, meter.unit));
+            let stored = (at - now).as_nanos() * meter.unit.as_nanos() / unit.as_nanos();
+            let stored = Duration::from_nanos(stored.try_into().unwrap());
+            meter.used = meter.used.max(stored) + meter.unreported;
             wait = wait.max((meter.used + meter.price).saturating_sub(meter.capacity));
         }
-        for (meter, full) in meters.iter_mut().zip(full) {
+        for meter in meters {
             if wait <= max_wait {
                 meter.used = meter.used.max(wait) + meter.price;
             }
-            *full = now + meter.used;
+            full.insert(meter.id, (now + meter.used, meter.unit));
         }
         Ok(wait)
     }
@@ -150,8 +152,69 @@ async fn share_continues_from_the_store_and_the_store_from_it() {
     // The store is back without its data.
     *store.0.lock().unwrap() = State::default();
     sleep(SECOND).await;
-    assert_eq!(pass(&desk, order(1)).await, 0);
+    assert_eq!(pass(&desk, order(1)).await, 90 - 30 - 20);
     assert_eq!(pass(&desk, order(3)).await, 90);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_of_each_share_are_charged_once() {
+    let store = MapStore::default();
+    let processes = [(); 3].map(|()| desk(&store.layer(Rate::per_day(90))));
+    store.set(Health::Fails);
+    for (process, cost) in processes.iter().zip([40, 5]) {
+        process
+            .clone()
+            .oneshot(Order { tenant: 1, cost })
+            .await
+            .unwrap();
+    }
+    store.set(Health::Works);
+    sleep(SECOND).await;
+    for process in processes.iter().cycle().take(6) {
+        process.clone().oneshot(order(1)).await.unwrap();
+    }
+    assert_eq!(pass(&processes[2], order(1)).await, 90 - 40 - 5 - 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn used_units_survive_a_change_of_the_limits() {
+    for health in [Health::Works, Health::Fails] {
+        let store = MapStore::default();
+        let layer = store.layer(Rate::per_day(90));
+        let (handle, desk) = (layer.handle(), desk(&layer));
+        assert_eq!(pass(&desk, order(1)).await, 90);
+        store.set(health);
+        handle
+            .reconfigure([Rate::per_hour(900), Rate::per_day(120)])
+            .unwrap();
+        let more = if health == Health::Works { 30 } else { 10 };
+        assert_eq!(pass(&desk, order(1)).await, more);
+        handle.reconfigure(Rate::per_day(60)).unwrap();
+        assert_eq!(pass(&desk, order(1)).await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limits_with_one_period_are_counted_apart() {
+    let limits = [Rate::per_hour(10), Rate::per_hour(3_600).burst(2)];
+    let desk = desk(&MapStore::default().layer(limits));
+    let mut passed = Vec::new();
+    for _ in 0..6 {
+        passed.push(pass(&desk, order(1)).await);
+        sleep(SECOND * 2).await;
+    }
+    assert_eq!(passed, [2, 2, 2, 2, 2, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_timeout_does_not_make_each_call_a_probe() {
+    let store = MapStore::default();
+    store.set(Health::Hangs);
+    let sharing = Sharing::new(store, 1).timeout(SECOND);
+    let layer = RateLayer::shared("desk", Rate::per_hour(100), sharing).unwrap();
+    let (desk, started) = (desk(&layer.cost(cost as OrderCost)), Instant::now());
+    assert_eq!(pass(&desk, order(0)).await, 100);
+    assert_eq!(started.elapsed(), SECOND);
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,8 +260,8 @@ async fn store_that_hangs_delays_only_probes() {
         sleep(MS).await;
     }
     waits.retain(|wait| !wait.is_zero());
-    assert_eq!(waits, [MS * 50; 11]);
-    assert_eq!(store.requests(), 11);
+    assert_eq!(waits, [MS * 50; 4]);
+    assert_eq!(store.requests(), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,7 +298,7 @@ async fn names_of_keys_are_the_same_in_every_process() {
         .await
         .unwrap();
     let keys: Vec<_> = store.0.lock().unwrap().keys.keys().cloned().collect();
-    assert_eq!(keys, ["desk:b24892bb76f24014:b6ea513a7ef62bf0"]);
+    assert_eq!(keys, ["desk:b6ea513a7ef62bf0"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,20 +1,23 @@
 //! A connection that finds its server again.
 
-use std::fmt;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
+use std::{fmt, io};
 
 use redis::aio::{ConnectionLike, MultiplexedConnection};
-use redis::sentinel::SentinelClient;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, IntoConnectionInfo, Pipeline, RedisError, RedisFuture,
-    RedisResult, Value,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, IntoConnectionInfo, Pipeline, RedisError,
+    RedisFuture, RedisResult, Value,
 };
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::{is_demoted, timed_out, tuned};
+use crate::sentinel::Sentinels;
 
 /// The shortest and the longest pause between two attempts to connect.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -38,6 +41,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 pub struct RedisConnection {
     state: watch::Sender<State>,
     db: i64,
+    sentinels: Option<Arc<Sentinels>>,
     _task: Arc<Task>,
 }
 
@@ -52,6 +56,7 @@ enum State {
 /// One connection to one server.
 struct Link {
     connection: MultiplexedConnection,
+    address: ConnectionAddr,
     /// The time of the first request since the last response.
     silent_since: Mutex<Option<Instant>>,
 }
@@ -70,18 +75,35 @@ impl RedisConnection {
         Self::open_with(move || std::future::ready(Ok(client.clone()))).await
     }
 
-    /// Connects to the primary that Sentinel returns, and follows its failovers. Build `client`
-    /// with `SentinelServerType::Master`.
+    /// Connects to the primary that the Sentinels return, and follows its failovers. Requests wait
+    /// while a replica is being promoted.
+    ///
+    /// `primary` has the login and the database, and its host is the name of the primary in
+    /// Sentinel: `redis://billing:password@keys/2`. List all Sentinels, because each can start a
+    /// failover.
     ///
     /// # Errors
-    /// If the first attempt to find the primary and to connect fails.
-    pub async fn sentinel(client: SentinelClient) -> RedisResult<Self> {
-        let client = Arc::new(tokio::sync::Mutex::new(client));
+    /// If no Sentinel returns the primary, or if the first attempt to connect fails.
+    pub async fn sentinel(
+        sentinels: impl IntoIterator<Item = impl IntoConnectionInfo>,
+        primary: impl IntoConnectionInfo,
+    ) -> RedisResult<Self> {
+        let list = sentinels
+            .into_iter()
+            .map(IntoConnectionInfo::into_connection_info);
+        let (list, login) = (
+            list.collect::<RedisResult<_>>()?,
+            primary.into_connection_info()?,
+        );
+        let sentinels = Arc::new(Sentinels::watch(list, login).await?);
+        let shared = Arc::clone(&sentinels);
         let find = move || {
-            let client = Arc::clone(&client);
-            async move { client.lock().await.async_get_client().await }
+            let sentinels = Arc::clone(&shared);
+            async move { sentinels.client().await }
         };
-        Self::open_with(find).await
+        let mut connection = Self::open_with(find).await?;
+        connection.sentinels = Some(sentinels);
+        Ok(connection)
     }
 
     /// Calls `find` before each attempt to connect. Use it for a password or an address that
@@ -96,11 +118,13 @@ impl RedisConnection {
     {
         let link = Link::open(find()).await?;
         let db = link.connection.get_db();
+        let address = link.address.clone();
         let state = watch::Sender::new(State::Up(link));
-        let task = tokio::spawn(keep_connected(state.clone(), find));
+        let task = tokio::spawn(keep_connected(state.clone(), address, find));
         Ok(Self {
             state,
             db,
+            sentinels: None,
             _task: Arc::new(Task(task.abort_handle())),
         })
     }
@@ -111,6 +135,7 @@ impl RedisConnection {
         loop {
             let state = changes.borrow_and_update().clone();
             match state {
+                State::Up(link) if self.is_deposed(&link) => self.replace(&link),
                 State::Up(link) => {
                     link.silence().get_or_insert_with(Instant::now);
                     return Ok(link);
@@ -123,6 +148,35 @@ impl RedisConnection {
                 },
             }
         }
+    }
+
+    fn is_deposed(&self, link: &Link) -> bool {
+        let sentinels = self.sentinels.as_ref();
+        sentinels.is_some_and(|sentinels| !sentinels.is_primary(&link.address))
+    }
+
+    /// Fails `request` as soon as Sentinel replaces its server, whose confirmation is then void.
+    async fn unless_deposed<T>(
+        &self,
+        link: &Link,
+        request: impl Future<Output = RedisResult<T>>,
+    ) -> RedisResult<T> {
+        let Some(sentinels) = &self.sentinels else {
+            return request.await;
+        };
+        let (mut request, mut deposed) = (pin!(request), pin!(sentinels.deposed(&link.address)));
+        poll_fn(|cx| {
+            if deposed.as_mut().poll(cx).is_pending() {
+                return request.as_mut().poll(cx);
+            }
+            let message = "Sentinel replaces the primary";
+            Poll::Ready(Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                message,
+            )
+            .into()))
+        })
+        .await
     }
 
     /// Replaces the link if the response shows that it is of no more use.
@@ -138,14 +192,18 @@ impl RedisConnection {
             Err(error) => error.is_io_error() || error.is_unrecoverable_error(),
         };
         if is_lost {
-            self.state.send_if_modified(|state| {
-                let is_current = matches!(state, State::Up(current) if Arc::ptr_eq(current, link));
-                if is_current {
-                    *state = State::Connecting;
-                }
-                is_current
-            });
+            self.replace(link);
         }
+    }
+
+    fn replace(&self, link: &Arc<Link>) {
+        self.state.send_if_modified(|state| {
+            let is_current = matches!(state, State::Up(current) if Arc::ptr_eq(current, link));
+            if is_current {
+                *state = State::Connecting;
+            }
+            is_current
+        });
     }
 }
 
@@ -153,7 +211,9 @@ impl ConnectionLike for RedisConnection {
     fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
         Box::pin(async move {
             let link = self.link().await?;
-            let response = link.connection.clone().send_packed_command(command).await;
+            let mut connection = link.connection.clone();
+            let request = connection.send_packed_command(command);
+            let response = self.unless_deposed(&link, request).await;
             self.observe(&link, response.as_ref().map(std::slice::from_ref));
             response
         })
@@ -168,9 +228,8 @@ impl ConnectionLike for RedisConnection {
         Box::pin(async move {
             let link = self.link().await?;
             let mut connection = link.connection.clone();
-            let response = connection
-                .send_packed_commands(pipeline, offset, count)
-                .await;
+            let request = connection.send_packed_commands(pipeline, offset, count);
+            let response = self.unless_deposed(&link, request).await;
             self.observe(&link, response.as_deref());
             response
         })
@@ -197,15 +256,14 @@ impl Link {
             let config = AsyncConnectionConfig::new()
                 .set_connection_timeout(Some(SILENCE))
                 .set_response_timeout(None);
-            client
-                .get_multiplexed_async_connection_with_config(&config)
-                .await
+            let connection = client.get_multiplexed_async_connection_with_config(&config);
+            Ok(Arc::new(Self {
+                connection: connection.await?,
+                address: client.get_connection_info().addr().clone(),
+                silent_since: Mutex::default(),
+            }))
         };
-        let connection = timeout(ATTEMPT, attempt).await.map_err(|_| timed_out())??;
-        Ok(Arc::new(Self {
-            connection,
-            silent_since: Mutex::default(),
-        }))
+        timeout(ATTEMPT, attempt).await.map_err(|_| timed_out())?
     }
 
     fn silence(&self) -> MutexGuard<'_, Option<Instant>> {
@@ -227,8 +285,11 @@ impl Drop for Task {
 }
 
 /// Replaces each link that has failed or is silent.
-async fn keep_connected<R>(state: watch::Sender<State>, mut find: impl FnMut() -> R)
-where
+async fn keep_connected<R>(
+    state: watch::Sender<State>,
+    mut address: ConnectionAddr,
+    mut find: impl FnMut() -> R,
+) where
     R: Future<Output = RedisResult<Client>>,
 {
     let mut changes = state.subscribe();
@@ -241,6 +302,10 @@ where
         }
         match Link::open(find()).await {
             Ok(link) => {
+                if link.address != address {
+                    let old = std::mem::replace(&mut address, link.address.clone());
+                    tracing::warn!(target: "mainstay", %old, new = %address, "the Redis primary has changed");
+                }
                 // Requests on a silent link go on waiting, because its server may only be slow.
                 state.send_replace(State::Up(link));
                 pause = PAUSE_MIN;

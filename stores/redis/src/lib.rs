@@ -27,6 +27,7 @@ mod interval;
 mod lease;
 mod rate;
 mod script;
+mod sentinel;
 mod server;
 mod slots;
 mod store;

@@ -24,7 +24,16 @@ impl<C: Connection> RateStore for RedisStore<C> {
         let arguments = |command: &mut Cmd| {
             command.arg(max_wait.min(LONGEST_WAIT).as_nanos());
             for meter in &*meters {
-                command.arg(&[meter.price, meter.capacity, meter.used].map(|time| time.as_nanos()));
+                let Meter {
+                    id,
+                    unit,
+                    price,
+                    capacity,
+                    used,
+                    unreported,
+                } = *meter;
+                let times = [unit, price, capacity, used, unreported];
+                command.arg(id).arg(&times.map(|time| time.as_nanos()));
             }
         };
         let key = self.server.key("rate", key.as_bytes());

@@ -9,12 +9,13 @@ use std::pin::Pin;
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
-use mainstay::rate::{Meter, Rate, RateKey, RateLayer, RateStore as _, Sharing};
+use mainstay::rate::{Meter, Rate, RateConfig, RateKey, RateLayer, RateStore as _, Sharing};
 use mainstay::{Kind, StackError as _};
 use mainstay_redis::{Connection, Error, RedisConfig, RedisConnection, RedisStore};
 use mainstay_store_tests::{Engine, redis, rounds};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
+use tower::util::BoxCloneService;
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use support::connect;
@@ -33,9 +34,12 @@ async fn charge<const N: usize>(
     max_wait: Duration,
 ) -> Result<(u64, [u64; N]), Error> {
     let mut meters = limits.map(|(burst, used)| Meter {
+        id: burst.into(),
+        unit: HOUR,
         price: HOUR,
         capacity: HOUR * burst,
         used: HOUR * used,
+        unreported: Duration::ZERO,
     });
     let wait = store.charge("k", &mut meters, max_wait).await?;
     let hours = |time: Duration| (time.as_secs() + 1800) / 3600;
@@ -55,7 +59,12 @@ async fn call_pays_all_limits_or_none() {
     let mut permit = redis::Cmd::new();
     permit.arg(rule.split(' ').collect::<Vec<_>>());
     permit.exec_async(&mut admin).await.unwrap();
-    let user = RedisConnection::open(format!("redis://billing:password@{address}/"));
+    let user = RedisConnection::open(format!("redis://billing:password@{address}/2"));
+    redis::cmd("SELECT")
+        .arg(2)
+        .exec_async(&mut admin)
+        .await
+        .unwrap();
     let store = store(user.await.unwrap());
 
     // The first burst takes ten years to come back.
@@ -97,10 +106,8 @@ async fn limit_fills_after_the_servers_clock_went_back() {
         "mainstay:rate:k",
         "v",
         "1",
-        "t",
-        "4102444800000000",
         "1",
-        "50000000",
+        "4102444800000000 50000000 3600000000000",
     ]);
     write.exec_async(&mut connection).await.unwrap();
     let store = store(connection);
@@ -110,6 +117,9 @@ async fn limit_fills_after_the_servers_clock_went_back() {
             .charge(
                 "k",
                 &mut [Meter {
+                    id: 1,
+                    unit: HOUR,
+                    unreported: used,
                     price,
                     capacity,
                     used,
@@ -123,6 +133,71 @@ async fn limit_fills_after_the_servers_clock_went_back() {
     assert_eq!(wait, Duration::from_millis(50));
     sleep(wait).await;
     assert_eq!(charge().await, Duration::ZERO);
+}
+
+/// Creates one of ten processes. Its requests are their costs.
+async fn replica(server: &Engine, limits: impl Into<RateConfig>, timeout: Duration) -> Replica {
+    let sharing = Sharing::new(store(connect(server.server.address()).await), 10);
+    let layer = RateLayer::shared("api", limits, sharing.timeout(timeout)).unwrap();
+    let inner = tower::service_fn(|_: u32| std::future::ready(Ok::<_, BoxError>(())));
+    BoxCloneService::new(layer.cost(|cost: &u32| *cost).layer(inner))
+}
+
+type Replica = BoxCloneService<u32, (), BoxError>;
+
+/// Returns the number of calls that pass before the first rejection.
+async fn pass(replica: &Replica) -> u32 {
+    let mut passed = 0;
+    while replica.clone().oneshot(1).await.is_ok() {
+        passed += 1;
+    }
+    passed
+}
+
+#[tokio::test]
+async fn used_units_survive_a_rolling_change() {
+    let Some(redis) = redis(&[]).await else {
+        return;
+    };
+    let old = replica(&redis, Rate::per_day(100), HOUR).await;
+    old.clone().oneshot(60).await.unwrap();
+    // A process without the limit of a day does not shorten the life of the key.
+    let brief = replica(&redis, Rate::per_second(1_000), HOUR).await;
+    brief.oneshot(1).await.unwrap();
+    sleep(Duration::from_millis(20)).await;
+
+    let tiny = replica(&redis, Rate::per_day(2), HOUR).await;
+    let error = tiny.oneshot(1).await.unwrap_err();
+    assert!(error.rejection().unwrap().retry_after().unwrap() < HOUR * 48);
+    let lower = [Rate::per_second(1_000), Rate::per_day(90)];
+    assert_eq!(pass(&replica(&redis, lower, HOUR).await).await, 30);
+    assert_eq!(pass(&old).await, 10);
+    assert_eq!(pass(&replica(&redis, lower, HOUR).await).await, 0);
+    assert_eq!(
+        pass(&replica(&redis, Rate::per_day(150), HOUR).await).await,
+        50
+    );
+    assert_eq!(pass(&old).await, 0);
+}
+
+#[tokio::test]
+async fn calls_during_a_stall_are_charged_once() {
+    let Some(redis) = redis(&[]).await else {
+        return;
+    };
+    let stalled = replica(&redis, Rate::per_day(1_000), Duration::from_secs(1)).await;
+    let other = replica(&redis, Rate::per_day(1_000), HOUR).await;
+    // Loads the script.
+    other.clone().oneshot(100).await.unwrap();
+    redis.server.pause();
+    for cost in [20, 30, 40] {
+        stalled.clone().oneshot(cost).await.unwrap();
+    }
+    redis.server.resume();
+    // Until the next probe. The share has no room for this call.
+    sleep(Duration::from_secs(4)).await;
+    stalled.oneshot(800).await.unwrap();
+    assert_eq!(pass(&other).await, 10);
 }
 
 #[expect(

@@ -10,7 +10,6 @@ use std::time::Duration;
 use mainstay::idempotency::{Claimed, Store as _};
 use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisStore};
 use mainstay_store_tests::{Engine, Proxy, redis, sentinel};
-use redis::sentinel::{SentinelClient, SentinelServerType};
 use tokio::time::{sleep, timeout};
 
 use primary::{claim, confirming, eventually, replica_of, tell};
@@ -96,21 +95,84 @@ async fn changed_password_is_read_for_the_next_login() {
     eventually(async || !tell(&server, "CLIENT LIST").await.contains("user=billing")).await;
 }
 
-async fn follows_sentinel(fail: impl FnOnce(&mut Engine)) {
-    let Some(mut old) = redis(&[]).await else {
-        return;
-    };
-    let _new = replica_of(old.server.address().port()).await;
-    let watcher = sentinel(old.server.address().port()).await.unwrap();
+/// Starts a replica of `primary` and a Sentinel, and connects through it. The list of
+/// Sentinels starts with one that is down.
+async fn watched(primary: &Engine) -> (RedisConnection, [Engine; 3]) {
+    let port = primary.server.address().port();
+    let replica = replica_of(port).await;
+    let mut down = sentinel(port).await.unwrap();
+    down.server.kill();
+    let watcher = sentinel(port).await.unwrap();
     let knows_replica = async || {
         tell(&watcher, "SENTINEL replicas keys")
             .await
             .contains("\"ok\"")
     };
     eventually(knows_replica).await;
-    let sentinels = vec![format!("redis://{}/", watcher.server.address())];
-    let client = SentinelClient::build(sentinels, "keys".into(), None, SentinelServerType::Master);
-    let connection = RedisConnection::sentinel(client.unwrap()).await.unwrap();
+    let urls = [&down, &watcher].map(|engine| format!("redis://{}/", engine.server.address()));
+    let unknown = RedisConnection::sentinel(urls.clone(), "redis://other/").await;
+    assert!(unknown.unwrap_err().to_string().contains("No such master"));
+    let connection = RedisConnection::sentinel(urls, "redis://keys/2").await;
+    (connection.unwrap(), [watcher, replica, down])
+}
+
+async fn offset(server: &Engine) -> u64 {
+    let info = tell(server, "INFO replication").await;
+    let mut lines = info.lines();
+    let offset = lines.find_map(|line| line.strip_prefix("master_repl_offset:"));
+    offset.unwrap().parse().unwrap()
+}
+
+/// Claims keys through a `SENTINEL FAILOVER`. Returns the number of confirmed claims that are lost.
+async fn planned_failover(pauses: bool) -> Option<usize> {
+    let old = redis(&[]).await?;
+    let (connection, [watcher, new, _down]) = watched(&old).await;
+    // Sentinel cannot demote the old primary, so no error of that server ends the test.
+    tell(&old, "ACL SETUSER default -slaveof -replicaof").await;
+    let mut confirmed = vec![claim()];
+    let confirming = confirming(connection.clone()).await;
+    eventually(async || confirming.claim(&confirmed[0]).await.is_ok()).await;
+    let store = store(connection);
+    let load = eventually(async || {
+        let claim = claim();
+        if store.claim(&claim).await.is_ok() {
+            confirmed.push(claim);
+        }
+        tell(&new, "CLIENT LIST").await.contains("cmd=evalsha")
+    });
+    let failover = async {
+        if pauses {
+            assert_eq!(tell(&old, "CLIENT PAUSE 60000 WRITE").await, "OK");
+            eventually(async || offset(&old).await <= offset(&new).await).await;
+        }
+        let reply = tell(&watcher, "SENTINEL FAILOVER keys").await;
+        assert!(reply == "OK" || reply.contains("INPROG"), "{reply}");
+    };
+    tokio::join!(load, failover);
+    let mut lost = 0;
+    for claim in &confirmed {
+        lost += usize::from(!store.purge(&claim.key).await.unwrap());
+    }
+    println!("{lost} of {} claims are lost", confirmed.len());
+    Some(lost)
+}
+
+/// A slow process may notice the failover late, so this test allows a loss.
+#[tokio::test]
+async fn store_leaves_a_primary_that_still_accepts_writes() {
+    planned_failover(false).await;
+}
+
+#[tokio::test]
+async fn planned_failover_after_a_pause_loses_nothing() {
+    assert!(matches!(planned_failover(true).await, None | Some(0)));
+}
+
+async fn follows_sentinel(fail: impl FnOnce(&mut Engine)) {
+    let Some(mut old) = redis(&[]).await else {
+        return;
+    };
+    let (connection, _servers) = watched(&old).await;
     let before = claim();
     let confirmed = confirming(connection.clone()).await;
     eventually(async || confirmed.claim(&before).await.is_ok()).await;

@@ -1,13 +1,17 @@
 -- Charges a call to all limits of a key or to none. Returns its wait and the use of each limit.
--- KEYS[1]: the key. ARGV: the longest wait, then the price, the capacity and the least use of
--- each limit, all in nanoseconds.
+-- KEYS[1]: the key. ARGV: the longest wait, then the id, the unit, the price, the capacity, the
+-- least use and the unreported use of each limit. Times are in nanoseconds.
 --
 -- The use of a limit is the time until it is full again. It is stored with the time of the write,
 -- because nanoseconds since 1970 do not fit into Lua's 53 bits.
-local limits = (#ARGV - 1) / 3
-local fields = {'v', 't'}
-for at = 1, limits do
-    fields[at + 2] = at
+local limits, fields = {}, {'v', 'e'}
+for at = 2, #ARGV, 6 do
+    table.insert(fields, ARGV[at])
+    table.insert(limits, {
+        id = ARGV[at], unit = tonumber(ARGV[at + 1]), price = tonumber(ARGV[at + 2]),
+        capacity = tonumber(ARGV[at + 3]), least = tonumber(ARGV[at + 4]),
+        unreported = tonumber(ARGV[at + 5]),
+    })
 end
 local stored = redis.call('HMGET', KEYS[1], unpack(fields))
 if stored[1] and stored[1] ~= '1' then
@@ -15,32 +19,45 @@ if stored[1] and stored[1] ~= '1' then
 end
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local elapsed = (now - (stored[2] or now)) * 1000
--- If the clock went back, the limits fill from the new time on.
-local has_changed = elapsed < 0
 
-local wait, used = 0, {}
-for at = 1, limits do
-    local found = math.max((stored[at + 2] or 0) - math.max(elapsed, 0), 0)
-    used[at] = math.max(found, tonumber(ARGV[3 * at + 1]))
-    has_changed = has_changed or used[at] > found
-    wait = math.max(wait, used[at] + ARGV[3 * at - 1] - ARGV[3 * at])
-end
-if wait <= tonumber(ARGV[1]) then
-    has_changed = true
-    for at = 1, limits do
-        used[at] = math.max(used[at], wait) + ARGV[3 * at - 1]
+local wait = 0
+for at, limit in ipairs(limits) do
+    local found = 0
+    if stored[at + 2] then
+        local written, used, unit = string.match(stored[at + 2], '^(%d+) (%d+) (%d+)$')
+        unit = tonumber(unit)
+        found = math.max(used - math.max(now - written, 0) * 1000, 0)
+        -- The limit fills from now on: after the clock went back, or at a higher rate.
+        limit.has_changed = now < tonumber(written) or unit > limit.unit
+        if unit ~= limit.unit then
+            local units = found / unit
+            -- Units above a lowered burst come back at the old rate, so the wait stays bounded.
+            local above = math.max(units - limit.capacity / limit.unit, 0)
+            found = math.floor((units - above) * limit.unit + above * math.min(unit, limit.unit))
+        end
     end
+    limit.used = math.max(found, limit.least) + limit.unreported
+    limit.has_changed = limit.has_changed or limit.used > found
+    wait = math.max(wait, limit.used + limit.price - limit.capacity)
 end
 
-if has_changed then
-    local values = {'v', 1, 't', string.format('%.0f', now)}
-    for at = 1, limits do
-        values[2 * at + 3], values[2 * at + 4] = at, string.format('%.0f', used[at])
+local reply, values = {wait}, {}
+-- Other processes may have limits that take longer to fill.
+local ends = tonumber(stored[2] or now)
+for at, limit in ipairs(limits) do
+    if wait <= tonumber(ARGV[1]) then
+        limit.used, limit.has_changed = math.max(limit.used, wait) + limit.price, true
     end
-    redis.call('HSET', KEYS[1], unpack(values))
+    if limit.has_changed then
+        table.insert(values, limit.id)
+        table.insert(values, string.format('%.0f %.0f %.0f', now, limit.used, limit.unit))
+        ends = math.max(ends, now + limit.used / 1000)
+    end
+    reply[at + 1] = limit.used
+end
+if #values > 0 then
+    redis.call('HSET', KEYS[1], 'v', 1, 'e', string.format('%.0f', ends), unpack(values))
     -- A key whose limits are full is like a new one.
-    local millis = math.ceil(math.max(unpack(used)) / 1000000) + 1
-    redis.call('PEXPIRE', KEYS[1], string.format('%.0f', millis))
+    redis.call('PEXPIRE', KEYS[1], string.format('%.0f', math.ceil((ends - now) / 1000) + 1))
 end
-return {wait, unpack(used)}
+return reply
