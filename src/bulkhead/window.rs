@@ -22,7 +22,8 @@ const MAX_PATIENCE: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
     window: u32,
-    began: Duration,
+    /// In nanoseconds. A `Duration` would enlarge the future of every call.
+    began: u64,
     in_flight: u32,
     is_early: bool,
     is_in_second_half: bool,
@@ -93,7 +94,7 @@ impl Window {
         self.calls_in_second_half = calls;
         Some(Sample {
             window: self.number,
-            began: now,
+            began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight,
             is_early: self.calls <= EARLY,
             is_in_second_half,
@@ -108,7 +109,8 @@ impl Window {
         self.ended = self.ended.saturating_add(1);
         match signal {
             Signal::Success => {
-                let seconds = now.saturating_sub(sample.began).max(FAST).as_secs_f64();
+                let began = Duration::from_nanos(sample.began);
+                let seconds = now.saturating_sub(began).max(FAST).as_secs_f64();
                 self.successes = self.successes.saturating_add(1);
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
