@@ -120,9 +120,10 @@ step_released() {
     python3 .ci/released.py check
 }
 
+# With an example, the dependencies have the same features as for clippy, and are not checked again.
 step_doc() {
     need_protoc
-    CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc "${whole[@]}" --no-deps --lib
+    CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc "${whole[@]}" --no-deps --lib --example quota
 }
 
 # Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.
