@@ -14,7 +14,7 @@ pub(crate) use run::run;
 pub(crate) use traffic::Traffic;
 
 /// The seeds from here on were not used to choose the defaults.
-pub(crate) const FIRST_SEED: u64 = 1_000_000;
+pub(crate) const FIRST_SEED: u64 = 2_000_000;
 
 /// A client loses in a situation if it answers this many percentage points fewer calls.
 pub(crate) const LOSS: f64 = 2.0;
