@@ -33,8 +33,11 @@ pub(crate) fn paced(pieces: u32, wait: Duration) -> Body {
     StreamBody::new(pieces).boxed_unsync()
 }
 
+/// These circuits have seen no success, so by default every call that its deadline ends is overdue.
+/// Without that rule, the tests see whether a result is classified as a failure.
 pub(crate) fn breaker() -> BreakerConfig {
-    BreakerConfig::default().min_calls(4).jitter(Ratio::ZERO)
+    let config = BreakerConfig::default().overdue_factor(0);
+    config.min_calls(4).jitter(Ratio::ZERO)
 }
 
 /// Returns the calls and failures that the circuit has counted.
