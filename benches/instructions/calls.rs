@@ -49,6 +49,7 @@ fn calls<S: Service<u64, Response = u64>>(service: &mut S, count: u64) {
 }
 
 /// Prints the median and the shortest of several rounds.
+#[expect(clippy::disallowed_methods, reason = "it measures real time")]
 fn time<S: Service<u64, Response = u64> + Clone + Send>(service: &S, threads: usize) {
     const CALLS: u32 = 20_000;
     const ROUNDS: usize = 201;

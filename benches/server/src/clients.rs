@@ -51,7 +51,7 @@ pub fn all() -> Vec<(&'static str, MakeClient)> {
         .layer(breaker.clone())
         .layer(body.clone())
         .layer(timeout.clone())
-        .layer(error.clone())
+        .layer(error)
         .into_inner();
     let built = || {
         Stack::client("payments")
@@ -71,19 +71,10 @@ pub fn all() -> Vec<(&'static str, MakeClient)> {
         ),
         ("one stack for each of 10 hosts", per_host(10)),
         ("one stack for each of 10,000 hosts", per_host(10_000)),
-        ("retry", behind(with().layer(retry).layer(error.clone()))),
-        (
-            "bulkhead",
-            behind(with().layer(bulkhead).layer(error.clone())),
-        ),
-        (
-            "breaker",
-            behind(with().layer(breaker).layer(error.clone())),
-        ),
-        (
-            "body timeout",
-            behind(with().layer(body).layer(error.clone())),
-        ),
+        ("retry", behind(with().layer(retry).layer(error))),
+        ("bulkhead", behind(with().layer(bulkhead).layer(error))),
+        ("breaker", behind(with().layer(breaker).layer(error))),
+        ("body timeout", behind(with().layer(body).layer(error))),
         ("timeout", behind(with().layer(timeout).layer(error))),
     ]
 }

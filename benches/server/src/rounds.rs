@@ -24,6 +24,7 @@ type Batches = [Vec<Cost>; 2];
 ///
 /// Each thread has its own server and client. All threads measure the same subject at the same
 /// time, with the same layers.
+#[expect(clippy::disallowed_methods, reason = "it measures real time")]
 pub fn times(subjects: &[Subject], threads: usize, duration: Duration) -> Vec<[Cost; 2]> {
     let barrier = Barrier::new(threads);
     let is_over = AtomicBool::new(false);
