@@ -80,7 +80,7 @@ pub fn runtime() -> tokio::runtime::Runtime {
 pub fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
-    if values.len() % 2 == 0 && middle > 0 {
+    if values.len().is_multiple_of(2) && middle > 0 {
         return f64::midpoint(values[middle - 1], values[middle]);
     }
     values.get(middle).copied().unwrap_or(f64::NAN)

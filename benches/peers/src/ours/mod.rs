@@ -1,5 +1,10 @@
 //! This crate's layers, in both of its builds.
 
+#![expect(
+    clippy::duplicate_mod,
+    reason = "the same cases are compiled for two sets of features"
+)]
+
 /// The build with the default features.
 #[path = "."]
 pub mod plain {
