@@ -40,7 +40,7 @@ pub trait CallContext<Req> {
     /// Writes the attempt to the request. The task's context has it in any case.
     fn mark(&self, _request: &mut Req, _attempt: Attempt) {}
 
-    /// Returns the host, the path and the method, by which a quota finds a named limit.
+    /// Returns the host, the path and the method. They select the named limit of a call.
     #[doc(hidden)]
     fn route_parts<'a>(&self, _request: &'a Req) -> [&'a str; 3] {
         [""; 3]

@@ -15,7 +15,7 @@ fn assert_keeps_answers(traffic: Traffic) {
     assert_keeps_answers_against(BARE, RECOMMENDED, traffic);
 }
 
-/// Calls of 30 s, of which one in ten fails at once.
+/// Calls take 30 s, and one in ten fails at once.
 const LANGUAGE_MODEL: Traffic = Traffic {
     random_failures: 0.1,
     ..Traffic::steady(25.0, 30.0, 40.0)

@@ -104,7 +104,7 @@ fn patience(dice: &mut Dice, longest: f64) -> Patience {
     }
 }
 
-/// Returns a capacity of which `in_flight` calls use 30 to 200 %.
+/// Returns a capacity that `in_flight` calls load to 30 to 200 %.
 fn capacity(dice: &mut Dice, in_flight: f64) -> Capacity {
     let workers = in_flight / dice.magnitude(0.3, 2.0);
     let queue = count(workers * dice.magnitude(0.2, 20.0));
