@@ -98,21 +98,14 @@ pub mod budget;
 pub mod classify;
 pub mod context;
 pub mod error;
-mod frequency;
-mod keyed;
-mod name;
-mod quantile;
-mod ratio;
-mod ready;
+mod layer;
 pub mod replay;
-mod rng;
-mod runtime;
 mod settings;
 mod sync;
 pub mod telemetry;
 mod time;
-mod timer;
 pub mod transport;
+mod value;
 
 #[cfg(feature = "breaker")]
 pub mod breaker;
@@ -152,10 +145,7 @@ pub mod trace;
 pub use classify::{Classify, Failure, Outcome, Pushback};
 pub use context::{Attempt, Deadline, Priority};
 pub use error::{ConfigError, Error, Executed, Kind, Rejection, StackError};
-pub use frequency::Rate;
-pub use name::Name;
-pub use ratio::Ratio;
-pub use rng::Rng;
+pub use value::{Name, Rate, Ratio, Rng};
 
 /// The README's examples, as tests.
 #[cfg(doctest)]

@@ -15,11 +15,10 @@ use std::time::Duration;
 
 use crate::classify::Failure;
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
 use crate::time::{self, Instant};
+use crate::value::{Name, Rng};
 
 use super::config::BreakerConfig;
 use super::evidence::Failed;

@@ -4,8 +4,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
 use crate::settings::Defaulted;
+use crate::value::Ratio;
 
 use super::half_open::PROBES_MAX;
 use super::window::{BUCKETS_MAX, CALLS_MAX, Window};

@@ -10,10 +10,10 @@ use pin_project::pin_project;
 use crate::classify::{Classify, Failure, Outcome};
 use crate::context::is_superseded;
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::name::Name;
 use crate::sync::ShardedRef;
 use crate::telemetry::End;
 use crate::time::{self, Instant};
+use crate::value::Name;
 
 use super::circuit::Circuit;
 use super::hung_calls::Cancellation;

@@ -7,10 +7,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::sync::ShardedArc;
 use crate::time::{self, Instant};
+use crate::value::{Name, Rng};
 
 use super::circuit::Circuit;
 use super::policy::Policy;

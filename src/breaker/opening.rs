@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 use super::config::BreakerConfig;
 use super::evidence::Evidence;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::ratio::Ratio;
 use crate::time::{self, Instant};
+use crate::value::Ratio;
 
 const WHOLE: u32 = Ratio::ONE.millionths();
 

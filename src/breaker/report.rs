@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 use crate::error::Kind;
-use crate::name::Name;
 use crate::sync;
 use crate::telemetry::{Calls, Counter, Gauge, Scope, event};
 use crate::time::{self, Instant};
+use crate::value::Name;
 
 use super::state::{Epoch, State, Transition};
 

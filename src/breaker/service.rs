@@ -14,8 +14,7 @@ use crate::context::{Ambient, CallContext};
 use crate::error::{Kind, StackError};
 use crate::sync::{ShardedArc, poll_notified};
 use crate::telemetry::{Calls, End};
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::circuit::Circuit;
 use super::future::{AdmittedCall, AtResponse, ResponseFuture, Settle};

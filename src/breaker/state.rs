@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::ratio::Ratio;
 use crate::time::Instant;
+use crate::value::Ratio;
 
 use super::half_open::ProbeId;
 use super::window::Counts;

@@ -2,9 +2,9 @@
 
 use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::time::Instant;
+use crate::value::Ratio;
 
 use super::{Budget, Receipt};
 

@@ -6,8 +6,8 @@ use loom::sync::Arc;
 use loom::thread;
 
 use crate::classify::Outcome;
-use crate::ratio::Ratio;
 use crate::time;
+use crate::value::Ratio;
 
 use super::bucket::TokenBucket;
 use super::windowed::EnteredCalls;

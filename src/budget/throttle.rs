@@ -3,8 +3,8 @@
 
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
 use crate::time::Instant;
+use crate::value::Ratio;
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Pushback};
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Padded, Sharded, thread_number};
 use crate::time::{self, Instant};
+use crate::value::Ratio;
 
 use super::window::Window;
 use super::{Budget, Receipt};

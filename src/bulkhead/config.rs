@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::context::Priority;
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
 use crate::settings::Defaulted;
+use crate::value::Ratio;
 
 /// Settings of a [`BulkheadLayer`](super::BulkheadLayer): the number of concurrent and of waiting
 /// calls, and how calls wait.

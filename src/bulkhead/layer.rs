@@ -5,9 +5,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
+use crate::value::Name;
 
 use super::adaptive::Adaptive;
 use super::semaphore::Semaphore;

@@ -7,7 +7,7 @@ use tower::Service;
 use crate::classify::{ByError, Classify};
 use crate::context::{Ambient, CallContext, Deadline, enter_deadline};
 use crate::error::{Executed, Kind, StackError};
-use crate::ready::{CallIfReady, call_if_ready};
+use crate::layer::{CallIfReady, call_if_ready};
 use crate::sync::{ShardedArc, ShardedRef};
 use crate::telemetry::{End, Tally};
 use crate::time;

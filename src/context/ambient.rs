@@ -257,7 +257,7 @@ mod tests {
 
     use super::*;
     use crate::context::TraceContext;
-    use crate::rng::Rng;
+    use crate::value::Rng;
 
     #[tokio::test(start_paused = true)]
     async fn spawned_task_has_the_carried_context() {

@@ -10,8 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 #[cfg(feature = "test-util")]
 pub(super) mod manual;

@@ -43,8 +43,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{AcquireError, FencingToken, Grant, LeaseStore, NodeId, RenewError};
-use crate::rng::Rng;
 use crate::test_util::{Report, Step};
+use crate::value::Rng;
 
 type CaseResult<T = ()> = Result<T, Step>;
 

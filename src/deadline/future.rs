@@ -9,8 +9,7 @@ use pin_project::pin_project;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::message::Record;
 

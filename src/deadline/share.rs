@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use crate::ratio::Ratio;
 use crate::sync::Lock;
 use crate::time::Instant;
+use crate::value::Ratio;
 
 /// The same value as in Finagle's `DeadlineFilter`.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::name::Name;
+use crate::value::Name;
 
 /// Why a layer ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

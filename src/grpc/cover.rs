@@ -11,8 +11,8 @@ use pin_project::pin_project;
 use crate::context::Deadline;
 use crate::deadline::Cover;
 use crate::http::{Bodies, BodyLimits, Cut, Watched};
-use crate::name::Name;
 use crate::telemetry::Tally;
+use crate::value::Name;
 
 /// Ends a response's body when its deadline passes, with the trailer `grpc-status: 4`
 /// (`DEADLINE_EXCEEDED`). The client then gets a status instead of a reset stream.

@@ -23,7 +23,6 @@ use crate::http::{AttemptHeader, RequestContext};
 use crate::http::{KeyHeader, RecordResponse};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyConfig, IdempotencyLayer, Unscoped};
-use crate::name::Name;
 #[cfg(feature = "quota")]
 use crate::quota::{NoTokens, QuotaConfig, QuotaLayer};
 #[cfg(feature = "rate")]
@@ -34,6 +33,7 @@ use crate::retry::{RetryConfig, RetryLayer};
 use crate::throttle::{ThrottleConfig, ThrottleLayer};
 #[cfg(feature = "timeout")]
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
+use crate::value::Name;
 
 #[cfg(feature = "breaker")]
 use super::AtTrailers;

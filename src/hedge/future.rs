@@ -12,8 +12,7 @@ use crate::context::{enter_deadline, supersede};
 use crate::error::{Kind, Rejection, StackError};
 use crate::replay::Replay;
 use crate::telemetry::End;
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::policy::{is_final, rank};
 use super::service::{HedgeGuard, Plan};

@@ -9,11 +9,11 @@ use crate::budget::{Budget, Unlimited};
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::name::Name;
 use crate::replay::ByClone;
 use crate::sync::{Lock, ShardedArc, Switch};
 use crate::telemetry::{Calls, Counter, Metered, Scope, event};
 use crate::time;
+use crate::value::Name;
 
 use super::policy::Policy;
 use super::{Hedge, HedgeConfig};

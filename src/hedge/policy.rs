@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::Executed;
-use crate::quantile::Quantiles;
-use crate::ratio::Ratio;
 use crate::time::Instant;
+use crate::value::{Quantiles, Ratio};
 
 use super::HedgeConfig;
 

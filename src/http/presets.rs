@@ -13,7 +13,6 @@ use crate::error::ConfigError;
 use crate::hedge::{HedgeConfig, HedgeLayer};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, Unscoped};
-use crate::name::Name;
 #[cfg(feature = "quota")]
 use crate::quota::{NoTokens, QuotaConfig, QuotaLayer};
 #[cfg(feature = "rate")]
@@ -24,6 +23,7 @@ use crate::retry::{RetryConfig, RetryLayer};
 use crate::throttle::{ThrottleConfig, ThrottleLayer};
 #[cfg(feature = "timeout")]
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
+use crate::value::Name;
 
 #[cfg(feature = "deadline")]
 use super::CoverBody;

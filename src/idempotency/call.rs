@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tower::Service;
 
 use crate::error::{Executed, Kind, StackError};
-use crate::rng::Rng;
 use crate::sync::ShardedRef;
+use crate::value::Rng;
 
 use super::execution::{
     CallerContext, ClaimReply, ExecutionPermit, replay, run_detached, send_claim,

@@ -7,9 +7,8 @@ use std::task::{Context, Poll};
 use tower::{Layer, Service};
 
 use crate::context::{Carrier, Field};
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::telemetry::{Counter, Scope};
+use crate::value::{Name, Rng};
 
 /// Adds a key to each request that has none: 128 random bits, as a string of RFC 9651 §3.3.3.
 ///

@@ -4,7 +4,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 /// A SHA-256 hash over parts. The length of each part is hashed before it, so different lists of
 /// parts never hash the same text: `a|bc` and `ab|c` differ.

@@ -7,9 +7,8 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::sync::ShardedArc;
+use crate::value::{Name, Rng};
 
 use super::execution::{UserContext, Work, is_above_error_layer};
 use super::shared::{Parts, Shared};

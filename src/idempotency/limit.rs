@@ -8,8 +8,7 @@ use std::task::{Context, Poll};
 use pin_project::pin_project;
 
 use crate::context::Deadline;
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::rejection::RejectReason;
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tower::BoxError;
 
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::Settings;
 use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope, event};
 use crate::time;
+use crate::value::Name;
 
 use super::execution::{Permits, Releases, UserContext};
 use super::key::Namespace;

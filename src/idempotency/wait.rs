@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Kind;
-use crate::rng::Rng;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
+use crate::value::Rng;
 
 use super::execution::{ClaimReply, send_claim};
 use super::rejection::RejectReason;

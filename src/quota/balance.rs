@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::frequency::Rate;
 use crate::time::Instant;
+use crate::value::Rate;
 
 use super::Allowance;
 

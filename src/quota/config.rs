@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::frequency::Rate;
 use crate::settings::Defaulted;
+use crate::value::Rate;
 
 use super::Dimension;
 

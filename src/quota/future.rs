@@ -10,8 +10,7 @@ use tower::Service;
 use crate::context::{Deadline, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::End;
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
 use crate::transport;
 
 use super::policy::Reply;

@@ -8,10 +8,10 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::{self, Lock, ShardedArc, Switch};
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
 use crate::time::{self, Instant};
+use crate::value::Name;
 
 use super::policy::Policy;
 use super::queues::QUEUES;

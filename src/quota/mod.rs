@@ -152,7 +152,7 @@ mod rounding;
 mod routes;
 mod service;
 
-pub use crate::frequency::Rate;
+pub use crate::value::Rate;
 pub use config::QuotaConfig;
 pub use cost::{CountTokens, Dimension, NoTokens, Tokens};
 pub use future::ResponseFuture;

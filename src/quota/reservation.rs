@@ -5,10 +5,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::error::{Executed, Kind, Rejection};
-use crate::runtime;
 use crate::sync::ShardedRef;
 use crate::telemetry::Tally;
-use crate::time::{self, Instant};
+use crate::time::{self, Instant, runtime};
 
 use super::layer::Shared;
 use super::meter::Charge;

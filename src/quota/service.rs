@@ -6,7 +6,7 @@ use tower::Service;
 
 use crate::context::{Ambient, CallContext, Deadline};
 use crate::error::{Executed, Kind, StackError};
-use crate::ready::{CallIfReady, call_if_ready};
+use crate::layer::{CallIfReady, call_if_ready};
 use crate::telemetry::End;
 use crate::time;
 

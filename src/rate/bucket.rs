@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::keyed::{AtRest, Keyed};
-use crate::sync::Lock;
+use crate::sync::{AtRest, Keyed, Lock};
 use crate::telemetry::Counter;
 use crate::time::{self, Instant};
 

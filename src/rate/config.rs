@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::frequency::Rate;
+use crate::value::Rate;
 
 /// The most limits that a layer can have. Each key has an instant for each of them.
 pub(super) const LIMITS_MAX: usize = 4;

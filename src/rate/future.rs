@@ -12,8 +12,7 @@ use crate::context::{Deadline, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Tally};
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::bucket::Bucket;
 use super::layer::Shared;

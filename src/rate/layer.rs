@@ -6,10 +6,10 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::{Settings, ShardedArc};
 use crate::telemetry::{Calls, Gauge, Metered, Scope, event};
 use crate::time::{self, Instant};
+use crate::value::Name;
 
 use super::bucket::{Bucket, Buckets};
 use super::policy::Limits;

@@ -166,7 +166,7 @@ mod report;
 mod service;
 mod store;
 
-pub use crate::frequency::Rate;
+pub use crate::value::Rate;
 pub use config::RateConfig;
 pub use future::ResponseFuture;
 pub use key::{Cost, FindKey, OneUnit, RateKey, Unkeyed};

@@ -12,8 +12,7 @@ use std::time::Duration;
 use crate::context::Deadline;
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{Causes, Counter, Metered as _, OutageLog, Scope};
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::bucket::Bucket;
 use super::future::Turn;

@@ -9,7 +9,7 @@ use tower::Service;
 
 use crate::context::{Ambient, CallContext, Deadline, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::ready::{CallIfReady, call_if_ready};
+use crate::layer::{CallIfReady, call_if_ready};
 use crate::sync::{Lock, ShardedArc, ShardedRef};
 use crate::telemetry::{End, Tally};
 use crate::time::{self, Instant};

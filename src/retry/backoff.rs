@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use crate::rng::Rng;
 use crate::time::nanos;
+use crate::value::Rng;
 
 use super::{Jitter, RetryConfig};
 

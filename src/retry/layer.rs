@@ -7,10 +7,9 @@ use tower::Layer;
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::sync::{Lock, Settings, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope};
+use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
 use super::waiters::Waiters;

@@ -16,8 +16,8 @@ use std::time::Duration;
 use crate::classify::{Failure, Pushback};
 use crate::context::{Attempt, Deadline};
 use crate::error::{Executed, Kind, Rejection};
-use crate::rng::Rng;
 use crate::time::{self, Instant};
+use crate::value::Rng;
 
 use super::{RetryConfig, Stop, backoff};
 

@@ -12,8 +12,7 @@ use crate::context::{CallContext, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, StackError};
 use crate::replay::Replay;
 use crate::telemetry::End;
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::Stop;
 use super::guard::RetryGuard;

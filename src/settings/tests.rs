@@ -4,7 +4,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Wait(#[serde(with = "super::duration")] Duration);

@@ -4,7 +4,7 @@ use tower::Layer;
 use tower::util::BoxCloneSyncService;
 
 use crate::error::ConfigError;
-use crate::name::Name;
+use crate::value::Name;
 
 use super::handle::{Sources, missing};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};

@@ -12,12 +12,12 @@ use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
     SafeMethods,
 };
-use crate::name::Name;
 use crate::quota::QuotaLayer;
 use crate::retry::{RetryConfig, RetryLayer};
 use crate::throttle::{ThrottleConfig, ThrottleLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
+use crate::value::Name;
 
 use super::builder::valid;
 use super::rules::{WithClassifier, WithRulesOf};

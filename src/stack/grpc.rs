@@ -12,10 +12,10 @@ use crate::grpc::{
     AtTrailers, ByCode, ChannelLayer, CoverStream, IdempotentMethods, RespondLayer, StatusLayer,
 };
 use crate::http::{CoverBody, ReplayBodyLayer, RequestContext, UntilBodyEnd};
-use crate::name::Name;
 use crate::retry::{RetryConfig, RetryLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceServerLayer;
+use crate::value::Name;
 
 use super::builder::valid;
 use super::client::{Client, Inner, Middle, Outer};

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use crate::error::ConfigError;
-use crate::name::Name;
 use crate::sync::Lock;
+use crate::value::Name;
 
 use super::changes::{Changes, of_kind};
 use super::part::WeakPart;

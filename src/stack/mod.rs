@@ -138,7 +138,7 @@ mod registry;
 mod rules;
 mod server;
 
-use crate::name::Name;
+use crate::value::Name;
 
 pub use builder::{StackBuilder, StackLayer};
 pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainClient};

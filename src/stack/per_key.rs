@@ -15,11 +15,10 @@ use tower::util::Oneshot;
 use tower::{Layer, Service};
 
 use crate::error::ConfigError;
-use crate::keyed::{AtRest, Keyed};
-use crate::name::Name;
-use crate::sync::Lock;
+use crate::sync::{AtRest, Keyed, Lock};
 use crate::telemetry::{Counter, Scope};
 use crate::time::Instant;
+use crate::value::Name;
 
 use super::changes::Changes;
 use super::handle::Instances;

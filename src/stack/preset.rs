@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::breaker::BreakerConfig;
 use crate::deadline::{DeadlineConfig, DeadlineLayer};
-use crate::name::Name;
 use crate::retry::{Jitter, Resend, RetryConfig};
 use crate::timeout::TimeoutConfig;
+use crate::value::Name;
 
 use super::{HttpClient, Outer, PartConfig, Stack, StackBuilder};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::name::Name;
 use crate::sync::Lock;
+use crate::value::Name;
 
 use super::handle::WeakStack;
 use super::{Part, StackHandle};

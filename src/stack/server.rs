@@ -7,10 +7,10 @@ use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use crate::error::ErrorLayer;
 use crate::http::{ByStatus, CoverBody, RequestContext, RespondLayer};
-use crate::name::Name;
 use crate::rate::RateLayer;
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::{TraceConfig, TraceServerLayer};
+use crate::value::Name;
 
 use super::builder::valid;
 use super::{Part, StackBuilder};

@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
-use crate::rng::Rng;
 use crate::sync::Lock;
 use crate::telemetry::{Scope, event};
 use crate::time;
+use crate::value::Rng;
 
 use super::results::Results;
 use super::text::Text;

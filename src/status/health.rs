@@ -10,11 +10,10 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::runtime;
 use crate::stack::{Part, Registry, StackHandle};
 use crate::sync::Lock;
 use crate::telemetry::{Scope, event};
-use crate::time::{self, Instant};
+use crate::time::{self, Instant, runtime};
 
 use super::check::{Check, Watched, watch};
 use super::places::Places;

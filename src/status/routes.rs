@@ -14,8 +14,8 @@ use http::header::{
 };
 use http::{StatusCode, Uri};
 
-use crate::rng::Rng;
 use crate::time;
+use crate::value::Rng;
 
 use super::Health;
 use super::events::Events;

@@ -43,7 +43,7 @@ mod shared;
 #[cfg(not(feature = "metrics"))]
 mod silent;
 
-use crate::name::Name;
+use crate::value::Name;
 
 pub(crate) use calls::{Calls, End, Metered, Start, Tally};
 pub(crate) use events::{CallSpan, decided, event, record, warn, warning};

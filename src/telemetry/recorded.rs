@@ -262,8 +262,8 @@ mod tests {
 
     use metrics::{KeyName, SharedString, Unit};
 
-    use crate::name::Name;
     use crate::time;
+    use crate::value::Name;
 
     use super::*;
 

@@ -64,8 +64,8 @@ pub(super) fn forget(family: Family, key: &Key) {
 
 #[cfg(test)]
 mod tests {
-    use crate::name::Name;
     use crate::telemetry::Scope;
+    use crate::value::Name;
 
     use super::*;
 

@@ -8,8 +8,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::{pin_project, pinned_drop};
 use tower::Service;
 
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
 
 use super::act::{End, When};
 use super::token::Counted;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 /// Settings of a [`ThrottleLayer`](super::ThrottleLayer).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,12 +4,11 @@ use tower::Layer;
 
 use crate::classify::{ByError, Outcome};
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Sharded, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope, event};
 use crate::time;
+use crate::value::{Name, Rng};
 
 use super::policy::Policy;
 use super::{Throttle, ThrottleConfig};

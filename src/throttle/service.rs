@@ -8,9 +8,9 @@ use tower::Service;
 
 use crate::classify::{ByError, Classify, Outcome};
 use crate::error::{Executed, Kind, StackError};
-use crate::rng::Rng;
 use crate::sync::{ShardedArc, ShardedRef};
 use crate::telemetry::{End, Tally};
+use crate::value::Rng;
 
 use super::layer::Shared;
 

@@ -10,8 +10,7 @@ use pin_project::{pin_project, pinned_drop};
 use crate::error::{Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::layer::Shared;
 use super::policy::{BodyRead, Bounds, Check, EffectiveLimit, Expired, Upload};

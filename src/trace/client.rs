@@ -6,9 +6,8 @@ use std::task::{Context, Poll};
 use tower::{Layer, Service};
 
 use crate::context::Carrier;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::telemetry::{self, Scope};
+use crate::value::{Name, Rng};
 
 use super::normalize::normalize;
 use super::origin::{Contexts, Origin};

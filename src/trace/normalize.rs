@@ -7,8 +7,8 @@ use tower::{Layer, Service};
 
 use crate::context::{Carrier, TRACEPARENT, TRACESTATE};
 use crate::error::ConfigError;
-use crate::name::Name;
 use crate::telemetry::Scope;
+use crate::value::Name;
 
 use super::origin::{Contexts, Origin};
 use super::{TraceContext, TraceHandle, TraceState, policy};

@@ -9,7 +9,7 @@
 //! - I4: without any decision, the sampled flag is set. This crate records nothing. A cleared flag
 //!   would stop the recording in the services behind us that use OpenTelemetry's defaults.
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::{Boundary, Origin, Sampler, TraceContext};
 use crate::context::{Extracted, ParentFound};

@@ -1,6 +1,6 @@
 //! Samplers: which traces are recorded.
 
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 use super::TraceContext;
 
@@ -144,8 +144,8 @@ impl Sampler for ByThreshold {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rng::Rng;
     use crate::trace::{SpanId, TraceFlags, TraceId};
+    use crate::value::Rng;
 
     fn context(random: u64, sampled: bool) -> TraceContext {
         let id = (0xabcd_u128 << 112) | (0xff << 56) | u128::from(random);

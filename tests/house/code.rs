@@ -79,12 +79,12 @@ fn words(file: &Source) -> Vec<Fault> {
         ),
         (
             "Instant : : now",
-            "src/time.rs",
+            "src/time/mod.rs",
             "take `now` as an argument; services read `crate::time::now()`",
         ),
         (
             "std : : time : : Instant",
-            "src/time.rs",
+            "src/time/mod.rs",
             "use `crate::time::Instant`, which a paused clock stops",
         ),
         (

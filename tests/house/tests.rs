@@ -87,9 +87,9 @@ fn patterns_that_use_each_other_are_found() {
 #[test]
 fn core_modules_and_the_test_kit_use_no_pattern() {
     with(
-        "src/time.rs",
+        "src/time/mod.rs",
         "use crate::retry::R;",
-        &["src/time.rs:1: `time` uses `crate::retry`"],
+        &["src/time/mod.rs:1: `time` uses `crate::retry`"],
     );
     with(
         "src/test_util/probe.rs",
@@ -121,9 +121,9 @@ fn core_modules_and_the_test_kit_use_no_pattern() {
         &["src/lib.rs:2: the root re-exports"],
     );
     with(
-        "src/time.rs",
+        "src/time/mod.rs",
         "use mainstay::Kind;",
-        &["src/time.rs:1: a path goes through `mainstay::`"],
+        &["src/time/mod.rs:1: a path goes through `mainstay::`"],
     );
     with("src/http/retry.rs", "use crate::retry::R;", &[]);
 }
@@ -136,24 +136,20 @@ fn file_names_module_roots_and_sizes_are_checked() {
         &["src/error/utils.rs:1: a file name without meaning"],
     );
     with("src/retry/policy_tests.rs", "", &[]);
-    let root = |items: usize| {
-        let items = "fn f() {\n}\n".repeat(items);
-        let tests = "#[cfg(test)]\nmod tests {\nfn f() {}\n}";
-        format!("//! Docs.\n#[cfg(test)]\nmod a;\npub(crate) use a::{{B,\nC}};\n{items}{tests}")
+    let file = |lines: usize| {
+        let code = "// A comment.\n\nfn f() {}\n".repeat(lines);
+        format!("{code}#[cfg(test)]\nmod tests {{\nfn f() {{}}\n}}")
     };
-    with("src/retry/mod.rs", &root(40), &[]);
+    with("src/retry/policy.rs", &file(400), &[]);
+    for path in ["src/retry/policy.rs", "tests/long.rs"] {
+        let expected = format!("{path}:1203: 401 lines of code");
+        with(path, &file(401), &[&expected]);
+    }
     with(
-        "src/retry/mod.rs",
-        &root(41),
-        &["src/retry/mod.rs:2: 82 lines of code; a `mod.rs` may have 80"],
+        "src/retry/policy_tests.rs",
+        &"fn f() {}\n".repeat(401),
+        &["src/retry/policy_tests.rs:401: 401 lines of code"],
     );
-    with("src/retry/policy.rs", &root(41), &[]);
-    with(
-        "tests/long.rs",
-        &"\n".repeat(401),
-        &["tests/long.rs:401: 401 lines"],
-    );
-    with("tests/long.rs", &"\n".repeat(400), &[]);
 
     let empty = faults(&Tree::default());
     assert_eq!(empty.len(), 12, "patterns without a `mod.rs`: {empty:?}");
@@ -210,7 +206,7 @@ fn misplaced_clocks_atomics_and_sleeps_are_found() {
         "fn f() { Instant::now() }",
         &["src/retry/policy.rs:1: `Instant::now` is not allowed here"],
     );
-    with("src/time.rs", "fn f() { Instant::now() }", &[]);
+    with("src/time/mod.rs", "fn f() { Instant::now() }", &[]);
     with(
         file,
         "unsafe fn f() {}",

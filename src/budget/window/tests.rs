@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::ratio::Ratio;
-use crate::rng::Rng;
 use crate::test_util::rounds;
 use crate::time;
+use crate::value::{Ratio, Rng};
 
 const SECOND: Duration = Duration::from_secs(1);
 

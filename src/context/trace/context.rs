@@ -5,7 +5,7 @@ use std::str::{self, FromStr};
 
 use crate::context::{Carrier, Field};
 use crate::error::ConfigError;
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::parent::{Extracted, Parent, ParentFound, StateFound};
 use super::{InScope, SpanId, TraceFlags, TraceId, TraceState};

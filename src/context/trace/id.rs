@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::str::FromStr;
 
 use crate::error::ConfigError;
-use crate::rng::Rng;
+use crate::value::Rng;
 
 /// The id of a trace: 16 bytes, not all zero.
 ///

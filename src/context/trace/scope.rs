@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use pin_project::pin_project;
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::{Baggage, TraceContext};
 

@@ -1,6 +1,6 @@
 //! The settings of an election.
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::seal::{NoSeal, Seal};
 

@@ -12,9 +12,9 @@ use tokio::time::sleep_until;
 use crate::coordination::protocol::Grant;
 use crate::coordination::timing::nth;
 use crate::coordination::{AcquireError, Clock, LeaseStore, Timing};
-use crate::rng::Rng;
 use crate::telemetry::Causes;
 use crate::time::{self, Instant};
+use crate::value::Rng;
 
 use super::events::ElectionEvents;
 use super::guard::{Floor, MinHold};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::coordination::{AcquireError, FencingToken, NodeId, RenewError};
-use crate::name::Name;
 use crate::telemetry::{Causes, Counter, Gauge, Histogram, OutageLog, Scope, event, warning};
+use crate::value::Name;
 
 use super::{Leadership, Term};
 

@@ -7,8 +7,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tokio::sync::futures::OwnedNotified;
 
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
 
 use super::{LeadershipLost, Term};
 

@@ -12,10 +12,9 @@ use tokio::task::yield_now;
 use crate::coordination::clock::wait_until;
 use crate::coordination::protocol::{Due, Grant, Tenure};
 use crate::coordination::{Clock, LeaseStore, Moment, RenewError, Timing};
-use crate::rng::Rng;
 use crate::sync::Lock;
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
+use crate::value::Rng;
 
 use super::Term;
 use super::events::ElectionEvents;

@@ -14,7 +14,7 @@ use crate::coordination::{
     TimingConfig, TokioClock,
 };
 use crate::error::ConfigError;
-use crate::name::Name;
+use crate::value::Name;
 
 use super::{ElectionConfig, LeaderElection};
 

@@ -5,8 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
 
 /// The output of the future that ended first.
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use tower::Layer;
 use crate::coordination::gate::Overlap;
 use crate::coordination::{FencingGate, FencingToken, Stale};
 use crate::error::Kind;
-use crate::name::Name;
 use crate::sync::Lock;
 use crate::telemetry::{Calls, Counter, Gauge, Histogram, Metered, Scope, event};
+use crate::value::Name;
 
 use super::{Fencing, TokenField};
 

@@ -8,9 +8,9 @@ use tower::Layer;
 
 use crate::coordination::{Leadership, LeadershipWatch, NodeId, NotLeader, Term, Timing};
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::name::Name;
 use crate::sync::{Settings, Switch};
 use crate::telemetry::{Calls, Metered, Scope, Tally, event};
+use crate::value::Name;
 
 use super::{LeaderConfig, LeaderOnly};
 

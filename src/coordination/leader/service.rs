@@ -8,7 +8,7 @@ use tower::Service;
 use crate::context::Carrier;
 use crate::coordination::FencingToken;
 use crate::error::{Executed, Kind, StackError};
-use crate::ready::{CallIfReady, call_if_ready};
+use crate::layer::{CallIfReady, call_if_ready};
 use crate::telemetry::{End, Tally};
 
 use super::LeaderFuture;

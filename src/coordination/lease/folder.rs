@@ -16,7 +16,7 @@ use crate::coordination::{
     TimingConfig, TokenRecord, TokenStore, TokioClock,
 };
 use crate::error::ConfigError;
-use crate::name::Name;
+use crate::value::Name;
 
 use super::{AcquireError, LeaseStore, RenewError, Safety, mount};
 

@@ -9,8 +9,8 @@ use tokio::sync::Mutex;
 use tower::Service;
 
 use crate::coordination::{Acceptor, AcceptorId, Clock, Timing, TokenStore};
-use crate::name::Name;
 use crate::telemetry::Scope;
+use crate::value::Name;
 
 use super::shared::{AcceptorState, ResponseResult, Shared, Waiters, wait};
 use super::{AcceptorError, Ask, LeaseRequest, LeaseResponse};

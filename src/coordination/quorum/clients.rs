@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use tower::{BoxError, Service};
 
 use crate::coordination::AcceptorId;
-use crate::name::Name;
 use crate::telemetry::Counter;
+use crate::value::Name;
 
 use super::{Ask, LeaseRequest, LeaseResponse};
 

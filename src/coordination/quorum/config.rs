@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::coordination::{BootClock, Clock, Incarnation, Timing};
-use crate::rng::Rng;
+use crate::value::Rng;
 
 /// Settings for a node that requests a lease from a quorum.
 #[derive(Clone, Debug)]

@@ -10,8 +10,7 @@ use tower::{BoxError, Service};
 use crate::coordination::AcceptorId;
 use crate::coordination::members::Votes;
 use crate::coordination::timing::{nth, random_part};
-use crate::time::{self, Instant};
-use crate::timer::Timer;
+use crate::time::{self, Instant, Timer};
 
 use super::clients::ActiveCalls;
 use super::{Ask, LeaseRequest, LeaseResponse, QuorumLease};

@@ -10,9 +10,8 @@ use crate::coordination::{
     Members, MembersConfig, NodeId, Owner, Proposer, RenewError, Safety, Timing,
 };
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::telemetry::Scope;
+use crate::value::{Name, Rng};
 
 use super::attempt::{BackgroundTasks, FailedAttempt};
 use super::clients::AcceptorClients;

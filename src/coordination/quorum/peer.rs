@@ -11,7 +11,7 @@ use tower::{BoxError, Service};
 use crate::coordination::timing::nth;
 use crate::coordination::{AcceptorId, Clock, NodeId, Timing, TokenStore};
 use crate::error::ConfigError;
-use crate::name::Name;
+use crate::value::Name;
 
 use super::{AcceptorService, Ask, LeaseRequest, LeaseResponse, QuorumConfig, QuorumLease};
 

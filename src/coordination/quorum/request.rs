@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::coordination::{AcceptorId, Answer, Ballot, Message, Reply, StoreError};
-use crate::name::Name;
+use crate::value::Name;
 
 /// A request from a node to an acceptor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use crate::coordination::acceptor::LeaseStatus;
 use crate::coordination::{Acceptor, Answer, Clock, Message, StoreError, TokenStore};
-use crate::name::Name;
 use crate::telemetry::{Gauge, Scope, event};
+use crate::value::Name;
 
 use super::{AcceptorError, LeaseResponse};
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::Ratio;
 use crate::coordination::{Timing, TimingConfig};
-use crate::rng::Rng;
 use crate::test_util::simulator::Options;
+use crate::value::Rng;
 
 pub(super) const TTL: Duration = Duration::from_secs(1);
 

@@ -7,9 +7,9 @@ use tower::Layer;
 use crate::deadline::message::Record;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::Settings;
 use crate::telemetry::{Metered, Scope, event};
+use crate::value::Name;
 
 use super::{DeadlineClient, DeadlineClientConfig};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 /// How much time a request has.
 ///

@@ -8,9 +8,9 @@ use crate::deadline::message::Record;
 use crate::deadline::share::SharedRejections;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
-use crate::name::Name;
 use crate::sync::Settings;
 use crate::telemetry::{Counter, Metered, Scope, event};
+use crate::value::Name;
 
 use super::{DeadlineServer, DeadlineServerConfig, Nobody};
 

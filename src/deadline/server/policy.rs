@@ -15,8 +15,8 @@
 use std::time::Duration;
 
 use crate::context::Deadline;
-use crate::ratio::Ratio;
 use crate::time::{self, Instant};
+use crate::value::Ratio;
 
 use super::{DeadlineServerConfig, Expired};
 

@@ -8,8 +8,8 @@ use http_body::Body;
 use tower::{BoxError, Layer, Service};
 
 use crate::error::{Kind, StackError};
-use crate::name::Name;
 use crate::telemetry::{Calls, Metered, Scope, Tally};
+use crate::value::Name;
 
 use super::CollectBodyFuture;
 

@@ -13,8 +13,7 @@ use http_body::Body;
 use crate::context::{Carrier as _, Field};
 use crate::http::buffer::{BodyBuffer, ReadEnd};
 use crate::idempotency::{Disposition, Tombstone, Unreadable};
-use crate::time;
-use crate::timer::Timer;
+use crate::time::{self, Timer};
 
 use super::ReadBody;
 use super::record::{Draft, Record};

@@ -1,8 +1,8 @@
 //! Metrics of response bodies.
 
 use crate::error::Kind;
-use crate::name::Name;
 use crate::telemetry::{Calls, Counter, End, Gauge, Metered, Scope, Tally};
+use crate::value::Name;
 
 use super::policy::LimitKind;
 

@@ -6,8 +6,8 @@ use http_body::Body;
 
 use crate::context::Deadline;
 use crate::deadline::Cover;
-use crate::name::Name;
 use crate::telemetry::Tally;
+use crate::value::Name;
 
 use super::body_metrics::Bodies;
 use super::{BodyLimits, TimedBody};

@@ -6,8 +6,8 @@ use tower::Layer;
 
 use crate::error::ConfigError;
 use crate::http::RequestContext;
-use crate::name::Name;
 use crate::sync::Settings;
+use crate::value::Name;
 
 use super::body_metrics::Bodies;
 use super::{BodyTimeout, BodyTimeoutConfig};

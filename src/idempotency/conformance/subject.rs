@@ -10,8 +10,8 @@ use tower::BoxError;
 use crate::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored,
 };
-use crate::rng::Rng;
 use crate::test_util::Step;
+use crate::value::Rng;
 
 /// The lease and the retention of the cases, in units.
 pub(super) const LEASE: u32 = 4;

@@ -7,9 +7,9 @@ use crate::error::{Executed, Kind};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::{Cause, Shared, call_store, call_store_once};
 use crate::idempotency::{Capture, Claim, Disposition, Fenced, OnLeaseExpired, Store, Stored};
-use crate::rng::Rng;
 use crate::telemetry::{Metered as _, event, warning};
 use crate::time;
+use crate::value::Rng;
 
 use super::guard::{ClaimReply, SentClaim, send_claim};
 use super::permits::{BackgroundPermit, ExecutionPermit};

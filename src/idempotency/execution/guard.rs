@@ -12,8 +12,7 @@ use tokio::runtime::Handle;
 
 use crate::idempotency::shared::{Cause, Shared, call_store_once};
 use crate::idempotency::{Claim, Claimed, IdempotencyConfig, Store, Stored};
-use crate::runtime;
-use crate::time::{self, Instant};
+use crate::time::{self, Instant, runtime};
 
 use super::completion::{FinalUpdate, UpdateResult};
 use super::permits::BackgroundPermit;

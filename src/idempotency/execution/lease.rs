@@ -14,8 +14,7 @@ use std::time::Duration;
 use crate::idempotency::shared::call_store_once;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
-use crate::time::{self, Instant};
-use crate::timer::sleep_until;
+use crate::time::{self, Instant, sleep_until};
 
 use super::Execution;
 use super::guard::SentClaim;

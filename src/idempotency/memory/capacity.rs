@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::name::Name;
 use crate::sync::{self, Lock};
 use crate::telemetry::{Gauge, Scope, event};
+use crate::value::Name;
 
 use super::MemoryStoreConfig;
 

@@ -1,7 +1,7 @@
 //! The settings of the memory store.
 
 use crate::error::ConfigError;
-use crate::name::Name;
+use crate::value::Name;
 
 use super::capacity::KEY_BYTES;
 

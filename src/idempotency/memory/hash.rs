@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, Hasher};
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 /// Hashes two words of a key, multiplied with two random seeds.
 ///

@@ -16,8 +16,8 @@ use super::{MemoryStore, MemoryStoreConfig};
 use crate::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored,
 };
-use crate::rng::Rng;
 use crate::time;
+use crate::value::Rng;
 
 fn claim(key: u8, owner: u128) -> Claim {
     Claim {

@@ -11,9 +11,9 @@ use bytes::Bytes;
 
 use crate::error::ConfigError;
 use crate::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored, Tombstone};
-use crate::rng::Rng;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
+use crate::value::Rng;
 
 use super::capacity::{Capacity, KEY_BYTES, Operation, Shortage};
 use super::hash::KeyHashBuilder;

@@ -14,8 +14,8 @@ use crate::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, Hasher, OnLeaseExpired, Owner, Store, StoreKey, Stored,
     Tombstone,
 };
-use crate::rng::Rng;
 use crate::time;
+use crate::value::Rng;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::name::Name;
 use crate::stack::registry::Contents;
 use crate::stack::{Registry, StackHandle};
 use crate::telemetry::{Scope, event};
+use crate::value::Name;
 
 use super::document::Document;
 use super::plan::plan;

@@ -1,9 +1,9 @@
 //! Decides which settings each stack gets, and changes none before all are checked.
 
-use crate::name::Name;
 use crate::stack::changes::{ApplyFile, of_kind};
 use crate::stack::handle::Sources;
 use crate::stack::{Part, PartConfig, Preset, StackHandle, defaults};
+use crate::value::Name;
 
 use super::SettingsError;
 use super::document::{Document, Value};

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
-use crate::runtime;
 use crate::stack::Registry;
 use crate::stack::registry::Contents;
+use crate::time::runtime;
 
 use super::text;
 

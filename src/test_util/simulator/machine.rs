@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 /// The state machine of a node, from its start to its next crash. It has no clock, network, disk or
 /// random source of its own.

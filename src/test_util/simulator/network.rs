@@ -109,7 +109,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::Ratio;
-    use crate::rng::Rng;
+    use crate::value::Rng;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::Ratio;
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::dice::Dice;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::rng::Rng;
+use crate::value::Rng;
 
 use super::clock::{Clock, TRUE_RATE};
 use super::cluster::{Birth, Cluster, Node, Store, View};

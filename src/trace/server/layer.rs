@@ -5,12 +5,11 @@ use std::sync::Arc;
 use tower::Layer;
 
 use crate::error::ConfigError;
-use crate::name::Name;
-use crate::rng::Rng;
 use crate::telemetry::Scope;
 use crate::trace::normalize::validate_state_bytes;
 use crate::trace::origin::{Contexts, Origin};
 use crate::trace::{Boundary, Never, TraceHandle, TraceState};
+use crate::value::{Name, Rng};
 
 use super::TraceServer;
 

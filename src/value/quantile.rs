@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-use crate::ratio::Ratio;
+use crate::value::Ratio;
 
 /// Each doubling of the duration has 2⁴ buckets, so a quantile is at most a sixteenth too long.
 const PRECISION: u32 = 4;
@@ -85,7 +85,7 @@ fn start_of(bucket: usize) -> Duration {
 #[cfg(all(test, not(mainstay_loom)))]
 mod tests {
     use super::*;
-    use crate::rng::Rng;
+    use crate::value::Rng;
 
     const MICRO: Duration = Duration::from_micros(1);
 

@@ -1,9 +1,13 @@
-//! Time arithmetic that cannot overflow. `None` means never.
+//! The clock, timers, and time arithmetic that cannot overflow. `None` means never.
+
+pub(crate) mod runtime;
+mod timer;
 
 use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
 
 /// The precision of [`recent_millis`].

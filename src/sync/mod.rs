@@ -13,8 +13,10 @@ mod primitives {
     pub(crate) use loom::sync::{Mutex, MutexGuard};
 }
 
+mod keyed;
 mod sharded;
 
+pub(crate) use keyed::{AtRest, Keyed};
 pub(crate) use primitives::{MutexGuard, atomic};
 pub(crate) use sharded::{Padded, Sharded, ShardedArc, ShardedRef, thread_number};
 

@@ -8,8 +8,7 @@ use pin_project::pin_project;
 use tokio::task::coop;
 use tokio::time::Sleep;
 
-use crate::runtime;
-use crate::time::{self, Instant};
+use crate::time::{self, Instant, runtime};
 
 /// Fires at the instant for which it was armed. An unarmed timer never fires.
 ///
