@@ -200,4 +200,5 @@ impl Window {
 }
 
 #[cfg(test)]
+#[path = "window_tests.rs"]
 mod tests;

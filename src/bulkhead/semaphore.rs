@@ -330,4 +330,5 @@ impl Semaphore {
 }
 
 #[cfg(test)]
+#[path = "semaphore_tests.rs"]
 mod tests;

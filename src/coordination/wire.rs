@@ -59,4 +59,5 @@ where
 }
 
 #[cfg(test)]
+#[path = "wire_tests.rs"]
 mod tests;

@@ -218,4 +218,5 @@ impl fmt::Debug for Text {
 }
 
 #[cfg(test)]
+#[path = "wire_tests.rs"]
 mod tests;

@@ -109,4 +109,5 @@ fn duration(seconds: u64, nanos: u64) -> Option<Duration> {
 }
 
 #[cfg(test)]
+#[path = "details_tests.rs"]
 pub(super) mod tests;

@@ -277,4 +277,5 @@ pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
 }
 
 #[cfg(test)]
+#[path = "policy_tests.rs"]
 mod tests;

@@ -23,4 +23,4 @@ pub(crate) const fn is_true(switch: &bool) -> bool {
 }
 
 #[cfg(all(test, feature = "serde"))]
-mod tests;
+mod forms_tests;

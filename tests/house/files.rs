@@ -7,7 +7,10 @@ use crate::Fault;
 use crate::levels::{LEVELS, Level};
 use crate::source::{Source, Tree};
 
-const NO_NAMES: &[&str] = &["common", "helper", "helpers", "misc", "util", "utils"];
+/// Unit tests are inline, or in a file `x_tests.rs` beside the code.
+const NO_NAMES: &[&str] = &[
+    "common", "helper", "helpers", "misc", "tests", "util", "utils",
+];
 
 const LINES: usize = 400;
 

@@ -98,7 +98,7 @@ fn core_modules_and_the_test_kit_use_no_pattern() {
     );
     let uses_the_kit = "use crate::test_util::Probe;";
     with("src/retry/random_tests/world.rs", uses_the_kit, &[]);
-    with("src/retry/tests.rs", uses_the_kit, &[]);
+    with("src/retry/policy_tests.rs", uses_the_kit, &[]);
     with(
         "src/retry/policy.rs",
         uses_the_kit,

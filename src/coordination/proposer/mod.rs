@@ -4,7 +4,7 @@ mod attempt;
 mod event;
 mod state;
 #[cfg(test)]
-mod tests;
+mod state_tests;
 
 pub use event::{Abandoned, Event, Grant, Step};
 pub use state::Proposer;

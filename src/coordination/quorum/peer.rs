@@ -136,4 +136,5 @@ where
 }
 
 #[cfg(all(test, not(mainstay_loom)))]
+#[path = "peer_tests.rs"]
 mod tests;

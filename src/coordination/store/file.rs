@@ -216,6 +216,8 @@ fn beside(path: &Path, ending: &str) -> PathBuf {
 }
 
 #[cfg(all(test, not(mainstay_loom)))]
+#[path = "file_power_tests.rs"]
 mod power_tests;
 #[cfg(all(test, unix, not(mainstay_loom)))]
+#[path = "file_tests.rs"]
 mod tests;

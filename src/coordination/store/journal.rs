@@ -224,4 +224,5 @@ fn crc32(bytes: impl IntoIterator<Item = u8>) -> u32 {
 }
 
 #[cfg(test)]
+#[path = "journal_tests.rs"]
 mod tests;

@@ -165,11 +165,11 @@ mod machine;
 mod network;
 mod options;
 mod run;
+#[cfg(test)]
+mod run_tests;
 mod schedule;
 mod search;
 mod tally;
-#[cfg(test)]
-mod tests;
 
 pub use cluster::{Birth, Cluster, Store, View};
 pub use failure::Failure;
