@@ -35,20 +35,7 @@ pub struct Bulkhead<S, H = UntilResponse, X = Ambient, K = ByError> /* needs S::
 }
 
 impl<S, H, X, K> Bulkhead<S, H, X, K> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, Req, H, X, K> Service<Req> for Bulkhead<S, H, X, K>

@@ -32,19 +32,8 @@ pub struct Hedge<S, K = ByError, R = ByClone, X = Ambient> /* needs S::Error: St
 }
 
 impl<S, K, R, X> Hedge<S, K, R, X> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes. They apply to first attempts only.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
+    crate::layer::accessors! {
+        /// Changes apply to first attempts only.
     }
 
     /// Plans the hedge of a call that begins at `now`, if it can have one.

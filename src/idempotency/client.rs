@@ -125,20 +125,7 @@ pub struct IdempotencyKey<S, F = All> {
 }
 
 impl<S, F> IdempotencyKey<S, F> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 /// The length of a key: a quote, 32 hexadecimal digits, a quote.

@@ -27,20 +27,7 @@ pub struct Quota<S, E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> /* 
 }
 
 impl<S, E, U, R, X> Quota<S, E, U, R, X> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 
     fn admit<Req>(&mut self, request: Req) -> State<S, Req>
     where

@@ -36,20 +36,7 @@ pub struct RateLimit<S, K = Unkeyed, C = OneUnit, R = NoReport, X = Ambient> /* 
 }
 
 impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, Req, K, C, R, X> Service<Req> for RateLimit<S, K, C, R, X>

@@ -31,20 +31,7 @@ pub struct Throttle<S, K = ByError> /* needs S::Error: StackError (add error::la
 }
 
 impl<S, K> Throttle<S, K> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S: Clone, K: Clone> Clone for Throttle<S, K> {

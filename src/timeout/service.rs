@@ -40,20 +40,7 @@ impl<S, L, X> Timeout<S, L, X> {
         }
     }
 
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 
     /// Returns the limits of a call, or `None` if the caller's deadline has passed.
     #[inline]

@@ -149,20 +149,7 @@ pub struct TraceClient<S, M = Never> {
 }
 
 impl<S, M> TraceClient<S, M> {
-    /// Returns a reference to the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns a mutable reference to the inner service.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Returns the inner service.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, Req, M> Service<Req> for TraceClient<S, M>

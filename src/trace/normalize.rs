@@ -82,20 +82,7 @@ pub struct NormalizeTrace<S> {
 }
 
 impl<S> NormalizeTrace<S> {
-    /// Returns a reference to the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns a mutable reference to the inner service.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Returns the inner service.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, Req> Service<Req> for NormalizeTrace<S>

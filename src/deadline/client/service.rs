@@ -42,20 +42,7 @@ impl<S, C> DeadlineClient<S, C> {
         }
     }
 
-    /// Returns a reference to the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns a mutable reference to the inner service.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Returns the inner service.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 
     /// Writes the time left to the request and returns the call's deadline; `None` rejects the
     /// call.

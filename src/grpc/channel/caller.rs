@@ -86,20 +86,7 @@ pub struct StatusService<S> /* needs S::Error: StackError (add ChannelLayer inne
 }
 
 impl<S> StatusService<S> {
-    /// Returns a reference to the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns a mutable reference to the inner service.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Returns the inner service.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 /// Manual impl: the readiness of a new instance has not failed.

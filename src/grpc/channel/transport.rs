@@ -57,20 +57,7 @@ pub struct ChannelService<S> /* needs S: Service<http::Request<tonic::body::Body
 }
 
 impl<S> ChannelService<S> {
-    /// Returns a reference to the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns a mutable reference to the inner service.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Returns the inner service.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, B> Service<Request<B>> for ChannelService<S>

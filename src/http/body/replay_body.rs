@@ -213,20 +213,7 @@ pub struct RecordBody<S> {
 }
 
 impl<S> RecordBody<S> {
-    /// Returns the inner service.
-    pub const fn get_ref(&self) -> &S {
-        &self.inner
-    }
-
-    /// Returns the inner service for changes.
-    pub const fn get_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Consumes this service and returns the inner one.
-    pub fn into_inner(self) -> S {
-        self.inner
-    }
+    crate::layer::accessors!();
 }
 
 impl<S, B> Service<Request<B>> for RecordBody<S>
