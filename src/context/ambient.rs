@@ -15,6 +15,7 @@ thread_local! {
     static ATTEMPT: Cell<Option<Attempt>> = const { Cell::new(None) };
     static PRIORITY: Cell<Option<Priority>> = const { Cell::new(None) };
     static SUPERSEDED: Cell<Option<Superseded>> = const { Cell::new(None) };
+    static CALLER_KEY: Cell<Option<CallerKey>> = const { Cell::new(None) };
 }
 
 /// Finds the deadline, the attempt and the priority of a request.
@@ -39,6 +40,14 @@ pub trait CallContext<Req> {
 
     /// Writes the attempt to the request. The task's context has it in any case.
     fn mark(&self, _request: &mut Req, _attempt: Attempt) {}
+
+    /// Stores a value with the request, if the request can carry one.
+    #[doc(hidden)]
+    fn attach_value<T: Clone + Send + Sync + 'static>(&self, _request: &mut Req, _value: T)
+    where
+        Self: Sized,
+    {
+    }
 
     /// Returns the host, the path and the method. They select the named limit of a call.
     #[doc(hidden)]
@@ -95,6 +104,25 @@ pub(crate) fn is_superseded() -> bool {
     SUPERSEDED.get().is_some()
 }
 
+/// The hash of a call's key. A rate limit sets it while it calls its inner service, so that the
+/// next bulkhead can count the calls of each key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct CallerKey(pub(crate) u64);
+
+impl CallerKey {
+    /// Returns the key that an outer rate limit has set.
+    #[inline]
+    pub(crate) fn current() -> Option<Self> {
+        CALLER_KEY.get()
+    }
+
+    /// Returns the key and removes it, so that the bulkheads of inner clients do not see it.
+    #[inline]
+    pub(crate) fn take() -> Option<Self> {
+        CALLER_KEY.take()
+    }
+}
+
 /// A value that is current for a task, stored in a thread-local of its own type.
 pub(crate) trait CurrentValue: Sized + 'static {
     /// Calls `then` with the thread-local.
@@ -125,6 +153,13 @@ impl CurrentValue for Priority {
 impl CurrentValue for Superseded {
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
         SUPERSEDED.with(then)
+    }
+}
+
+impl CurrentValue for CallerKey {
+    #[inline]
+    fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
+        CALLER_KEY.with(then)
     }
 }
 

@@ -52,7 +52,8 @@ pub use trace::{
 };
 
 pub(crate) use ambient::{
-    Carried, Carry, CurrentValue, Entered, enter_attempt, enter_deadline, is_superseded, supersede,
+    CallerKey, Carried, Carry, CurrentValue, Entered, enter_attempt, enter_deadline, is_superseded,
+    supersede,
 };
 pub(crate) use trace::{
     Current, Extracted, ParentFound, StateFound, Swapped, TRACEPARENT, TRACESTATE, read_b3,

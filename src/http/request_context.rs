@@ -81,6 +81,14 @@ impl<B> CallContext<http::Request<B>> for RequestContext {
         own.or_else(Priority::current)
     }
 
+    fn attach_value<T: Clone + Send + Sync + 'static>(
+        &self,
+        request: &mut http::Request<B>,
+        value: T,
+    ) {
+        request.extensions_mut().insert(value);
+    }
+
     fn route_parts<'a>(&self, request: &'a http::Request<B>) -> [&'a str; 3] {
         let uri = request.uri();
         let host = uri.authority().map_or("", |authority| authority.as_str());
