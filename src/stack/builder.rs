@@ -19,9 +19,12 @@ pub struct StackBuilder<L> {
     name: Name,
     layers: L,
     parts: Vec<Part>,
+    /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
+    added: Vec<Part>,
+    pub(super) has_attempt_layers: bool,
     pub(super) sources: Sources,
     /// The first setting that was out of range.
-    wrong: Result<(), ConfigError>,
+    pub(super) wrong: Result<(), ConfigError>,
     registry: Option<Registry>,
 }
 
@@ -36,6 +39,8 @@ impl<L> StackBuilder<L> {
             name,
             layers,
             parts,
+            added: Vec::new(),
+            has_attempt_layers: false,
             wrong: Ok(()),
             registry: None,
         }
@@ -52,6 +57,17 @@ impl<L> StackBuilder<L> {
     /// Lists the stack in `registry`, under its name.
     pub fn registry(mut self, registry: &Registry) -> Self {
         self.registry = Some(registry.clone());
+        self
+    }
+
+    /// Lists a layer that you add yourself, for example with `around_attempt` or `around_handler`.
+    /// The handle, the registry, the settings file and the status page then treat it as a part of
+    /// this stack.
+    ///
+    /// A stack has one part of each kind. List a second one under another name, with
+    /// [`Registry::add`].
+    pub fn part(mut self, handle: impl Into<Part>) -> Self {
+        self.added.push(handle.into());
         self
     }
 
@@ -73,6 +89,8 @@ impl<L> StackBuilder<L> {
             name: self.name,
             layers: change(self.layers),
             parts: self.parts,
+            added: self.added,
+            has_attempt_layers: self.has_attempt_layers,
             sources: self.sources,
             wrong: self.wrong,
             registry: self.registry,
@@ -92,9 +110,17 @@ impl<L> StackBuilder<L> {
     /// Checks all settings together and returns the layer.
     ///
     /// # Errors
-    /// If a setting is out of range, or if two settings that are set contradict each other.
-    pub fn build(self) -> Result<StackLayer<L>, ConfigError> {
+    /// If a setting is out of range, or if two settings that are set contradict each other. Also
+    /// if [`part`](Self::part) has added a kind of part that the stack already has.
+    pub fn build(mut self) -> Result<StackLayer<L>, ConfigError> {
         self.wrong?;
+        for part in self.added {
+            if self.parts.iter().any(|other| other.kind() == part.kind()) {
+                let allowed = "of a kind that the stack does not have yet";
+                return Err(ConfigError::new("part", part.kind(), allowed));
+            }
+            self.parts.push(part);
+        }
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
         for part in self.parts.iter().filter(|_| has_quota) {
             if let Part::Retry(retry) = part {

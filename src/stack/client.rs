@@ -1,12 +1,14 @@
 //! The stacks of clients.
 
+#![expect(clippy::type_complexity, reason = "the types of the layers")]
+
 use tower::Layer;
 use tower::layer::util::Identity;
 
 use crate::breaker::{BreakerConfig, BreakerLayer};
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineClientConfig, DeadlineClientLayer, DeadlineConfig, DeadlineLayer};
-use crate::error::ErrorLayer;
+use crate::error::{ConfigError, ErrorLayer};
 use crate::hedge::{HedgeConfig, HedgeLayer};
 use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
@@ -26,7 +28,7 @@ use super::{Part, StackBuilder};
 /// The layers of a client, the outermost first: outer layers, retry, middle layers, bulkhead,
 /// breaker, body timeout, timeout, inner layers.
 #[derive(Clone, Debug)]
-pub struct Client<O, R, M, K, C, Y, T, I>((O, R, M, K, C, Y, T, I));
+pub struct Client<O, R, M, K, C, Y, T, I>(pub(super) (O, R, M, K, C, Y, T, I));
 
 impl<O, R, M, K, C, Y, T, I> Client<O, R, M, K, C, Y, T, I> {
     pub(super) const fn new(layers: (O, R, M, K, C, Y, T, I)) -> Self {
@@ -69,14 +71,15 @@ pub type HttpClient<O = Outer, M = Middle> = Client<
 pub type PlainClient =
     Client<Outer, RetryLayer, Middle, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
 
-/// The layers outside of the retry: the form of errors, the deadline, and recorded request bodies.
+/// The layers outside of the retry: the form of errors with the layers of `around_call`, the
+/// deadline, and recorded request bodies.
 pub type Outer<D = Identity, B = Identity, A = Identity> = (A, D, B);
 
 /// The layers between the retry and the bulkhead: hedge, throttle and quota.
 pub type Middle<H = Identity, L = Identity, Q = Identity> = (H, L, Q);
 
-/// The layers next to the transport: trace, deadline, and the layer that lets the transport's error
-/// hold rejections.
+/// The layers next to the transport: trace, deadline, and the layers of `around_attempt` with the
+/// layer that lets the transport's error hold rejections.
 pub type Inner<T = Identity, D = Identity, E = ErrorLayer> = (T, D, E);
 
 impl StackBuilder<HttpClient> {
@@ -158,7 +161,6 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
 /// The layers outside of the retry.
 impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
     /// Limits the whole call, with all its attempts and waits.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,
@@ -173,7 +175,6 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
 
     /// Records streamed request bodies, so that a retry can send them again. The transport then
     /// gets requests with a [`ReplayBody`](crate::http::ReplayBody).
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, M, K, C, Y, T, I> {
         let replay = ReplayBodyLayer::new();
         self.map(|Client(((a, d, _), r, m, k, c, y, t, i))| {
@@ -186,7 +187,6 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
 impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
     /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
     /// uses the classifier, the replay rule and the budget of the retry layer.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn hedge(
         self,
         config: impl Into<HedgeConfig>,
@@ -202,7 +202,6 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     ///
     /// A gRPC client must set [`ThrottleConfig::count_rate_limits`], because gRPC has one code for
     /// overload and for rate limits.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn throttle(
         self,
         config: impl Into<ThrottleConfig>,
@@ -218,7 +217,6 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
     ///
     /// The stack then also sends a POST again after a 429. [`RetryConfig::resend`] turns that off.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn quota<E, U, P, X>(
         self,
         quota: QuotaLayer<E, U, P, X>,
@@ -239,7 +237,6 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
 impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
     /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
     /// off.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
         let builder = self.without("trace").with(trace.handle());
@@ -250,7 +247,6 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
 
     /// Sends the time that is left with each attempt, so that the callee stops when its caller
     /// does.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn send_deadline(
         self,
         config: impl Into<DeadlineClientConfig>,
@@ -268,8 +264,11 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
 
     /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
     /// [`BoxError`](tower::BoxError).
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn own_error(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
+    pub fn own_error(mut self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
+        if self.has_attempt_layers {
+            let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
+            self.wrong = self.wrong.and(Err(wrong));
+        }
         self.map(|Client((o, r, m, k, c, y, t, (tr, d, _)))| {
             Client((o, r, m, k, c, y, t, (tr, d, Identity::new())))
         })
@@ -343,7 +342,6 @@ impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
     ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
 {
     /// Sets which results are failures, for all parts of the stack.
-    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn classify<N: Clone>(
         self,
         classify: N,

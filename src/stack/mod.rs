@@ -1,8 +1,7 @@
 //! Complete stacks: the recommended layers in the documented order, from one builder.
 //!
-//! Use it for every client and every server, unless you need layers of your own between those of
-//! this crate: then use the layers with a `ServiceBuilder`, in the order of `docs/clients.md` and
-//! `docs/servers.md`. Both ways give the same behaviour and the same speed.
+//! Use it for every client and every server. For an order of your own, use the single layers with
+//! a `ServiceBuilder`. Both ways give the same behaviour and the same speed.
 //!
 //! ```
 //! use mainstay::stack::Stack;
@@ -70,6 +69,10 @@
 //! [`hedge`](ClientBuilder::hedge), [`throttle`](ClientBuilder::throttle) and
 //! [`quota`](ClientBuilder::quota) go between the retry and the bulkhead, in that order.
 //!
+//! Your own layers go [around the call](ClientBuilder::around_call),
+//! [around each attempt](ClientBuilder::around_attempt), or in a server
+//! [around the handler](ServerBuilder::around_handler).
+//!
 //! A [`Preset`] has settings for a common kind of calls. A server can also have a
 //! [`rate`](ServerBuilder::rate) limit, outside of the bulkhead.
 //!
@@ -133,6 +136,7 @@ mod grpc;
 mod handle;
 mod part;
 mod per_key;
+mod places;
 mod preset;
 mod registry;
 mod rules;

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Status};
+use tower::util::MapRequestLayer;
 use tower::{Service, ServiceBuilder};
 
 use super::connection::connection;
@@ -261,4 +262,22 @@ async fn built_client_hedges_a_call_and_keeps_its_quota() {
     });
     assert_eq!(calls.await.unwrap().code(), Code::Unavailable);
     assert!(start.elapsed() < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stack_of_tonic_has_keys_and_layers_around_attempts() {
+    let channel = serve(Kit::new(async |_, _| Err(Status::unavailable("down"))));
+    let keys = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&keys);
+    let stack = Stack::tonic_client("kit", IdempotentMethods::new([GET]).unwrap())
+        .idempotency_keys()
+        .around_attempt(MapRequestLayer::new(move |request: Request<_>| {
+            let key = request.headers()["idempotency-key"].clone();
+            seen.lock().unwrap().push(key);
+            request
+        }));
+    let mut client = KitClient::new(stack.build().unwrap().service(channel));
+    client.unary(GET, Bytes::new()).await.unwrap_err();
+    let keys = keys.lock().unwrap();
+    assert_eq!(*keys, [&keys[0]; 3]);
 }

@@ -11,6 +11,7 @@ mod jobs;
 mod layers;
 mod per_key;
 mod per_key_settings;
+mod places;
 mod registry;
 mod resend;
 mod subsets;

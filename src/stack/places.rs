@@ -1,0 +1,108 @@
+//! The open places of a client's stack, for layers that the builder has no setting for.
+
+#![expect(clippy::type_complexity, reason = "the types of the layers")]
+
+use tower::layer::util::Identity;
+
+use crate::error::ErrorLayer;
+#[cfg(feature = "idempotency")]
+use crate::{http::PostAndPatch, idempotency::IdempotencyKeyLayer};
+
+use super::client::{Client, ClientBuilder, Inner, Outer};
+
+impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+    /// Adds a layer that sees each call once, outside of the deadline and the retries. This is the
+    /// place for a cache, a fallback or a request id. A layer that is added later goes inside, as
+    /// with tower's `ServiceBuilder`.
+    ///
+    /// ```
+    /// use http::{HeaderValue, Request};
+    /// use mainstay::stack::Stack;
+    /// use tower::util::MapRequestLayer;
+    ///
+    /// let tenant = MapRequestLayer::new(|mut request: Request<String>| {
+    ///     request.headers_mut().insert("x-tenant", HeaderValue::from_static("shop"));
+    ///     request
+    /// });
+    /// let stack = Stack::client("stock").around_call(tenant).build()?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub fn around_call<N>(
+        self,
+        layer: N,
+    ) -> ClientBuilder<Outer<D, B, (A, N)>, R, M, K, C, Y, T, I> {
+        self.map(|Client(((a, d, b), r, m, k, c, y, t, i))| {
+            Client((((a, layer), d, b), r, m, k, c, y, t, i))
+        })
+    }
+
+    /// Adds an `Idempotency-Key` to each POST and PATCH that has none, so that the stack retries
+    /// them. All attempts of a call have the same key. It needs the feature `idempotency`.
+    ///
+    /// Use it only if the service honours the header: any other service runs each retry again. For
+    /// another header or other methods, pass an [`IdempotencyKeyLayer`] to
+    /// [`around_call`](Self::around_call). In a gRPC client every call gets a key, and only the
+    /// listed methods are retried.
+    #[cfg(feature = "idempotency")]
+    pub fn idempotency_keys(
+        self,
+    ) -> ClientBuilder<Outer<D, B, (A, IdempotencyKeyLayer<PostAndPatch>)>, R, M, K, C, Y, T, I>
+    {
+        let keys = IdempotencyKeyLayer::http(self.name().clone());
+        self.around_call(keys)
+    }
+}
+
+impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
+    /// Adds a layer that sees each attempt, next to the transport. This is the place for a
+    /// signature, a token that expires, or an injected fault. A layer that is added later goes
+    /// inside.
+    ///
+    /// The layer's time counts towards the timeout, and the breaker and the retry classify its
+    /// results. Its service must be `Clone`, and must keep the error type. Call
+    /// [`own_error`](Self::own_error) before this method.
+    pub fn around_attempt<N>(
+        mut self,
+        layer: N,
+    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E::Layers>>
+    where
+        E: Innermost<N>,
+    {
+        self.has_attempt_layers = true;
+        self.map(|Client((o, r, m, k, c, y, t, (tr, d, e)))| {
+            Client((o, r, m, k, c, y, t, (tr, d, e.below(layer))))
+        })
+    }
+}
+
+/// The layer next to the transport, which stays there when the layer `N` is added.
+pub trait Innermost<N> {
+    type Layers;
+
+    fn below(self, layer: N) -> Self::Layers;
+}
+
+macro_rules! innermost {
+    ($layer:ty) => {
+        impl<N> Innermost<N> for $layer {
+            type Layers = (N, Self);
+
+            fn below(self, layer: N) -> Self::Layers {
+                (layer, self)
+            }
+        }
+    };
+}
+
+innermost!(ErrorLayer);
+innermost!(Identity);
+#[cfg(feature = "tonic")]
+innermost!(crate::grpc::ChannelLayer);
+
+impl<N, F, E: Innermost<N>> Innermost<N> for (F, E) {
+    type Layers = (F, E::Layers);
+
+    fn below(self, layer: N) -> Self::Layers {
+        (self.0, self.1.below(layer))
+    }
+}
