@@ -344,13 +344,11 @@ impl Circuit {
         self.policy.lock().config().clone()
     }
 
-    pub(super) fn reconfigure(&self, config: BreakerConfig) -> Result<(), ConfigError> {
-        config.validate()?;
+    pub(super) fn reconfigure(&self, config: BreakerConfig) {
         let mut policy = self.policy.lock();
         self.shards.set_config(&config);
         let transition = policy.reconfigure(config);
         self.publish(policy, [None, transition]);
-        Ok(())
     }
 
     pub(super) fn snapshot(&self, now: Instant) -> BreakerSnapshot {

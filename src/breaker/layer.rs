@@ -7,7 +7,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::ShardedArc;
+use crate::telemetry::Scope;
 use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
@@ -123,7 +125,8 @@ impl<K, X, H> BreakerLayer<K, X, H> {
 
     /// Returns a handle that reads and controls the circuit.
     pub fn handle(&self) -> BreakerHandle {
-        BreakerHandle::new(self.circuit.clone())
+        let shared = self.circuit.clone();
+        BreakerHandle { shared }
     }
 }
 
@@ -135,23 +138,26 @@ impl<S, K: Clone, X: Clone, H: Clone> Layer<S> for BreakerLayer<K, X, H> {
     }
 }
 
-/// Reads and controls the circuit of a [`BreakerLayer`](super::BreakerLayer).
-///
-/// Every method that sets the state begins a new epoch, even if the state stays the same. The
-/// window is cleared, and results of calls in flight are no longer counted.
-#[derive(Clone, Debug)]
-pub struct BreakerHandle {
-    circuit: ShardedArc<Circuit>,
+handle! {
+    /// Reads and controls the circuit of a [`BreakerLayer`](super::BreakerLayer).
+    ///
+    /// Every method that sets the state begins a new epoch, even if the state stays the same. The
+    /// window is cleared, and results of calls in flight are no longer counted.
+    pub struct BreakerHandle(ShardedArc<Circuit>);
+
+    /// Replaces the settings. The state stays the same, and calls in flight are counted as before.
+    ///
+    /// - The window is cleared only if its own settings changed.
+    /// - The count of consecutive failures restarts if the setting is turned on or off.
+    /// - An open duration, half-open state or ramp that has begun keeps the old settings. New
+    ///   probes get the new lease.
+    pub fn reconfigure(BreakerConfig);
 }
 
 impl BreakerHandle {
-    pub(super) const fn new(circuit: ShardedArc<Circuit>) -> Self {
-        Self { circuit }
-    }
-
     /// Returns the current state.
     pub fn state(&self) -> State {
-        match self.circuit.state() {
+        match self.shared.state() {
             // The leases of the probes may have ended since the last call.
             State::HalfOpen => self.snapshot().state(),
             state => state,
@@ -161,73 +167,66 @@ impl BreakerHandle {
     /// Returns the current state with its statistics. Probes that have exceeded their lease are
     /// counted as failed first.
     pub fn snapshot(&self) -> BreakerSnapshot {
-        self.circuit.snapshot(time::now())
+        self.shared.snapshot(time::now())
     }
 
     /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
     pub(crate) fn turned(&self) -> Option<Instant> {
-        self.circuit.reports.turned()
-    }
-
-    /// Returns true if a new circuit can replace this one, which has had no call for `idle`.
-    pub(crate) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
-        self.circuit.is_at_rest(idle, now)
-    }
-
-    /// Returns the current settings.
-    pub fn config(&self) -> BreakerConfig {
-        self.circuit.config()
+        self.shared.reports.turned()
     }
 
     /// Returns a watch that follows the state.
     pub fn watch(&self) -> StateWatch {
-        self.circuit.reports.watch()
+        self.shared.reports.watch()
     }
 
     /// Rejects every call until [`reset`](Self::reset) or another of these methods is called.
     pub fn force_open(&self) {
-        self.circuit.control(Policy::force_open);
+        self.shared.control(Policy::force_open);
     }
 
     /// Opens the circuit for `time`, which may exceed [`open_max`](BreakerConfig::open_max). Then
     /// probes decide as usual. With [`Duration::MAX`] it stays open until [`reset`](Self::reset).
     pub fn open_for(&self, time: Duration) {
         let now = time::now();
-        self.circuit.control(|policy| policy.open_for(time, now));
+        self.shared.control(|policy| policy.open_for(time, now));
     }
 
     /// Admits every call but still counts the results, until [`reset`](Self::reset) or another of
     /// these methods is called.
     pub fn disable(&self) {
-        self.circuit.control(Policy::disable);
+        self.shared.control(Policy::disable);
     }
 
     /// Closes the circuit from any state. The window is cleared, the next open duration is
     /// [`open_base`](BreakerConfig::open_base), and there is no ramp.
     pub fn reset(&self) {
-        self.circuit.control(Policy::reset);
+        self.shared.control(Policy::reset);
+    }
+}
+
+impl Steer for BreakerHandle {
+    type Config = BreakerConfig;
+
+    const VALIDATE: Validate<BreakerConfig> = BreakerConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.reports.calls.scope()
     }
 
-    /// Replaces the settings. The state stays the same, and calls in flight are counted as before.
-    ///
-    /// - The window is cleared only if its own settings changed.
-    /// - The count of consecutive failures restarts if the setting is turned on or off.
-    /// - An open duration, half-open state or ramp that has begun keeps the old settings. New
-    ///   probes get the new lease.
-    ///
-    /// # Errors
-    /// Returns an error if a setting is out of range. The old settings then stay in force.
-    pub fn reconfigure(&self, config: impl Into<BreakerConfig>) -> Result<(), ConfigError> {
-        self.circuit.reconfigure(config.into())
+    fn current(&self) -> BreakerConfig {
+        self.shared.config()
     }
 
-    pub(crate) fn preload(&self) {
-        self.circuit.preload().preload();
+    fn apply(&self, config: BreakerConfig) {
+        self.shared.reconfigure(config);
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let upgrade = self.circuit.downgrade();
-        move || upgrade().map(Self::new)
+    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+        self.shared.is_at_rest(idle, now)
+    }
+
+    fn preload(&self) {
+        self.shared.preload().preload();
     }
 }

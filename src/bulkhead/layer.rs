@@ -1,12 +1,16 @@
 //! The bulkhead layer and its handle.
 
+use std::time::Duration;
+
 use tower::Layer;
 
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
+use crate::time::Instant;
 use crate::value::Name;
 
 use super::adaptive::Adaptive;
@@ -134,10 +138,17 @@ impl<S, H: Clone, X: Clone, K: Clone> Layer<S> for BulkheadLayer<H, X, K> {
     }
 }
 
-/// Watches and controls a [`BulkheadLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct BulkheadHandle {
-    shared: ShardedArc<Shared>,
+handle! {
+    /// Watches and controls a [`BulkheadLayer`] at runtime.
+    pub struct BulkheadHandle(ShardedArc<Shared>);
+
+    /// Replaces all settings. The new limit applies as in [`resize`](Self::resize).
+    ///
+    /// Waiting calls keep their places, even beyond a shorter queue, and the `max_wait` with which
+    /// they were queued. The new order applies to them. A call that was queued without a limit
+    /// (`Duration::MAX`) may therefore wait indefinitely if the new order is
+    /// [`LifoUnderBacklog`](super::Order::LifoUnderBacklog).
+    pub fn reconfigure(BulkheadConfig);
 }
 
 impl BulkheadHandle {
@@ -155,11 +166,6 @@ impl BulkheadHandle {
     /// Returns the maximum number of calls in flight: the setting, or the current adaptive limit.
     pub fn limit(&self) -> u32 {
         self.snapshot().limit
-    }
-
-    /// Returns the current settings.
-    pub fn config(&self) -> BulkheadConfig {
-        self.snapshot().config
     }
 
     /// Returns the current numbers and settings, all from the same moment.
@@ -186,36 +192,33 @@ impl BulkheadHandle {
         event(scope, "resized", format_args!("concurrency {concurrency}"));
         Ok(())
     }
+}
 
-    /// Replaces all settings. The new limit applies as in [`resize`](Self::resize).
-    ///
-    /// Waiting calls keep their places, even beyond a shorter queue, and the `max_wait` with which
-    /// they were queued. The new order applies to them. A call that was queued without a limit
-    /// (`Duration::MAX`) may therefore wait indefinitely if the new order is
-    /// [`LifoUnderBacklog`](super::Order::LifoUnderBacklog).
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<BulkheadConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        let new = config.clone();
-        self.shared.semaphore.reconfigure(|config| *config = new);
-        self.shared.adaptive.publish(&self.shared.semaphore);
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
+impl Steer for BulkheadHandle {
+    type Config = BulkheadConfig;
+
+    const VALIDATE: Validate<BulkheadConfig> = BulkheadConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
     }
 
-    pub(crate) fn preload(&self) {
+    fn current(&self) -> BulkheadConfig {
+        self.snapshot().config
+    }
+
+    fn apply(&self, config: BulkheadConfig) {
+        self.shared.semaphore.reconfigure(|old| *old = config);
+        self.shared.adaptive.publish(&self.shared.semaphore);
+    }
+
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        self.in_flight() == 0
+    }
+
+    fn preload(&self) {
         self.shared.preload().calls.preload();
         std::hint::black_box(self.in_flight());
-    }
-
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let upgrade = self.shared.downgrade();
-        move || upgrade().map(|shared| Self { shared })
     }
 }
 

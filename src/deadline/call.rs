@@ -8,8 +8,11 @@ use tower::{Layer, Service};
 
 use crate::context::{Deadline, Scope, enter_deadline};
 use crate::error::ConfigError;
+use crate::layer::{SettingsOnly, Validate, handle};
 use crate::settings::Defaulted;
 use crate::sync::Settings;
+use crate::telemetry;
+use crate::value::Name;
 
 /// Sets how long a whole call may take, with all its attempts and waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +99,13 @@ impl DeadlineConfig {
 /// ```
 #[derive(Clone, Debug)]
 pub struct DeadlineLayer {
-    settings: Arc<Settings<DeadlineConfig>>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    scope: telemetry::Scope,
+    settings: Settings<DeadlineConfig>,
 }
 
 impl DeadlineLayer {
@@ -105,17 +114,23 @@ impl DeadlineLayer {
     /// # Errors
     /// If a setting is out of range.
     pub fn new(config: impl Into<DeadlineConfig>) -> Result<Self, ConfigError> {
-        let config = config.into();
+        Self::named("call".into(), config.into())
+    }
+
+    /// Creates a layer that has `name` in its events.
+    pub(crate) fn named(name: Name, config: DeadlineConfig) -> Result<Self, ConfigError> {
         config.validate()?;
-        Ok(Self {
-            settings: Arc::new(Settings::new(config)),
-        })
+        let shared = Arc::new(Shared {
+            scope: telemetry::Scope::new("deadline", name),
+            settings: Settings::new(config),
+        });
+        Ok(Self { shared })
     }
 
     /// Returns a handle that changes the settings of all services of this layer.
     pub fn handle(&self) -> DeadlineHandle {
         DeadlineHandle {
-            settings: Arc::clone(&self.settings),
+            shared: Arc::clone(&self.shared),
         }
     }
 }
@@ -126,38 +141,30 @@ impl<S> Layer<S> for DeadlineLayer {
     fn layer(&self, inner: S) -> DeadlineService<S> {
         DeadlineService {
             inner,
-            settings: Arc::clone(&self.settings),
+            shared: Arc::clone(&self.shared),
         }
     }
 }
 
-/// Reads and changes the settings of a [`DeadlineLayer`] while it is in use.
-#[derive(Clone, Debug)]
-pub struct DeadlineHandle {
-    settings: Arc<Settings<DeadlineConfig>>,
-}
-
-impl DeadlineHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> DeadlineConfig {
-        (**self.settings.get()).clone()
-    }
+handle! {
+    /// Reads and changes the settings of a [`DeadlineLayer`] while it is in use.
+    pub struct DeadlineHandle(Arc<Shared>);
 
     /// Replaces the settings. Calls in flight keep the old ones.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay in force.
-    pub fn reconfigure(&self, config: impl Into<DeadlineConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        self.settings.set(config);
-        Ok(())
+    pub fn reconfigure(DeadlineConfig);
+}
+
+impl SettingsOnly for DeadlineHandle {
+    type Config = DeadlineConfig;
+
+    const VALIDATE: Validate<DeadlineConfig> = DeadlineConfig::validate;
+
+    fn scope(&self) -> &telemetry::Scope {
+        &self.shared.scope
     }
 
-    /// Returns a function that returns this handle while a service or another handle exists.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let settings = Arc::downgrade(&self.settings);
-        move || settings.upgrade().map(|settings| Self { settings })
+    fn settings(&self) -> &Settings<DeadlineConfig> {
+        &self.shared.settings
     }
 }
 
@@ -165,7 +172,7 @@ impl DeadlineHandle {
 #[derive(Clone, Debug)]
 pub struct DeadlineService<S> {
     inner: S,
-    settings: Arc<Settings<DeadlineConfig>>,
+    shared: Arc<Shared>,
 }
 
 impl<S> DeadlineService<S> {
@@ -182,7 +189,7 @@ impl<S: Service<Req>, Req> Service<Req> for DeadlineService<S> {
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let config = self.settings.get();
+        let config = self.shared.settings.get();
         let deadline = if config.enabled && *config.total != Duration::MAX {
             Deadline::within(*config.total)
         } else {

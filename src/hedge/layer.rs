@@ -9,10 +9,11 @@ use crate::budget::{Budget, Unlimited};
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
+use crate::layer::{Steer, Validate, handle};
 use crate::replay::ByClone;
 use crate::sync::{Lock, ShardedArc, Switch};
-use crate::telemetry::{Calls, Counter, Metered, Scope, event};
-use crate::time;
+use crate::telemetry::{Calls, Counter, Metered, Scope};
+use crate::time::{self, Instant};
 use crate::value::Name;
 
 use super::policy::Policy;
@@ -159,18 +160,15 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for HedgeLayer<K, R, X> {
     }
 }
 
-/// Watches and controls a [`HedgeLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct HedgeHandle {
-    shared: Arc<Shared>,
+handle! {
+    /// Watches and controls a [`HedgeLayer`] at runtime.
+    pub struct HedgeHandle(Arc<Shared>);
+
+    /// Replaces the settings. The recorded durations stay, and running calls keep their delays.
+    pub fn reconfigure(HedgeConfig);
 }
 
 impl HedgeHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> HedgeConfig {
-        self.shared.policy.lock().config().clone()
-    }
-
     /// Returns the current state.
     pub fn snapshot(&self) -> HedgeSnapshot {
         let timing = self.shared.policy.lock().timing();
@@ -179,26 +177,30 @@ impl HedgeHandle {
             delay: timing.map(|timing| timing.delay),
         }
     }
+}
 
-    /// Replaces the settings. The recorded durations stay, and running calls keep their delays.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<HedgeConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
+impl Steer for HedgeHandle {
+    type Config = HedgeConfig;
+
+    const VALIDATE: Validate<HedgeConfig> = HedgeConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
+    }
+
+    fn current(&self) -> HedgeConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    fn apply(&self, config: HedgeConfig) {
         let mut policy = self.shared.policy.lock();
         self.shared.switch.turn(config.enabled);
         policy.reconfigure(config);
-        Ok(())
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.shared);
-        move || shared.upgrade().map(|shared| Self { shared })
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        // A new layer sends no hedges until it has measured enough calls, which is safe.
+        true
     }
 }
 

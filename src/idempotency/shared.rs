@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tower::BoxError;
 
-use crate::error::{ConfigError, Kind};
+use crate::error::Kind;
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope, event};
+use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope};
 use crate::time;
 use crate::value::Name;
 
@@ -25,7 +25,7 @@ pub(super) type Cause = Arc<dyn StdError + Send + Sync>;
 pub(super) struct Shared<T> {
     pub(super) store: T,
     namespace: Namespace,
-    settings: Settings<IdempotencyConfig>,
+    pub(super) settings: Settings<IdempotencyConfig>,
     pub(super) permits: Permits,
     pub(super) releases: Releases,
     pub(super) outages: OutageLog,
@@ -140,14 +140,6 @@ impl<T> Shared<T> {
 
     pub(super) fn config(&self) -> IdempotencyConfig {
         **self.settings.get()
-    }
-
-    pub(super) fn reconfigure(&self, config: IdempotencyConfig) -> Result<(), ConfigError> {
-        config.validate()?;
-        self.settings.set(config);
-        let scope = self.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
     }
 
     /// Logs the response of the store if it begins or ends an outage.

@@ -1,7 +1,9 @@
 //! Code that all layers are built from.
 
 mod accessors;
+mod handle;
 mod ready;
 
 pub(crate) use accessors::accessors;
+pub(crate) use handle::{SettingsOnly, Steer, Validate, handle, log_change, reconfigure};
 pub(crate) use ready::{CallIfReady, call_if_ready};

@@ -8,8 +8,9 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::{self, Lock, ShardedArc, Switch};
-use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
+use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -187,40 +188,20 @@ impl<S, E: Clone, U: Clone, R: Clone, X: Clone> Layer<S> for QuotaLayer<E, U, R,
     }
 }
 
-/// Watches and controls a [`QuotaLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct QuotaHandle {
-    shared: ShardedArc<Shared>,
+handle! {
+    /// Watches and controls a [`QuotaLayer`] at runtime.
+    pub struct QuotaHandle(ShardedArc<Shared>);
+
+    /// Replaces the settings. A limit keeps the used units of the old limit with the same period.
+    /// The new limits also apply to the calls that wait.
+    pub fn reconfigure(QuotaConfig);
 }
 
 impl QuotaHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> QuotaConfig {
-        self.shared.policy.lock().config().clone()
-    }
-
     /// Returns the current state.
     pub fn snapshot(&self) -> QuotaSnapshot {
         let now = time::now();
         self.shared.policy.lock().snapshot(now)
-    }
-
-    /// Replaces the settings. A limit keeps the used units of the old limit with the same period.
-    /// The new limits also apply to the calls that wait.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<QuotaConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        let now = time::now();
-        self.shared.change(|policy| {
-            self.shared.switch.turn(config.enabled);
-            policy.reconfigure(config, now);
-        });
-        Ok(())
     }
 
     /// Replaces the estimate of a call by the tokens that it has used. Call it once, after you have
@@ -232,16 +213,31 @@ impl QuotaHandle {
                 .change(|policy| policy.correct(estimate, used, now));
         }
     }
+}
 
-    /// Returns true if all limits are full again.
-    pub(crate) fn is_at_rest(&self, now: Instant) -> bool {
-        self.shared.policy.lock().is_at_rest(now)
+impl Steer for QuotaHandle {
+    type Config = QuotaConfig;
+
+    const VALIDATE: Validate<QuotaConfig> = QuotaConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let upgrade = self.shared.downgrade();
-        move || upgrade().map(|shared| Self { shared })
+    fn current(&self) -> QuotaConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    fn apply(&self, config: QuotaConfig) {
+        let now = time::now();
+        self.shared.change(|policy| {
+            self.shared.switch.turn(config.enabled);
+            policy.reconfigure(config, now);
+        });
+    }
+
+    fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
+        self.shared.policy.lock().is_at_rest(now)
     }
 }
 

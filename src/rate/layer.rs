@@ -1,13 +1,15 @@
 //! The layer that creates rate limits, and its handle.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::{Settings, ShardedArc};
-use crate::telemetry::{Calls, Gauge, Metered, Scope, event};
+use crate::telemetry::{Calls, Gauge, Metered, Scope};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -194,18 +196,18 @@ impl<S, K: Clone, C: Clone, R: Clone, X: Clone> Layer<S> for RateLayer<K, C, R, 
     }
 }
 
-/// Watches and controls a [`RateLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct RateHandle {
-    shared: ShardedArc<Shared>,
+handle! {
+    /// Watches and controls a [`RateLayer`] at runtime.
+    pub struct RateHandle(ShardedArc<Shared>);
+
+    /// Replaces the settings. Each key keeps the time at which a limit is full again, for the limit
+    /// at the same place in the list. A used-up key that was waiting for longer than the new limit
+    /// takes to fill waits for that time from its next call. Waiting calls keep their times.
+    /// A [shared](RateLayer::shared) limit keeps its used units instead.
+    pub fn reconfigure(RateConfig);
 }
 
 impl RateHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> RateConfig {
-        self.shared.settings.get().config.clone()
-    }
-
     /// Returns the number of keys that have limits of their own. Keys whose limits are full again
     /// are included until their room is needed.
     pub fn keys(&self) -> usize {
@@ -225,33 +227,28 @@ impl RateHandle {
             config: self.config(),
         }
     }
+}
 
-    /// Replaces the settings. Each key keeps the time at which a limit is full again, for the limit
-    /// at the same place in the list. A used-up key that was waiting for longer than the new limit
-    /// takes to fill waits for that time from its next call. Waiting calls keep their times.
-    /// A [shared](RateLayer::shared) limit keeps its used units instead.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<RateConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
+impl Steer for RateHandle {
+    type Config = RateConfig;
+
+    const VALIDATE: Validate<RateConfig> = RateConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
+    }
+
+    fn current(&self) -> RateConfig {
+        self.shared.settings.get().config.clone()
+    }
+
+    fn apply(&self, config: RateConfig) {
         self.shared.buckets.resize(config.keys);
         self.shared.settings.set(Current::new(config));
-        Ok(())
     }
 
-    /// Returns true if the limits of all keys are full.
-    pub(crate) fn is_at_rest(&self, now: Instant) -> bool {
+    fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
         self.shared.buckets.are_at_rest(now)
-    }
-
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let upgrade = self.shared.downgrade();
-        move || upgrade().map(|shared| Self { shared })
     }
 }
 

@@ -1,14 +1,17 @@
 //! The retry layer and its handle.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tower::Layer;
 
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope};
+use crate::time::Instant;
 use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
@@ -54,18 +57,18 @@ impl<S> Metered for Shared<S> {
 
 impl<S> Shared<S> {
     pub(super) fn settings(&self) -> &Settings<RetryConfig> {
-        self.handle.settings()
+        &self.handle.shared.settings
     }
 
     pub(super) fn counters(&self) -> &RetryCounters {
-        &self.handle.state.counters
+        &self.handle.shared.counters
     }
 
     /// Returns true if a request that is not safe is sent again after this failure.
     pub(super) fn resends(&self, failure: Failure) -> bool {
         let is_rate_limit = failure.declined() == Some(Declined::RateLimit);
         match *self.settings().get().resend {
-            Resend::Auto => is_rate_limit && self.handle.state.has_quota.is_on(),
+            Resend::Auto => is_rate_limit && self.handle.shared.has_quota.is_on(),
             Resend::NotRun => false,
             Resend::RateLimited => is_rate_limit,
             Resend::Rejected => failure.declined().is_some(),
@@ -73,7 +76,7 @@ impl<S> Shared<S> {
     }
 
     pub(super) fn waiters(&self) -> &Waiters {
-        &self.handle.state.waiters
+        &self.handle.shared.waiters
     }
 }
 
@@ -92,14 +95,14 @@ impl RetryLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<RetryConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let state = Arc::new(LayerState {
+        let shared = Arc::new(LayerState {
             settings: Settings::new(config),
             counters: RetryCounters::new(Scope::new("retry", name.into())),
             waiters: Waiters::new(),
             has_quota: Switch::new(false),
         });
         Ok(Self {
-            handle: RetryHandle { state },
+            handle: RetryHandle { shared },
             budget: Arc::new(WindowedBudget::default()),
             is_budget_set: false,
             rng: Rng::thread(),
@@ -197,10 +200,13 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
     }
 }
 
-/// Reads the counters and changes the settings of a [`RetryLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct RetryHandle {
-    state: Arc<LayerState>,
+handle! {
+    /// Reads the counters and changes the settings of a [`RetryLayer`] at runtime.
+    pub struct RetryHandle(Arc<LayerState>);
+
+    /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`, and
+    /// whether they belong to a job. The other settings apply to them from their next failure.
+    pub fn reconfigure(RetryConfig);
 }
 
 #[derive(Debug)]
@@ -214,42 +220,42 @@ struct LayerState {
 impl RetryHandle {
     /// Returns the current counters.
     pub fn snapshot(&self) -> RetrySnapshot {
-        self.state.counters.snapshot()
-    }
-
-    /// Returns the current settings.
-    pub fn config(&self) -> RetryConfig {
-        (**self.settings().get()).clone()
-    }
-
-    /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`, and
-    /// whether they belong to a job. The other settings apply to them from their next failure.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<RetryConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        self.settings().set(config);
-        Ok(())
-    }
-
-    pub(crate) fn settings(&self) -> &Settings<RetryConfig> {
-        &self.state.settings
+        self.shared.counters.snapshot()
     }
 
     /// Records that the stack of this layer has a quota, for [`Resend::Auto`].
     pub(crate) fn set_has_quota(&self) {
-        self.state.has_quota.turn(true);
+        self.shared.has_quota.turn(true);
+    }
+}
+
+impl Steer for RetryHandle {
+    type Config = RetryConfig;
+
+    const VALIDATE: Validate<RetryConfig> = RetryConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.counters.calls().scope()
     }
 
-    pub(crate) fn preload(&self) {
-        self.state.counters.calls().preload();
+    fn current(&self) -> RetryConfig {
+        RetryConfig::clone(&self.shared.settings.get())
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let state = Arc::downgrade(&self.state);
-        move || state.upgrade().map(|state| Self { state })
+    fn apply(&self, config: RetryConfig) {
+        self.shared.settings.set(config);
+    }
+
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        // The window of the default budget is shorter than the idle time.
+        true
+    }
+
+    fn preload(&self) {
+        self.shared.counters.calls().preload();
+    }
+
+    fn shareable(&self) -> Option<&Settings<RetryConfig>> {
+        Some(&self.shared.settings)
     }
 }

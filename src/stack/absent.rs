@@ -1,6 +1,8 @@
 //! Takes the place of a layer's handle and settings while the feature of the layer is off.
 
-use crate::error::ConfigError;
+use crate::layer::{SettingsOnly, Validate};
+use crate::sync::Settings;
+use crate::telemetry::Scope;
 
 /// The type of a layer that this build does not have. It has no values.
 ///
@@ -18,23 +20,21 @@ pub(super) type Idempotency = Absent<'i'>;
 pub(super) type Leader = Absent<'l'>;
 
 impl<const LAYER: char> Absent<LAYER> {
-    pub(super) fn config(&self) -> Self {
-        match self.0 {}
-    }
-
-    pub(super) fn reconfigure(&self, _config: Self) -> Result<(), ConfigError> {
-        match self.0 {}
-    }
-
-    pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        match self.0 {}
-    }
-
-    pub(super) fn check(&self, _config: &Self) -> Result<(), ConfigError> {
-        match self.0 {}
-    }
-
     pub(super) fn downgrade(&self) -> fn() -> Option<Self> {
+        match self.0 {}
+    }
+}
+
+impl<const LAYER: char> SettingsOnly for Absent<LAYER> {
+    type Config = Self;
+
+    const VALIDATE: Validate<Self> = |config| match config.0 {};
+
+    fn scope(&self) -> &Scope {
+        match self.0 {}
+    }
+
+    fn settings(&self) -> &Settings<Self> {
         match self.0 {}
     }
 }

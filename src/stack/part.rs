@@ -1,6 +1,7 @@
 //! The parts of a stack that can be read and changed while they run.
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::breaker::{BreakerConfig, BreakerHandle};
 use crate::bulkhead::{BulkheadConfig, BulkheadHandle};
@@ -15,10 +16,12 @@ use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
+use crate::layer::{self, Steer};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
 use crate::throttle::{ThrottleConfig, ThrottleHandle};
+use crate::time::Instant;
 use crate::timeout::{TimeoutConfig, TimeoutHandle};
 use crate::trace::{TraceConfig, TraceHandle};
 
@@ -28,6 +31,8 @@ use super::absent::{Idempotency as AnyStoreHandle, Idempotency as IdempotencyCon
 use super::absent::{Leader as LeaderConfig, Leader as LeaderHandle};
 
 /// Defines [`Part`] and [`PartConfig`], with one variant for each kind of layer that has settings.
+///
+/// Their methods forward to [`Steer`], which each layer implements in its own folder.
 macro_rules! parts {
     ($($(#[$doc:meta])* $kind:ident($handle:ty, $config:ty) = $name:literal,)*) => {
         /// A layer of a stack, by its handle.
@@ -57,7 +62,7 @@ macro_rules! parts {
             /// Returns the current settings.
             pub fn config(&self) -> PartConfig {
                 match self {
-                    $(Self::$kind(handle) => PartConfig::$kind(handle.config()),)*
+                    $(Self::$kind(handle) => PartConfig::$kind(handle.current()),)*
                 }
             }
 
@@ -69,13 +74,43 @@ macro_rules! parts {
             pub fn reconfigure(&self, config: PartConfig) -> Result<(), ConfigError> {
                 match (self, config) {
                     $((Self::$kind(handle), PartConfig::$kind(config)) => {
-                        handle.reconfigure(config).map_err(|error| error.of($name))
+                        layer::reconfigure(handle, config).map_err(|error| error.of($name))
                     })*
                     (_, config) => {
                         let (kind, allowed) = (config.kind(), "for the same kind of layer");
                         Err(ConfigError::new("settings", kind, allowed).of(self.kind()))
                     }
                 }
+            }
+
+            /// Checks the ranges that depend on this layer, if `config` is for its kind.
+            pub(super) fn check(&self, config: &PartConfig) -> Result<(), ConfigError> {
+                $(if let (Self::$kind(handle), PartConfig::$kind(config)) = (self, config) {
+                    handle.check(config).map_err(|error| error.of($name))?;
+                })*
+                Ok(())
+            }
+
+            pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+                match self {
+                    $(Self::$kind(handle) => handle.is_at_rest(idle, now),)*
+                }
+            }
+
+            pub(super) fn preload(&self) {
+                match self {
+                    $(Self::$kind(handle) => handle.preload(),)*
+                }
+            }
+
+            /// Keeps one copy of the settings that each call reads, if those of `other` are equal.
+            pub(super) fn share_settings(&self, other: &Self) {
+                $(if let (Self::$kind(a), Self::$kind(b)) = (self, other) {
+                    let both = a.shareable().zip(b.shareable());
+                    if let Some((a, b)) = both.filter(|_| self.config().is_same(&other.config())) {
+                        a.share(b);
+                    }
+                })*
             }
 
             /// Returns a reference that does not keep the layer's state alive.
@@ -95,6 +130,20 @@ macro_rules! parts {
                 match self {
                     $(Self::$kind(_) => $name,)*
                 }
+            }
+
+            /// Checks the settings.
+            ///
+            /// The range of a leader's settings depends on its election. They are checked when they
+            /// are applied.
+            ///
+            /// # Errors
+            /// If a setting is out of range.
+            pub fn validate(&self) -> Result<(), ConfigError> {
+                let checked = match self {
+                    $(Self::$kind(config) => <$handle>::VALIDATE(config),)*
+                };
+                checked.map_err(|error| error.of(self.kind()))
             }
         }
 
@@ -151,73 +200,6 @@ parts! {
 impl<T: Store> From<IdempotencyHandle<T>> for Part {
     fn from(handle: IdempotencyHandle<T>) -> Self {
         Self::Idempotency(handle.into())
-    }
-}
-
-impl Part {
-    /// Loads the state of a healthy call into the processor's cache.
-    pub(super) fn preload(&self) {
-        match self {
-            Self::Timeout(timeout) => timeout.preload(),
-            Self::Retry(retry) => retry.preload(),
-            Self::Breaker(breaker) => breaker.preload(),
-            Self::Bulkhead(bulkhead) => bulkhead.preload(),
-            Self::BodyTimeout(body) => body.preload(),
-            _ => {}
-        }
-    }
-
-    /// Keeps one copy of the settings that each call reads, if those of `other` are equal.
-    pub(super) fn share_settings(&self, other: &Self) {
-        let is_same = || self.config().is_same(&other.config());
-        match (self, other) {
-            (Self::Timeout(a), Self::Timeout(b)) if is_same() => a.settings().share(b.settings()),
-            (Self::Retry(a), Self::Retry(b)) if is_same() => a.settings().share(b.settings()),
-            (Self::BodyTimeout(a), Self::BodyTimeout(b)) if is_same() => {
-                a.settings().share(b.settings());
-            }
-            _ => {}
-        }
-    }
-
-    /// Checks settings of this kind whose range depends on the layer.
-    pub(super) fn check(&self, config: &PartConfig) -> Result<(), ConfigError> {
-        match (self, config) {
-            (Self::Leader(leader), PartConfig::Leader(config)) => {
-                leader.check(config).map_err(|error| error.of(self.kind()))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-impl PartConfig {
-    /// Checks the settings.
-    ///
-    /// The range of a leader's settings depends on its election. They are checked when they are
-    /// applied.
-    ///
-    /// # Errors
-    /// If a setting is out of range.
-    pub fn validate(&self) -> Result<(), ConfigError> {
-        let checked = match self {
-            Self::Timeout(config) => config.validate(),
-            Self::Retry(config) => config.validate(),
-            Self::Breaker(config) => config.validate(),
-            Self::Bulkhead(config) => config.validate(),
-            Self::Rate(config) => config.validate(),
-            Self::Quota(config) => config.validate(),
-            Self::Hedge(config) => config.validate(),
-            Self::Throttle(config) => config.validate(),
-            Self::BodyTimeout(config) => config.validate(),
-            Self::Deadline(config) => config.validate(),
-            Self::DeadlineServer(config) => config.validate(),
-            Self::DeadlineClient(config) => config.validate(),
-            Self::Trace(config) => config.validate(),
-            Self::Idempotency(config) => config.validate(),
-            Self::Leader(_) => Ok(()),
-        };
-        checked.map_err(|error| error.of(self.kind()))
     }
 }
 

@@ -237,14 +237,8 @@ impl<L> Instance<L> {
 
 impl<L> AtRest for Instance<L> {
     fn is_at_rest(&self, now: Instant) -> bool {
-        self.layer.handle().parts().iter().all(|part| match part {
-            Part::Breaker(breaker) => breaker.is_at_rest(Self::IDLE_AFTER, now),
-            Part::Bulkhead(bulkhead) => bulkhead.in_flight() == 0,
-            Part::Rate(rate) => rate.is_at_rest(now),
-            Part::Quota(quota) => quota.is_at_rest(now),
-            Part::Throttle(throttle) => throttle.snapshot().probability() <= 0.0,
-            _ => true,
-        })
+        let mut parts = self.layer.handle().parts().iter();
+        parts.all(|part| part.is_at_rest(Self::IDLE_AFTER, now))
     }
 }
 

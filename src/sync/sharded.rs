@@ -3,7 +3,7 @@
 use std::fmt;
 use std::hint::black_box;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// Values sharded by thread. Each shard has its own cache lines, so that clones of a service on
 /// different threads do not contend for one line.
@@ -89,10 +89,8 @@ impl<T> ShardedArc<T> {
         Self(Arc::new(ShardedCounts { value, shards }))
     }
 
-    /// Returns a function that returns the value while another `ShardedArc` exists.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + use<T> {
-        let counts = Arc::downgrade(&self.0);
-        move || counts.upgrade().map(Self)
+    pub(crate) fn downgrade(&self) -> WeakShardedArc<T> {
+        WeakShardedArc(Arc::downgrade(&self.0))
     }
 
     /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
@@ -106,6 +104,16 @@ impl<T> ShardedArc<T> {
     #[inline]
     pub(crate) fn hold(&self) -> ShardedRef<T> {
         own(&self.0.shards).clone()
+    }
+}
+
+/// A reference that does not keep the value of a [`ShardedArc`] alive.
+pub(crate) struct WeakShardedArc<T>(Weak<ShardedCounts<T>>);
+
+impl<T> WeakShardedArc<T> {
+    /// Returns the value while another `ShardedArc` exists.
+    pub(crate) fn upgrade(&self) -> Option<ShardedArc<T>> {
+        self.0.upgrade().map(ShardedArc)
     }
 }
 

@@ -1,13 +1,16 @@
 //! The throttle layer and its handle.
 
+use std::time::Duration;
+
 use tower::Layer;
 
 use crate::classify::{ByError, Outcome};
 use crate::error::{ConfigError, Kind};
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Sharded, ShardedArc, Switch};
-use crate::telemetry::{Calls, Metered, Scope, event};
-use crate::time;
+use crate::telemetry::{Calls, Metered, Scope};
+use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
 use super::policy::Policy;
@@ -149,45 +152,45 @@ impl<S, K: Clone> Layer<S> for ThrottleLayer<K> {
     }
 }
 
-/// Watches and controls a [`ThrottleLayer`] at runtime.
-#[derive(Clone, Debug)]
-pub struct ThrottleHandle {
-    shared: ShardedArc<Shared>,
+handle! {
+    /// Watches and controls a [`ThrottleLayer`] at runtime.
+    pub struct ThrottleHandle(ShardedArc<Shared>);
+
+    /// Replaces the settings. The counted calls stay.
+    pub fn reconfigure(ThrottleConfig);
 }
 
 impl ThrottleHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> ThrottleConfig {
-        self.shared.policy.lock().config().clone()
-    }
-
     /// Returns the current state.
     pub fn snapshot(&self) -> ThrottleSnapshot {
         ThrottleSnapshot {
             probability: self.shared.probability(),
         }
     }
+}
 
-    /// Replaces the settings. The counted calls stay.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay.
-    pub fn reconfigure(&self, config: impl Into<ThrottleConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
+impl Steer for ThrottleHandle {
+    type Config = ThrottleConfig;
+
+    const VALIDATE: Validate<ThrottleConfig> = ThrottleConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
+    }
+
+    fn current(&self) -> ThrottleConfig {
+        self.shared.policy.lock().config().clone()
+    }
+
+    fn apply(&self, config: ThrottleConfig) {
         let mut policy = self.shared.policy.lock();
         self.shared.enabled.turn(config.enabled);
         policy.reconfigure(config);
         self.shared.may_reject.turn(policy.may_reject());
-        Ok(())
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let upgrade = self.shared.downgrade();
-        move || upgrade().map(|shared| Self { shared })
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        self.shared.probability() <= 0.0
     }
 }
 

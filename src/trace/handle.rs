@@ -1,25 +1,29 @@
 //! The handle of the trace layers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::error::ConfigError;
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::Switch;
-use crate::telemetry::{Scope, event};
+use crate::telemetry::Scope;
+use crate::time::Instant;
 
 use super::TraceConfig;
 
-/// Turns a trace layer on and off while it is in use. All three trace layers have this handle.
-///
-/// ```
-/// use mainstay::trace::{TraceClientLayer, TraceConfig};
-///
-/// let client = TraceClientLayer::new("stock");
-/// client.handle().reconfigure(TraceConfig::default().enabled(false))?;
-/// # Ok::<(), mainstay::ConfigError>(())
-/// ```
-#[derive(Clone, Debug)]
-pub struct TraceHandle {
-    shared: Arc<Shared>,
+handle! {
+    /// Turns a trace layer on and off while it is in use. All three trace layers have this handle.
+    ///
+    /// ```
+    /// use mainstay::trace::{TraceClientLayer, TraceConfig};
+    ///
+    /// let client = TraceClientLayer::new("stock");
+    /// client.handle().reconfigure(TraceConfig::default().enabled(false))?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub struct TraceHandle(Arc<Shared>);
+
+    /// Replaces the settings. Calls in flight keep the old ones.
+    pub fn reconfigure(TraceConfig);
 }
 
 /// Shared by a layer, its clones, its services and its handles. Setters of the layer do not copy
@@ -41,28 +45,26 @@ impl TraceHandle {
     pub(super) fn is_on(&self) -> bool {
         self.shared.switch.is_on()
     }
+}
 
-    /// Returns the current settings.
-    pub fn config(&self) -> TraceConfig {
+impl Steer for TraceHandle {
+    type Config = TraceConfig;
+
+    const VALIDATE: Validate<TraceConfig> = TraceConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        &self.shared.scope
+    }
+
+    fn current(&self) -> TraceConfig {
         TraceConfig::default().enabled(self.is_on())
     }
 
-    /// Replaces the settings. Calls in flight keep the old ones.
-    ///
-    /// # Errors
-    /// None at present.
-    pub fn reconfigure(&self, config: impl Into<TraceConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
+    fn apply(&self, config: TraceConfig) {
         self.shared.switch.turn(config.enabled);
-        let scope = &self.shared.scope;
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.shared);
-        move || shared.upgrade().map(|shared| Self { shared })
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        true
     }
 }

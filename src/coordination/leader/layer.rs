@@ -8,8 +8,10 @@ use tower::Layer;
 
 use crate::coordination::{Leadership, LeadershipWatch, NodeId, NotLeader, Term, Timing};
 use crate::error::{ConfigError, Executed, Kind, Rejection};
+use crate::layer::{Steer, Validate, handle};
 use crate::sync::{Settings, Switch};
-use crate::telemetry::{Calls, Metered, Scope, Tally, event};
+use crate::telemetry::{Calls, Metered, Scope, Tally};
+use crate::time::Instant;
 use crate::value::Name;
 
 use super::{LeaderConfig, LeaderOnly};
@@ -194,47 +196,47 @@ impl<S> Layer<S> for LeaderLayer {
     }
 }
 
-/// Reads and changes the settings of a [`LeaderLayer`] while it is in use.
-#[derive(Clone, Debug)]
-pub struct LeaderHandle {
-    shared: Arc<Shared>,
+handle! {
+    /// Reads and changes the settings of a [`LeaderLayer`] while it is in use.
+    pub struct LeaderHandle(Arc<Shared>);
+
+    /// Replaces the settings. Calls that are running are not affected.
+    pub fn reconfigure(LeaderConfig);
 }
 
 impl LeaderHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> LeaderConfig {
+    pub(crate) fn seat(&self) -> &dyn Seat {
+        &*self.shared.seat
+    }
+}
+
+impl Steer for LeaderHandle {
+    type Config = LeaderConfig;
+
+    const VALIDATE: Validate<LeaderConfig> = |_| Ok(());
+
+    fn scope(&self) -> &Scope {
+        self.shared.calls.scope()
+    }
+
+    fn current(&self) -> LeaderConfig {
         // Calls follow the switch. After two concurrent changes, the settings may differ from it.
         let enabled = self.shared.switch.is_on();
         LeaderConfig::clone(&self.shared.settings.get()).enabled(enabled)
     }
 
-    /// Replaces the settings. Calls that are running are not affected.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay in force.
-    pub fn reconfigure(&self, config: impl Into<LeaderConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        self.check(&config)?;
+    fn apply(&self, config: LeaderConfig) {
         self.shared.settings.set(config.clone());
         self.shared.switch.turn(config.enabled);
-        let scope = self.shared.calls.scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
     }
 
-    /// Checks settings without applying them.
-    pub(crate) fn check(&self, config: &LeaderConfig) -> Result<(), ConfigError> {
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        // The term belongs to the election, not to the layer.
+        true
+    }
+
+    fn check(&self, config: &LeaderConfig) -> Result<(), ConfigError> {
         config.validate(&self.shared.seat.timing())
-    }
-
-    pub(crate) fn seat(&self) -> &dyn Seat {
-        &*self.shared.seat
-    }
-
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.shared);
-        move || shared.upgrade().map(|shared| Self { shared })
     }
 }
 

@@ -7,8 +7,9 @@ use tower::Layer;
 use crate::deadline::message::Record;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
+use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Metered, Scope, event};
+use crate::telemetry::{Metered, Scope};
 use crate::value::Name;
 
 use super::{DeadlineClient, DeadlineClientConfig};
@@ -95,34 +96,24 @@ impl<S, C: Clone> Layer<S> for DeadlineClientLayer<C> {
     }
 }
 
-/// Reads and changes the settings of a [`DeadlineClientLayer`] while it is in use.
-#[derive(Clone, Debug)]
-pub struct DeadlineClientHandle {
-    shared: Arc<Shared>,
-}
-
-impl DeadlineClientHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> DeadlineClientConfig {
-        (**self.shared.settings.get()).clone()
-    }
+handle! {
+    /// Reads and changes the settings of a [`DeadlineClientLayer`] while it is in use.
+    pub struct DeadlineClientHandle(Arc<Shared>);
 
     /// Replaces the settings. Calls in flight keep the old ones.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay in force.
-    pub fn reconfigure(&self, config: impl Into<DeadlineClientConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        self.shared.settings.set(config.clone());
-        let scope = self.shared.record.calls().scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
+    pub fn reconfigure(DeadlineClientConfig);
+}
+
+impl SettingsOnly for DeadlineClientHandle {
+    type Config = DeadlineClientConfig;
+
+    const VALIDATE: Validate<DeadlineClientConfig> = DeadlineClientConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.record.calls().scope()
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.shared);
-        move || shared.upgrade().map(|shared| Self { shared })
+    fn settings(&self) -> &Settings<DeadlineClientConfig> {
+        &self.shared.settings
     }
 }

@@ -8,8 +8,9 @@ use crate::deadline::message::Record;
 use crate::deadline::share::SharedRejections;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
+use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Counter, Metered, Scope, event};
+use crate::telemetry::{Counter, Metered, Scope};
 use crate::value::Name;
 
 use super::{DeadlineServer, DeadlineServerConfig, Nobody};
@@ -139,34 +140,24 @@ impl<S, C: Clone, T: Clone> Layer<S> for DeadlineServerLayer<C, T> {
     }
 }
 
-/// Reads and changes the settings of a [`DeadlineServerLayer`] while it is in use.
-#[derive(Clone, Debug)]
-pub struct DeadlineServerHandle {
-    shared: Arc<Shared>,
-}
-
-impl DeadlineServerHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> DeadlineServerConfig {
-        (**self.shared.settings.get()).clone()
-    }
+handle! {
+    /// Reads and changes the settings of a [`DeadlineServerLayer`] while it is in use.
+    pub struct DeadlineServerHandle(Arc<Shared>);
 
     /// Replaces the settings. Calls in flight keep the old ones.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then stay in force.
-    pub fn reconfigure(&self, config: impl Into<DeadlineServerConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        self.shared.settings.set(config.clone());
-        let scope = self.shared.record.calls().scope();
-        event(scope, "reconfigured", format_args!("{config:?}"));
-        Ok(())
+    pub fn reconfigure(DeadlineServerConfig);
+}
+
+impl SettingsOnly for DeadlineServerHandle {
+    type Config = DeadlineServerConfig;
+
+    const VALIDATE: Validate<DeadlineServerConfig> = DeadlineServerConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.record.calls().scope()
     }
 
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let shared = Arc::downgrade(&self.shared);
-        move || shared.upgrade().map(|shared| Self { shared })
+    fn settings(&self) -> &Settings<DeadlineServerConfig> {
+        &self.shared.settings
     }
 }

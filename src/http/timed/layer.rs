@@ -6,7 +6,9 @@ use tower::Layer;
 
 use crate::error::ConfigError;
 use crate::http::RequestContext;
+use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
+use crate::telemetry::{Metered, Scope};
 use crate::value::Name;
 
 use super::body_metrics::Bodies;
@@ -18,9 +20,15 @@ use super::{BodyTimeout, BodyTimeoutConfig};
 /// services of one layer and its clones share their settings and metrics.
 #[derive(Clone, Debug)]
 pub struct BodyTimeoutLayer<X = RequestContext> {
-    settings: Arc<Settings<BodyTimeoutConfig>>,
-    bodies: Arc<Bodies>,
+    shared: Arc<Shared>,
     context: X,
+}
+
+/// State that the services of one layer share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) settings: Settings<BodyTimeoutConfig>,
+    pub(super) bodies: Arc<Bodies>,
 }
 
 impl BodyTimeoutLayer {
@@ -34,9 +42,12 @@ impl BodyTimeoutLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        Ok(Self {
-            settings: Arc::new(Settings::new(config)),
+        let shared = Shared {
+            settings: Settings::new(config),
             bodies: Arc::new(Bodies::new("body_timeout", name.into())),
+        };
+        Ok(Self {
+            shared: Arc::new(shared),
             context: RequestContext::default(),
         })
     }
@@ -47,8 +58,7 @@ impl<X> BodyTimeoutLayer<X> {
     #[must_use]
     pub fn context<Y>(self, context: Y) -> BodyTimeoutLayer<Y> {
         BodyTimeoutLayer {
-            settings: self.settings,
-            bodies: self.bodies,
+            shared: self.shared,
             context,
         }
     }
@@ -56,7 +66,7 @@ impl<X> BodyTimeoutLayer<X> {
     /// Returns a handle that changes the settings of all services of this layer, existing and new.
     pub fn handle(&self) -> BodyTimeoutHandle {
         BodyTimeoutHandle {
-            settings: Arc::clone(&self.settings),
+            shared: Arc::clone(&self.shared),
         }
     }
 }
@@ -65,45 +75,32 @@ impl<S, X: Clone> Layer<S> for BodyTimeoutLayer<X> {
     type Service = BodyTimeout<S, X>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        let (settings, bodies) = (Arc::clone(&self.settings), Arc::clone(&self.bodies));
-        BodyTimeout::new(inner, settings, bodies, self.context.clone())
+        BodyTimeout::new(inner, Arc::clone(&self.shared), self.context.clone())
     }
 }
 
-/// Reads and changes the settings of a [`BodyTimeoutLayer`] at run time.
-#[derive(Clone, Debug)]
-pub struct BodyTimeoutHandle {
-    settings: Arc<Settings<BodyTimeoutConfig>>,
-}
-
-impl BodyTimeoutHandle {
-    /// Returns the current settings.
-    pub fn config(&self) -> BodyTimeoutConfig {
-        (**self.settings.get()).clone()
-    }
+handle! {
+    /// Reads and changes the settings of a [`BodyTimeoutLayer`] at run time.
+    pub struct BodyTimeoutHandle(Arc<Shared>);
 
     /// Replaces the settings. Calls that were made before keep their old settings.
-    ///
-    /// # Errors
-    /// If a setting is out of range. The old settings then remain.
-    pub fn reconfigure(&self, config: impl Into<BodyTimeoutConfig>) -> Result<(), ConfigError> {
-        let config = config.into();
-        config.validate()?;
-        self.settings.set(config);
-        Ok(())
+    pub fn reconfigure(BodyTimeoutConfig);
+}
+
+impl SettingsOnly for BodyTimeoutHandle {
+    type Config = BodyTimeoutConfig;
+
+    const VALIDATE: Validate<BodyTimeoutConfig> = BodyTimeoutConfig::validate;
+
+    fn scope(&self) -> &Scope {
+        self.shared.bodies.calls().scope()
     }
 
-    pub(crate) fn settings(&self) -> &Settings<BodyTimeoutConfig> {
-        &self.settings
+    fn settings(&self) -> &Settings<BodyTimeoutConfig> {
+        &self.shared.settings
     }
 
-    pub(crate) fn preload(&self) {
-        std::hint::black_box(Arc::strong_count(&self.settings));
-    }
-
-    /// Returns a function that returns this handle while the layer is in use.
-    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
-        let settings = Arc::downgrade(&self.settings);
-        move || settings.upgrade().map(|settings| Self { settings })
+    fn preload(&self) {
+        std::hint::black_box(Arc::strong_count(&self.shared));
     }
 }

@@ -1,0 +1,150 @@
+//! The handle of a layer: the part that stacks, settings files and the status page work with.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use crate::error::ConfigError;
+use crate::sync::Settings;
+use crate::telemetry::{Scope, event};
+use crate::time::Instant;
+
+/// Checks the ranges of settings.
+pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
+
+/// Reads and changes a running layer. The handle of each layer implements it.
+///
+/// A method that a layer must think about has no default, so that the compiler finds an omission.
+pub(crate) trait Steer {
+    type Config: Clone + Debug + PartialEq;
+
+    /// Checks the ranges that are the same for all layers of this kind.
+    const VALIDATE: Validate<Self::Config>;
+
+    /// Returns the labels of the layer's events.
+    fn scope(&self) -> &Scope;
+
+    /// Returns the current settings.
+    fn current(&self) -> Self::Config;
+
+    /// Replaces the settings with checked ones, and keeps the state.
+    fn apply(&self, config: Self::Config);
+
+    /// Returns true if a new layer can replace this one, which has had no call for `idle`. The stack
+    /// of a key is dropped only if all its layers are at rest.
+    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool;
+
+    /// Checks the ranges that depend on this layer.
+    fn check(&self, _config: &Self::Config) -> Result<(), ConfigError> {
+        Ok(())
+    }
+
+    /// Loads the state of a healthy call into the processor's cache. Only an optimisation.
+    fn preload(&self) {}
+
+    /// Returns the settings of which the stacks of many keys keep one copy. Only an optimisation.
+    fn shareable(&self) -> Option<&Settings<Self::Config>> {
+        None
+    }
+}
+
+/// The handle of a layer that keeps only its settings between calls. It gets [`Steer`].
+pub(crate) trait SettingsOnly {
+    type Config: Clone + Debug + PartialEq;
+
+    const VALIDATE: Validate<Self::Config>;
+
+    fn scope(&self) -> &Scope;
+
+    fn settings(&self) -> &Settings<Self::Config>;
+
+    fn preload(&self) {}
+}
+
+impl<T: SettingsOnly> Steer for T {
+    type Config = T::Config;
+
+    const VALIDATE: Validate<T::Config> = <T as SettingsOnly>::VALIDATE;
+
+    fn scope(&self) -> &Scope {
+        SettingsOnly::scope(self)
+    }
+
+    fn current(&self) -> T::Config {
+        T::Config::clone(&self.settings().get())
+    }
+
+    fn apply(&self, config: T::Config) {
+        self.settings().set(config);
+    }
+
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        true
+    }
+
+    fn preload(&self) {
+        SettingsOnly::preload(self);
+    }
+
+    fn shareable(&self) -> Option<&Settings<T::Config>> {
+        Some(self.settings())
+    }
+}
+
+/// Checks new settings, logs the change and applies it.
+pub(crate) fn reconfigure<H: Steer>(handle: &H, config: H::Config) -> Result<(), ConfigError> {
+    H::VALIDATE(&config)?;
+    handle.check(&config)?;
+    log_change(handle.scope(), &config);
+    handle.apply(config);
+    Ok(())
+}
+
+pub(crate) fn log_change(scope: &Scope, config: &dyn Debug) {
+    event(scope, "reconfigured", format_args!("{config:?}"));
+}
+
+/// Defines a handle with the field `shared`, and its methods `config` and `reconfigure`.
+///
+/// `shared` is an `Arc` or a `ShardedArc`. The handle must implement [`Steer`].
+macro_rules! handle {
+    (
+        $(#[$doc:meta])*
+        pub struct $handle:ident($shared:ty);
+        $(#[$reconfigure:meta])*
+        pub fn reconfigure($config:ty);
+    ) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug)]
+        pub struct $handle {
+            shared: $shared,
+        }
+
+        impl $handle {
+            /// Returns the current settings.
+            pub fn config(&self) -> $config {
+                $crate::layer::Steer::current(self)
+            }
+
+            $(#[$reconfigure])*
+            ///
+            /// The change is logged as the event `reconfigured`.
+            ///
+            /// # Errors
+            /// If a setting is out of range. The old settings then stay.
+            pub fn reconfigure(
+                &self,
+                config: impl Into<$config>,
+            ) -> Result<(), $crate::error::ConfigError> {
+                $crate::layer::reconfigure(self, config.into())
+            }
+
+            /// Returns a function that returns this handle while the layer is in use.
+            pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
+                let shared = <$shared>::downgrade(&self.shared);
+                move || shared.upgrade().map(|shared| Self { shared })
+            }
+        }
+    };
+}
+
+pub(crate) use handle;
