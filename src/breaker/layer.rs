@@ -7,16 +7,16 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::Scope;
-use crate::time::{self, Instant};
+use crate::time::{self, Age, Instant};
 use crate::value::{Name, Rng};
 
 use super::circuit::Circuit;
 use super::policy::Policy;
 use super::service::{Strategies, WhenOpen};
-use super::{AtResponse, Breaker, BreakerConfig, BreakerSnapshot, State, StateWatch};
+use super::{AtResponse, Breaker, BreakerConfig, BreakerSnapshot, Cause, State, StateWatch};
 
 /// Creates [`Breaker`] services.
 ///
@@ -224,6 +224,38 @@ impl Steer for BreakerHandle {
 
     fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
         self.shared.is_at_rest(idle, now)
+    }
+
+    fn is_degraded(&self) -> bool {
+        !self.state().admits()
+    }
+
+    fn figures(&self, now: Instant) -> Option<Figures> {
+        let snapshot = self.snapshot();
+        let (state, calls, failures) = (snapshot.state(), snapshot.calls(), snapshot.failures());
+        let (slow, probes) = (snapshot.slow(), snapshot.failed_probations());
+        let turned = self.turned().map(|turned| Age::since(turned, now));
+        let name = match state {
+            // An open circuit is half-open for moments, again and again.
+            State::Open | State::HalfOpen => "open",
+            State::Closed => "closed",
+            State::ForcedOpen => "forced open",
+            State::Disabled => "disabled",
+        };
+        let since = turned.filter(|_| !state.admits());
+        let text = since.map_or_else(|| name.to_owned(), |age| format!("{name} for {age}"));
+        let figures = Figures::new("circuit", text)
+            .note(calls > 0, format!(", {failures} of {calls} calls failed"))
+            .note(slow > 0, format!(", {slow} slow"))
+            .note(probes > 0, format!("; failed probes since: {probes}"))
+            .value("state", state.label())
+            .value("turned_seconds_ago", turned.map(|age| age.0.as_secs()))
+            .value("calls", calls)
+            .value("failures", failures)
+            .value("slow", slow)
+            .value("last_cause", snapshot.last_cause().map(Cause::label))
+            .value("failed_probations", probes);
+        Some(figures.has_calls(calls > 0))
     }
 
     fn preload(&self) {

@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
 use crate::time::Instant;
@@ -214,6 +214,27 @@ impl Steer for BulkheadHandle {
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         self.in_flight() == 0
+    }
+
+    fn is_degraded(&self) -> bool {
+        let state = self.snapshot();
+        state.config.enabled && state.in_flight >= state.limit
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let state = self.snapshot();
+        let figures = Figures::new(
+            "in flight",
+            format!("{} of {}", state.in_flight, state.limit),
+        )
+        .note(state.config.adaptive, " (adaptive)")
+        .note(state.waiting > 0, format!(", {} waiting", state.waiting))
+        .note(!state.config.enabled, "; off: no limit")
+        .value("in_flight", state.in_flight)
+        .value("limit", state.limit)
+        .value("adaptive", state.config.adaptive)
+        .value("waiting", state.waiting);
+        Some(figures.has_calls(state.in_flight > 0))
     }
 
     fn preload(&self) {

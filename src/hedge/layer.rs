@@ -9,7 +9,7 @@ use crate::budget::{Budget, Unlimited};
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::replay::ByClone;
 use crate::sync::{Lock, ShardedArc, Switch};
 use crate::telemetry::{Calls, Counter, Metered, Scope};
@@ -201,6 +201,17 @@ impl Steer for HedgeHandle {
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         // A new layer sends no hedges until it has measured enough calls, which is safe.
         true
+    }
+
+    fn is_degraded(&self) -> bool {
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let seconds = self.snapshot().delay.map(|delay| delay.as_secs_f64());
+        let text = seconds.map(|seconds| format!("after {:.0} ms", 1000.0 * seconds));
+        let figures = Figures::new("hedge", text.as_deref().unwrap_or("not active"));
+        Some(figures.value("delay_seconds", seconds))
     }
 }
 

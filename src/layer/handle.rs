@@ -8,6 +8,8 @@ use crate::sync::Settings;
 use crate::telemetry::{Scope, event};
 use crate::time::Instant;
 
+use super::Figures;
+
 /// Checks the ranges of settings.
 pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
 
@@ -29,9 +31,15 @@ pub(crate) trait Steer {
     /// Replaces the settings with checked ones, and keeps the state.
     fn apply(&self, config: Self::Config);
 
-    /// Returns true if a new layer can replace this one, which has had no call for `idle`. The stack
-    /// of a key is dropped only if all its layers are at rest.
+    /// Returns true if a new layer can replace this one, which has had no call for `idle`. The
+    /// stack of a key is dropped only if all its layers are at rest.
     fn is_at_rest(&self, idle: Duration, now: Instant) -> bool;
+
+    /// Returns true if the next call may have to wait, or may be rejected.
+    fn is_degraded(&self) -> bool;
+
+    /// Returns the layer's row on the status page, or `None` if it has only settings to show.
+    fn figures(&self, now: Instant) -> Option<Figures>;
 
     /// Checks the ranges that depend on this layer.
     fn check(&self, _config: &Self::Config) -> Result<(), ConfigError> {
@@ -79,6 +87,14 @@ impl<T: SettingsOnly> Steer for T {
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         true
+    }
+
+    fn is_degraded(&self) -> bool {
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        None
     }
 
     fn preload(&self) {

@@ -1,6 +1,7 @@
 //! The quota layer and its handle.
 
 use std::array;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
@@ -8,7 +9,7 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::{self, Lock, ShardedArc, Switch};
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope};
 use crate::time::{self, Instant};
@@ -238,6 +239,24 @@ impl Steer for QuotaHandle {
 
     fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
         self.shared.policy.lock().is_at_rest(now)
+    }
+
+    fn is_degraded(&self) -> bool {
+        !self.snapshot().wait.is_zero()
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let state = self.snapshot();
+        let wait = state.wait.as_secs_f64();
+        let units = |of: Dimension| Some((of.label(), u64::from(state.remaining(of)?)));
+        let remaining: BTreeMap<_, _> = Dimension::ALL.into_iter().filter_map(units).collect();
+        let left = |(of, units)| format!("{units} {of} left, ");
+        let left: String = remaining.iter().map(left).collect();
+        let figures = Figures::new("quota", format!("{left}{} waiting", state.waiting))
+            .note(wait > 0.0, format!("; next call in {} s", wait.ceil()))
+            .value("waiting", state.waiting)
+            .value("wait_seconds", wait);
+        Some(figures.value("remaining", remaining))
     }
 }
 

@@ -7,11 +7,11 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::{Settings, ShardedArc};
 use crate::telemetry::{Calls, Gauge, Metered, Scope};
 use crate::time::{self, Instant};
-use crate::value::Name;
+use crate::value::{Name, Rate};
 
 use super::bucket::{Bucket, Buckets};
 use super::policy::Limits;
@@ -220,6 +220,11 @@ impl RateHandle {
         self.shared.remaining(&self.shared.buckets.peek(key))
     }
 
+    /// Returns the units that requests without a key can use now.
+    fn units_without_key(&self) -> Option<u32> {
+        self.remaining(None).iter().map(Remaining::units).min()
+    }
+
     /// Returns the current settings and the number of keys.
     pub fn snapshot(&self) -> RateSnapshot {
         RateSnapshot {
@@ -249,6 +254,25 @@ impl Steer for RateHandle {
 
     fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
         self.shared.buckets.are_at_rest(now)
+    }
+
+    fn is_degraded(&self) -> bool {
+        // A key that has used up its limit affects no other caller.
+        self.config().enabled && self.units_without_key() == Some(0)
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let RateSnapshot { keys, config } = self.snapshot();
+        let limits: Vec<_> = config.limits.iter().map(Rate::to_string).collect();
+        let left = self.units_without_key();
+        let state = match left.unwrap_or(0) {
+            units if keys == 0 => format!("{units} left"),
+            units => format!("{units} left for calls without a key; keys: {keys}"),
+        };
+        let figures = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
+            .note(!config.enabled, "; off: no limit")
+            .value("remaining", left);
+        Some(figures.value("keys", u64::try_from(keys).ok()))
     }
 }
 

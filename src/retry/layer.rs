@@ -1,5 +1,6 @@
 //! The retry layer and its handle.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tower::Layer;
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::time::Instant;
@@ -16,7 +17,7 @@ use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
 use super::waiters::Waiters;
-use super::{Budget, ByClone, Resend, Retry, RetryConfig, RetrySnapshot, WindowedBudget};
+use super::{Budget, ByClone, Resend, Retry, RetryConfig, RetrySnapshot, Stop, WindowedBudget};
 
 /// Creates [`Retry`] services.
 ///
@@ -249,6 +250,20 @@ impl Steer for RetryHandle {
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         // The window of the default budget is shorter than the idle time.
         true
+    }
+
+    fn is_degraded(&self) -> bool {
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let snapshot = self.snapshot();
+        let (retries, denied) = (snapshot.further_attempts(), snapshot.stops(Stop::Budget));
+        let mut stops = BTreeMap::from(Stop::ALL.map(|stop| (stop.label(), snapshot.stops(stop))));
+        stops.retain(|_, calls| *calls > 0);
+        let figures = Figures::new("retries", retries)
+            .note(denied > 0, format!(" ({denied} denied by the budget)"));
+        Some(figures.value("retries", retries).value("stops", stops))
     }
 
     fn preload(&self) {

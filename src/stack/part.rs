@@ -16,7 +16,7 @@ use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
-use crate::layer::{self, Steer};
+use crate::layer::{self, Figures, Steer};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
@@ -94,6 +94,18 @@ macro_rules! parts {
             pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
                 match self {
                     $(Self::$kind(handle) => handle.is_at_rest(idle, now),)*
+                }
+            }
+
+            pub(crate) fn is_degraded(&self) -> bool {
+                match self {
+                    $(Self::$kind(handle) => handle.is_degraded(),)*
+                }
+            }
+
+            pub(crate) fn figures(&self, now: Instant) -> Option<Figures> {
+                match self {
+                    $(Self::$kind(handle) => handle.figures(now),)*
                 }
             }
 

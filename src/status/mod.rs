@@ -46,8 +46,6 @@
 mod check;
 mod events;
 mod health;
-mod limits;
-mod optional;
 mod overview;
 mod page;
 mod part;

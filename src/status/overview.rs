@@ -6,13 +6,13 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::stack::{Part, StackHandle};
-use crate::time::Instant;
+use crate::time::{Age, Instant};
 
 use super::check::Watched;
 use super::health::{Readiness, Shared};
-use super::part::{PartView, is_degraded};
+use super::part::PartView;
 use super::results::Verdict;
-use super::text::{Age, Text};
+use super::text::Text;
 
 /// Serialized for programs. Its `Display` is the content of the status page.
 #[derive(Debug, Serialize)]
@@ -140,7 +140,7 @@ impl StackView {
 
 impl Keys {
     fn new(keys: &[Key], now: Instant) -> Self {
-        let is_degraded = |(_, stack): &Key| stack.parts().iter().any(is_degraded);
+        let is_degraded = |(_, stack): &Key| stack.parts().iter().any(Part::is_degraded);
         let mut keys: Vec<_> = keys.iter().map(|key| (!is_degraded(key), key)).collect();
         keys.sort_by_key(|(is_healthy, (key, _))| (*is_healthy, Arc::clone(key)));
         let listed = keys.iter().take(KEYS_MAX);

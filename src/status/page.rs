@@ -4,9 +4,10 @@ use std::fmt::{self, Display, Formatter};
 
 use serde_json::Value;
 
+use crate::layer::Figures;
+
 use super::health::Readiness;
 use super::overview::{Change, CheckView, Keys, Overview, StackView};
-use super::part::PartView;
 use super::results::Verdict;
 use super::text::Escaped;
 
@@ -108,7 +109,8 @@ impl Overview {
             write!(f, "<li>{check}</li>")?;
         }
         for stack in &self.stacks {
-            for part in stack.parts.iter().filter(|part| part.degraded) {
+            let degraded = stack.parts.iter().filter(|part| part.degraded);
+            for part in degraded.filter_map(|part| part.figures.as_ref()) {
                 write!(f, "<li><strong>{}</strong>: {part}</li>", stack.name)?;
             }
             if let Some(keys) = stack.keys.as_ref().filter(|keys| keys.degraded > 0) {
@@ -181,7 +183,7 @@ impl Display for StackView {
             Some(keys) => {
                 keys.fmt(f)?;
                 // These are the parts of the keys without room.
-                if self.parts.iter().any(|part| part.figures.has_calls()) {
+                if self.shown().iter().any(|figures| figures.has_calls) {
                     f.write_str("<h4>All other keys</h4>")?;
                     self.figures(f)?;
                 }
@@ -198,20 +200,17 @@ impl Display for StackView {
 impl StackView {
     fn figures(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("<dl>")?;
-        for part in self.shown() {
-            let label = part.figures.label().unwrap_or_default();
-            write!(f, "<dt>{label}</dt><dd>{}</dd>", part.figures)?;
+        for Figures { label, text, .. } in self.shown() {
+            write!(f, "<dt>{label}</dt><dd>{}</dd>", Escaped(text))?;
         }
         f.write_str("</dl>")
     }
 
-    /// Returns the parts with figures, by name: the circuit is first.
-    fn shown(&self) -> Vec<&PartView> {
+    /// Returns the figures of the parts, by name: the circuit is first.
+    fn shown(&self) -> Vec<&Figures> {
         let parts = self.parts.iter();
-        let mut shown: Vec<_> = parts
-            .filter(|part| part.figures.label().is_some())
-            .collect();
-        shown.sort_by_key(|part| part.figures.label());
+        let mut shown: Vec<_> = parts.filter_map(|part| part.figures.as_ref()).collect();
+        shown.sort_by_key(|figures| figures.label);
         shown
     }
 }
@@ -235,10 +234,9 @@ impl Display for Keys {
     }
 }
 
-impl Display for PartView {
+impl Display for Figures {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let label = self.figures.label().unwrap_or_default();
-        write!(f, "{label} {}", self.figures)
+        write!(f, "{} {}", self.label, Escaped(&self.text))
     }
 }
 

@@ -1,11 +1,8 @@
-//! Text from users and peers, and ages, as a page and JSON show them.
+//! Text from users and peers, as a page and JSON show it.
 
 use std::fmt::{self, Write as _};
-use std::time::Duration;
 
-use serde::{Serialize, Serializer};
-
-use crate::time::Instant;
+use serde::Serialize;
 
 /// Text from a user or a peer, without credentials and control characters. Its `Display` is HTML.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -87,34 +84,6 @@ impl fmt::Display for Escaped<'_> {
     }
 }
 
-/// A duration in its largest unit for people, and in seconds for programs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Age(pub(super) Duration);
-
-impl Age {
-    pub(super) fn since(then: Instant, now: Instant) -> Self {
-        Self(now.saturating_duration_since(then))
-    }
-}
-
-impl Serialize for Age {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_u64(self.0.as_secs())
-    }
-}
-
-impl fmt::Display for Age {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = self.0.as_secs();
-        match seconds {
-            0..60 => write!(f, "{seconds} s"),
-            60..3600 => write!(f, "{} min", seconds / 60),
-            3600..172_800 => write!(f, "{} h", seconds / 3600),
-            _ => write!(f, "{} days", seconds / 86_400),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,19 +135,5 @@ mod tests {
         ] {
             assert_eq!(shown(raw), public, "{raw}");
         }
-    }
-
-    #[test]
-    fn age_has_one_unit() {
-        let age = |seconds| Age(Duration::from_secs(seconds)).to_string();
-        assert_eq!(
-            [age(0), age(59), age(60), age(3599)],
-            ["0 s", "59 s", "1 min", "59 min"]
-        );
-        assert_eq!(
-            [age(3600), age(172_799), age(172_800)],
-            ["1 h", "47 h", "2 days"]
-        );
-        assert_eq!(Age(Duration::MAX).to_string(), "213503982334601 days");
     }
 }

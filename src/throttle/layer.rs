@@ -6,7 +6,7 @@ use tower::Layer;
 
 use crate::classify::{ByError, Outcome};
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Sharded, ShardedArc, Switch};
 use crate::telemetry::{Calls, Metered, Scope};
@@ -191,6 +191,16 @@ impl Steer for ThrottleHandle {
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         self.shared.probability() <= 0.0
+    }
+
+    fn is_degraded(&self) -> bool {
+        self.shared.probability() > 0.0
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let share = self.shared.probability();
+        let figures = Figures::new("throttle", format!("rejects {:.0} %", 100.0 * share));
+        Some(figures.value("rejected_share", share))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The clock, timers, and time arithmetic that cannot overflow. `None` means never.
 
+mod age;
 pub(crate) mod runtime;
 mod timer;
 
@@ -7,6 +8,7 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+pub(crate) use age::Age;
 pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
 

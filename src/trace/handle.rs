@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::Switch;
 use crate::telemetry::Scope;
 use crate::time::Instant;
@@ -66,5 +66,14 @@ impl Steer for TraceHandle {
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         true
+    }
+
+    fn is_degraded(&self) -> bool {
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let text = if self.is_on() { "on" } else { "off" };
+        Some(Figures::new("trace", text))
     }
 }

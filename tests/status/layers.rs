@@ -9,6 +9,7 @@ use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
 };
 use mainstay::quota::{QuotaLayer, Rate};
+use mainstay::rate::{RateConfig, RateLayer};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use mainstay::throttle::ThrottleConfig;
@@ -134,5 +135,47 @@ async fn hedge_throttle_and_quota_show_their_state() -> Result<(), BoxError> {
     let quota = &state["stacks"][0]["parts"][6];
     assert_eq!(quota["remaining"]["requests"], 0);
     assert_eq!(quota["degraded"], true);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn rate_limit_shows_its_units_and_is_degraded_without_any() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let rate = RateLayer::new("mail", Rate::per_day(2))?;
+    registry.add("mail", [rate.handle().into()]);
+    let mail = rate.layer(service_fn(async |()| Ok::<_, BoxError>(())));
+    let server = Server::nested(&Health::new(&registry)).await;
+    for left in [1, 0] {
+        mail.clone().oneshot(()).await?;
+        let page = server.read("/status").await.1;
+        let row = format!("<dt>rate limit</dt><dd>{}, {left} left<", Rate::per_day(2));
+        assert!(page.contains(&row), "{row} is not in {page}");
+        let state = server.json("/status/state.json").await;
+        let part = &state["stacks"][0]["parts"][0];
+        assert_eq!(part["remaining"], left);
+        assert_eq!(part["degraded"], left == 0);
+    }
+    let off = RateConfig::from(Rate::per_day(2)).enabled(false);
+    rate.handle().reconfigure(off)?;
+    assert!(server.read("/status").await.1.contains("; off: no limit"));
+    let state = server.json("/status/state.json").await;
+    assert_eq!(state["stacks"][0]["parts"][0]["degraded"], false);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn adaptive_limit_is_marked() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let bulkhead = BulkheadLayer::new("mail", BulkheadConfig::default())?;
+    registry.add("mail", [bulkhead.handle().into()]);
+    let server = Server::nested(&Health::new(&registry)).await;
+    for adaptive in [false, true] {
+        let config = BulkheadConfig::default().adaptive(adaptive);
+        bulkhead.handle().reconfigure(config)?;
+        let page = server.read("/status").await.1;
+        assert_eq!(page.contains(" (adaptive)</dd>"), adaptive, "{page}");
+        let state = server.json("/status/state.json").await;
+        assert_eq!(state["stacks"][0]["parts"][0]["adaptive"], adaptive);
+    }
     Ok(())
 }

@@ -8,7 +8,7 @@ use tower::Layer;
 
 use crate::coordination::{Leadership, LeadershipWatch, NodeId, NotLeader, Term, Timing};
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::layer::{Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::{Settings, Switch};
 use crate::telemetry::{Calls, Metered, Scope, Tally};
 use crate::time::Instant;
@@ -204,12 +204,6 @@ handle! {
     pub fn reconfigure(LeaderConfig);
 }
 
-impl LeaderHandle {
-    pub(crate) fn seat(&self) -> &dyn Seat {
-        &*self.shared.seat
-    }
-}
-
 impl Steer for LeaderHandle {
     type Config = LeaderConfig;
 
@@ -233,6 +227,26 @@ impl Steer for LeaderHandle {
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         // The term belongs to the election, not to the layer.
         true
+    }
+
+    fn is_degraded(&self) -> bool {
+        // Most nodes follow, and that is healthy.
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        let term = self.shared.seat.term().filter(Term::is_valid);
+        let term = term.map(|term| term.token().number());
+        let leader = self.shared.seat.leader().map(|node| node.0);
+        let text = match (term, leader) {
+            (Some(term), _) => format!("this node, term {term}"),
+            (None, Some(leader)) => format!("node {leader}"),
+            (None, None) => "not known".to_owned(),
+        };
+        let figures = Figures::new("leader", text)
+            .note(!self.config().enabled, "; off: every node runs requests")
+            .value("leads", term.is_some());
+        Some(figures.value("term", term).value("leader", leader))
     }
 
     fn check(&self, config: &LeaderConfig) -> Result<(), ConfigError> {

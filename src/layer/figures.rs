@@ -1,0 +1,80 @@
+//! The state of a layer as plain data. The status page writes it as HTML and JSON.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+/// One row of the status page.
+#[derive(Debug)]
+pub(crate) struct Figures {
+    /// The name of the row.
+    pub(crate) label: &'static str,
+    /// For people. Plain text, which the page escapes.
+    pub(crate) text: String,
+    /// For programs. The names are fields of the part in `state.json`.
+    pub(crate) values: Vec<(&'static str, Figure)>,
+    /// True if there are recent calls.
+    pub(crate) has_calls: bool,
+}
+
+impl Figures {
+    pub(crate) fn new(label: &'static str, text: impl Display) -> Self {
+        Self {
+            label,
+            text: text.to_string(),
+            values: Vec::new(),
+            has_calls: false,
+        }
+    }
+
+    /// Appends to the text if `is_shown`.
+    pub(crate) fn note(mut self, is_shown: bool, text: impl Display) -> Self {
+        if is_shown {
+            self.text += &text.to_string();
+        }
+        self
+    }
+
+    pub(crate) fn value(mut self, name: &'static str, value: impl Into<Figure>) -> Self {
+        self.values.push((name, value.into()));
+        self
+    }
+
+    pub(crate) const fn has_calls(mut self, has_calls: bool) -> Self {
+        self.has_calls = has_calls;
+        self
+    }
+}
+
+/// Defines [`Figure`], and the conversion from the type of each variant.
+macro_rules! figure {
+    ($($variant:ident($value:ty),)*) => {
+        /// One value for programs.
+        #[derive(Debug)]
+        #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(untagged))]
+        pub(crate) enum Figure {
+            Unknown,
+            $($variant($value),)*
+        }
+
+        $(impl From<$value> for Figure {
+            fn from(value: $value) -> Self {
+                Self::$variant(value)
+            }
+        })*
+    };
+}
+
+figure! {
+    Flag(bool),
+    Count(u32),
+    Total(u64),
+    Number(f64),
+    Label(&'static str),
+    Counts(BTreeMap<&'static str, u64>),
+}
+
+impl<T: Into<Self>> From<Option<T>> for Figure {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Unknown, Into::into)
+    }
+}
