@@ -6,7 +6,7 @@ use std::any::type_name;
 use std::sync::Once;
 use std::time::Duration;
 
-use crate::error::{Executed, Kind, StackError};
+use crate::error::{Class, Executed, Kind, StackError};
 use crate::telemetry;
 
 /// The meaning of a result for the health of the service.
@@ -271,7 +271,7 @@ pub fn of_error<E: StackError>(error: &E) -> Outcome {
         return Outcome::Failure(Failure::transient());
     };
     match rejection.kind() {
-        Kind::Timeout => {}
+        kind if kind.entry().class == Class::Failure => {}
         Kind::BodyFailed if rejection.is_of_response() => {}
         _ => return Outcome::Ignored,
     }

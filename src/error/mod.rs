@@ -38,11 +38,14 @@
 #![doc = include_str!("../../docs/troubleshooting.md")]
 
 pub(crate) mod config;
+mod kind;
 mod layer;
 mod rejection;
 mod stack;
 
 pub use config::ConfigError;
+pub(crate) use kind::Class;
+pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};
-pub use rejection::{Executed, Kind, Rejection};
+pub use rejection::{Executed, Rejection};
 pub use stack::{Error, StackError};

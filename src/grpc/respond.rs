@@ -9,7 +9,7 @@ use http::{HeaderMap, Response};
 use tower::Layer;
 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::http::{Answer, Answers, Respond, detail, hint};
+use crate::http::{Answer, Answers, Respond, hint};
 
 use super::Code;
 use super::code::GRPC_STATUS;
@@ -127,7 +127,7 @@ fn head(code: Code) -> HeaderMap {
 /// Returns the headers for a rejection.
 pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) -> HeaderMap {
     let mut headers = head(code);
-    if let Ok(message) = HeaderValue::try_from(message(detail(rejection.kind()), name)) {
+    if let Ok(message) = HeaderValue::try_from(message(rejection.kind().entry().detail, name)) {
         headers.insert(GRPC_MESSAGE, message);
     }
     if let Some(wait) = pushback(rejection) {
@@ -146,33 +146,7 @@ fn status(code: Code) -> HeaderValue {
 pub(super) fn default_code(rejection: &Rejection) -> Code {
     match rejection.kind() {
         Kind::BodyFailed if rejection.is_of_response() => Code::Unavailable,
-        Kind::Timeout | Kind::DeadlineExceeded => Code::DeadlineExceeded,
-        // `statuscodes.md` lists this code for a message above the size limit.
-        Kind::BulkheadFull | Kind::QueueTimeout | Kind::RateLimited | Kind::BodyTooLarge => {
-            Code::ResourceExhausted
-        }
-        Kind::CircuitOpen
-        | Kind::QuotaExhausted
-        | Kind::Throttled
-        | Kind::NotReady
-        | Kind::StoreUnavailable
-        | Kind::StoreFull
-        | Kind::TooManyWaiters
-        | Kind::ShuttingDown
-        | Kind::TermUnrecorded
-        | Kind::NotLeader => Code::Unavailable,
-        Kind::CostTooHigh
-        | Kind::KeyMissing
-        | Kind::KeyMalformed
-        | Kind::ScopeMissing
-        | Kind::KeyReused
-        | Kind::BodyFailed
-        | Kind::TokenMissing
-        | Kind::TokenMalformed => Code::InvalidArgument,
-        Kind::InFlight | Kind::LeadershipLost => Code::Aborted,
-        Kind::OutcomeUnknown | Kind::ResultUnavailable | Kind::StaleToken => {
-            Code::FailedPrecondition
-        }
+        kind => Code::of_number(kind.entry().code),
     }
 }
 
@@ -262,9 +236,9 @@ mod tests {
             let rejection = rejection(kind, Executed::No).with_source(Arc::new(std::fmt::Error));
             let response = answer(Some(&rejection), &RespondLayer::new());
             assert_eq!(header(&response, "grpc-status"), Some(code), "{kind:?}");
-            assert_eq!(header(&response, "grpc-message"), Some(detail(kind)));
-            let encoded = message("", Some(detail(kind)));
-            let expected = format!(" ({})", detail(kind));
+            assert_eq!(header(&response, "grpc-message"), Some(kind.entry().detail));
+            let encoded = message("", Some(kind.entry().detail));
+            let expected = format!(" ({})", kind.entry().detail);
             assert_eq!(encoded, expected, "the message needs no encoding");
             assert_eq!(response.headers().len(), 3);
         }

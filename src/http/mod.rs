@@ -354,7 +354,7 @@ pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ReqwestFuture, ReqwestService};
-pub(crate) use respond::{Answer, Answers, detail, hint};
+pub(crate) use respond::{Answer, Answers, hint};
 pub use respond::{Respond, RespondLayer, ResponseFuture};
 pub use retry_after::retry_after;
 #[cfg(all(feature = "breaker", feature = "grpc"))]

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Pushback};
 use crate::context::{Attempt, Deadline};
-use crate::error::{Executed, Kind, Rejection};
+use crate::error::{Class, Executed, Rejection};
 use crate::time::{self, Instant};
 use crate::value::Rng;
 
@@ -264,16 +264,7 @@ impl RetryState {
 
 /// Returns true if the request did not run, and the layer that rejected it may admit it later.
 pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
-    let passes = matches!(
-        rejection.kind(),
-        Kind::CircuitOpen
-            | Kind::BulkheadFull
-            | Kind::QueueTimeout
-            | Kind::RateLimited
-            | Kind::QuotaExhausted
-            | Kind::Throttled
-    );
-    passes && rejection.executed() == Executed::No
+    rejection.kind().entry().class == Class::Passing && rejection.executed() == Executed::No
 }
 
 #[cfg(test)]

@@ -127,50 +127,6 @@ impl<C: Copy> Answers<C> {
     }
 }
 
-/// Returns the message for the client. It must not reveal anything about the services behind this
-/// one.
-pub(crate) const fn detail(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Timeout => "The request took too long.",
-        Kind::DeadlineExceeded => "The deadline of the request has passed.",
-        Kind::BulkheadFull | Kind::QueueTimeout => "The service is at capacity.",
-        Kind::RateLimited => "The client has sent too many requests.",
-        Kind::CostTooHigh => "The request is larger than the rate limit allows.",
-        Kind::CircuitOpen
-        | Kind::QuotaExhausted
-        | Kind::Throttled
-        | Kind::NotReady
-        | Kind::ShuttingDown => "The service cannot take the request now.",
-        Kind::KeyMissing => "The request needs an Idempotency-Key.",
-        Kind::KeyMalformed => {
-            "The Idempotency-Key must be one key of 1 to 255 visible ASCII characters. A key with spaces, \
-             commas, semicolons, quotes or backslashes must be in quotes."
-        }
-        Kind::ScopeMissing => "The request has no tenant for its Idempotency-Key.",
-        Kind::KeyReused => "The Idempotency-Key was used for another request.",
-        Kind::InFlight => "The first request with this Idempotency-Key is still running.",
-        Kind::OutcomeUnknown => {
-            "The outcome of the earlier request with this Idempotency-Key is unknown."
-        }
-        Kind::ResultUnavailable => {
-            "The earlier request with this Idempotency-Key has completed, but its response was not stored."
-        }
-        Kind::BodyTooLarge => "The body is too large.",
-        Kind::BodyFailed => "The body could not be read.",
-        Kind::StoreUnavailable | Kind::StoreFull | Kind::TooManyWaiters => {
-            "The service cannot process the Idempotency-Key now."
-        }
-        Kind::StaleToken => "The sender's term is over.",
-        Kind::TokenMissing => "The request needs a fencing token.",
-        Kind::TokenMalformed => {
-            "The fencing token must be one number from 1 to 18446744073709551615 in plain digits."
-        }
-        Kind::TermUnrecorded => "The service cannot record the term of the fencing token now.",
-        Kind::NotLeader => "This node of the service does not lead.",
-        Kind::LeadershipLost => "The node that ran the request does not lead any more.",
-    }
-}
-
 /// Returns a field for the response: a header in HTTP, or metadata in gRPC.
 ///
 /// - A stale token: the highest fencing token that was seen.

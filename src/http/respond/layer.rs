@@ -133,37 +133,10 @@ impl<B: From<Bytes>> Answer<B> for StatusCode {
 }
 
 fn default_status(rejection: &Rejection) -> StatusCode {
-    match rejection.kind() {
-        _ if rejection.is_of_response() => StatusCode::BAD_GATEWAY,
-        Kind::Timeout | Kind::DeadlineExceeded | Kind::LeadershipLost => {
-            StatusCode::GATEWAY_TIMEOUT
-        }
-        Kind::CostTooHigh
-        | Kind::KeyMissing
-        | Kind::KeyMalformed
-        | Kind::ScopeMissing
-        | Kind::BodyFailed
-        | Kind::TokenMissing
-        | Kind::TokenMalformed => StatusCode::BAD_REQUEST,
-        Kind::InFlight | Kind::OutcomeUnknown | Kind::ResultUnavailable | Kind::StaleToken => {
-            StatusCode::CONFLICT
-        }
-        Kind::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        Kind::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
-        Kind::RateLimited => StatusCode::TOO_MANY_REQUESTS,
-        Kind::CircuitOpen
-        | Kind::BulkheadFull
-        | Kind::QueueTimeout
-        | Kind::QuotaExhausted
-        | Kind::Throttled
-        | Kind::NotReady
-        | Kind::StoreUnavailable
-        | Kind::StoreFull
-        | Kind::TooManyWaiters
-        | Kind::ShuttingDown
-        | Kind::TermUnrecorded
-        | Kind::NotLeader => StatusCode::SERVICE_UNAVAILABLE,
+    if rejection.is_of_response() {
+        return StatusCode::BAD_GATEWAY;
     }
+    StatusCode::from_u16(rejection.kind().entry().status).unwrap_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 impl<S> Layer<S> for RespondLayer {

@@ -5,7 +5,7 @@ mod layer;
 mod problem;
 mod service;
 
-pub(crate) use answers::{Answer, Answers, detail, hint};
+pub(crate) use answers::{Answer, Answers, hint};
 use answers::{ContentRule, write_limits};
 pub use layer::RespondLayer;
 pub use service::{Respond, ResponseFuture};

@@ -9,7 +9,7 @@ use http::{Response, StatusCode};
 
 use crate::error::{Kind, Rejection};
 
-use super::{detail, hint, write_limits};
+use super::{hint, write_limits};
 
 /// A problem as defined in RFC 9457 §3.
 #[derive(Debug)]
@@ -116,7 +116,7 @@ impl<'a> Problem<'a> {
         push_number(&mut json, "status", self.status.as_u16().into());
         if let Some(rejection) = self.rejection {
             json.push_str(r#","detail":"#);
-            push_string(&mut json, detail(rejection.kind()));
+            push_string(&mut json, rejection.kind().entry().detail);
             json.push_str(r#","kind":"#);
             push_string(&mut json, rejection.kind().label());
             if let Some(is_safe) = is_new_key_safe(rejection.kind()) {

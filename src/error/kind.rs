@@ -1,0 +1,184 @@
+//! The reasons for a rejection, and all that depends on the reason. A new kind is one entry.
+
+use std::fmt;
+
+/// The meaning of a rejection for the layers around the one that made it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// The called service failed. A breaker counts the call, and a retry may send it again.
+    Failure,
+    /// The layer may admit the call later, so a retry can wait for that.
+    Passing,
+    /// The called service did not cause the rejection, and waiting does not help.
+    Final,
+}
+
+/// All that depends on the kind of a rejection.
+pub(crate) struct Entry {
+    label: &'static str,
+    /// The default status of an HTTP response.
+    pub(crate) status: u16,
+    /// The default code of a gRPC response.
+    pub(crate) code: u32,
+    pub(crate) class: Class,
+    /// The text of the error, for the operator.
+    pub(super) message: &'static str,
+    /// The text for the client. It must not reveal anything about the services behind this one.
+    pub(crate) detail: &'static str,
+}
+
+// The codes of gRPC's `statuscodes.md`. It lists `RESOURCE_EXHAUSTED` for a message that is too
+// large.
+const INVALID_ARGUMENT: u32 = 3;
+const DEADLINE_EXCEEDED: u32 = 4;
+const RESOURCE_EXHAUSTED: u32 = 8;
+const FAILED_PRECONDITION: u32 = 9;
+const ABORTED: u32 = 10;
+const UNAVAILABLE: u32 = 14;
+
+/// Declares [`Kind`]. Each entry has the fields of [`Entry`], in their order.
+macro_rules! kinds {
+    ($($(#[$doc:meta])+ $kind:ident: $label:literal, $status:literal, $code:ident, $class:ident,
+        $message:literal, $detail:literal;)+) => {
+        /// Why a layer ended a call.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum Kind {
+            $($(#[$doc])+ $kind,)+
+        }
+
+        impl Kind {
+            pub(crate) const fn entry(self) -> &'static Entry {
+                match self {
+                    $(Self::$kind => &Entry {
+                        label: $label, status: $status, code: $code, class: Class::$class,
+                        message: $message, detail: $detail,
+                    },)+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// The call took longer than the layer's own limit.
+    Timeout: "timeout", 504, DEADLINE_EXCEEDED, Failure,
+        "the call took too long", "The request took too long.";
+    /// The caller's deadline passed before the response was there.
+    DeadlineExceeded: "deadline_exceeded", 504, DEADLINE_EXCEEDED, Final,
+        "the deadline has passed", "The deadline of the request has passed.";
+    /// The circuit breaker admits no calls, or no more probes.
+    CircuitOpen: "circuit_open", 503, UNAVAILABLE, Passing,
+        "the circuit is open", "The service cannot take the request now.";
+    /// No permit is free and the queue is full.
+    BulkheadFull: "bulkhead_full", 503, RESOURCE_EXHAUSTED, Passing,
+        "the bulkhead and its queue are full", "The service is at capacity.";
+    /// The call waited in the queue, and no permit became free in time.
+    QueueTimeout: "queue_timeout", 503, RESOURCE_EXHAUSTED, Passing,
+        "no permit became free in time", "The service is at capacity.";
+    /// The client has used up its rate limit.
+    RateLimited: "rate_limited", 429, RESOURCE_EXHAUSTED, Passing,
+        "the rate limit is used up", "The client has sent too many requests.";
+    /// The request costs more than its rate limit ever allows at once.
+    CostTooHigh: "cost_too_high", 400, INVALID_ARGUMENT, Final,
+        "the request costs more than the rate limit ever allows at once",
+        "The request is larger than the rate limit allows.";
+    /// A retry could not be sent: the inner service did not become ready in time, or the request
+    /// was no longer complete. The response of the attempt before it is gone.
+    NotReady: "not_ready", 503, UNAVAILABLE, Final,
+        "a retry could not be sent", "The service cannot take the request now.";
+    /// The request needs an idempotency key and has none.
+    KeyMissing: "key_missing", 400, INVALID_ARGUMENT, Final,
+        "the idempotency key is missing", "The request needs an Idempotency-Key.";
+    /// The idempotency key cannot be read, or has a wrong length.
+    KeyMalformed: "key_malformed", 400, INVALID_ARGUMENT, Final,
+        "the idempotency key is malformed",
+        "The Idempotency-Key must be one key of 1 to 255 visible ASCII characters. A key with \
+         spaces, commas, semicolons, quotes or backslashes must be in quotes.";
+    /// The request has no tenant for its idempotency key, so all tenants would share the key.
+    ScopeMissing: "scope_missing", 400, INVALID_ARGUMENT, Final,
+        "the request has no tenant for its idempotency key",
+        "The request has no tenant for its Idempotency-Key.";
+    /// The idempotency key was used before, for another request.
+    KeyReused: "key_reused", 422, INVALID_ARGUMENT, Final,
+        "the idempotency key was used for another request",
+        "The Idempotency-Key was used for another request.";
+    /// The first request with this idempotency key is still running.
+    InFlight: "in_flight", 409, ABORTED, Final,
+        "the first request with this idempotency key is still running",
+        "The first request with this Idempotency-Key is still running.";
+    /// An earlier request with this idempotency key ran, and its outcome is unknown.
+    OutcomeUnknown: "outcome_unknown", 409, FAILED_PRECONDITION, Final,
+        "the outcome of the earlier request with this idempotency key is unknown",
+        "The outcome of the earlier request with this Idempotency-Key is unknown.";
+    /// An earlier request with this idempotency key succeeded, and its response was not stored.
+    ResultUnavailable: "result_unavailable", 409, FAILED_PRECONDITION, Final,
+        "the response to the earlier request with this idempotency key was not stored",
+        "The earlier request with this Idempotency-Key has completed, but its response was not \
+         stored.";
+    /// The body is larger than the limit for buffering it.
+    BodyTooLarge: "body_too_large", 413, RESOURCE_EXHAUSTED, Final,
+        "the body is too large", "The body is too large.";
+    /// The body could not be read to its end.
+    BodyFailed: "body_failed", 400, INVALID_ARGUMENT, Final,
+        "the body could not be read", "The body could not be read.";
+    /// The store of idempotency keys is unavailable, so the request must not run.
+    StoreUnavailable: "store_unavailable", 503, UNAVAILABLE, Final,
+        "the store of idempotency keys is unavailable",
+        "The service cannot process the Idempotency-Key now.";
+    /// The store of idempotency keys has no room for another key.
+    StoreFull: "store_full", 503, UNAVAILABLE, Final,
+        "the store of idempotency keys is full",
+        "The service cannot process the Idempotency-Key now.";
+    /// Too many duplicates wait for the first request with this idempotency key.
+    TooManyWaiters: "too_many_waiters", 503, UNAVAILABLE, Final,
+        "too many duplicates wait for the first request with this idempotency key",
+        "The service cannot process the Idempotency-Key now.";
+    /// The service is shutting down and starts no more work.
+    ShuttingDown: "shutting_down", 503, UNAVAILABLE, Final,
+        "the service is shutting down", "The service cannot take the request now.";
+    /// The fencing token belongs to an earlier term: another leader has taken over.
+    StaleToken: "stale_token", 409, FAILED_PRECONDITION, Final,
+        "the fencing token belongs to an earlier term", "The sender's term is over.";
+    /// The request needs a fencing token and has none.
+    TokenMissing: "token_missing", 400, INVALID_ARGUMENT, Final,
+        "the fencing token is missing", "The request needs a fencing token.";
+    /// The fencing token cannot be read.
+    TokenMalformed: "token_malformed", 400, INVALID_ARGUMENT, Final,
+        "the fencing token is malformed",
+        "The fencing token must be one number from 1 to 18446744073709551615 in plain digits.";
+    /// The term of the fencing token could not be recorded, so the request must not run.
+    TermUnrecorded: "term_unrecorded", 503, UNAVAILABLE, Final,
+        "the term of the fencing token could not be recorded",
+        "The service cannot record the term of the fencing token now.";
+    /// Only the leader serves this request, and this node is not the leader. The request did not
+    /// run.
+    NotLeader: "not_leader", 503, UNAVAILABLE, Final,
+        "this node is not the leader", "This node of the service does not lead.";
+    /// The lease ended while the leader ran the request. The request may have run in full, in part
+    /// or not at all.
+    LeadershipLost: "leadership_lost", 504, ABORTED, Final,
+        "the lease ended while the call ran",
+        "The node that ran the request does not lead any more.";
+    /// The quota that the called service grants is used up.
+    QuotaExhausted: "quota_exhausted", 503, UNAVAILABLE, Passing,
+        "the quota of the service is used up", "The service cannot take the request now.";
+    /// The called service is overloaded, so the client rejects a share of its own calls.
+    Throttled: "throttled", 503, UNAVAILABLE, Passing,
+        "the service is overloaded, so the call was not sent",
+        "The service cannot take the request now.";
+}
+
+impl Kind {
+    /// Returns the kind as a metric label: `timeout`, `circuit_open` and so on.
+    pub const fn label(self) -> &'static str {
+        self.entry().label
+    }
+}
+
+/// The [`label`](Kind::label).
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.label())
+    }
+}
