@@ -2,12 +2,9 @@
 //!
 //! Retry and breaker use the same classifier, so that they agree.
 
-use std::any::type_name;
-use std::sync::Once;
 use std::time::Duration;
 
 use crate::error::{Class, Executed, Kind, StackError};
-use crate::telemetry;
 
 /// The meaning of a result for the health of the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -254,16 +251,22 @@ impl<Res, Err: StackError> Classify<Res, Err> for ByError {
 }
 
 /// Logs once if [`ByError`] is used for HTTP responses, whose status it ignores.
+#[cfg(feature = "tracing")]
 fn warn_of_http<Res>() {
-    static WARNED: Once = Once::new();
-    if type_name::<Res>().starts_with("http::response::Response<") {
-        WARNED.call_once(|| {
-            telemetry::warn(
-                "a layer counts every HTTP response as a success; use `http`, or set `classify`",
-            );
-        });
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    if std::any::type_name::<Res>().starts_with("http::response::Response<") {
+        let mistake =
+            "a layer counts every HTTP response as a success; use `http`, or set `classify`";
+        WARNED.call_once(|| tracing::warn!(target: "mainstay", "{mistake}"));
     }
 }
+
+#[cfg(not(feature = "tracing"))]
+#[expect(
+    clippy::extra_unused_type_parameters,
+    reason = "the shape of the warning"
+)]
+const fn warn_of_http<Res>() {}
 
 /// Classifies an error as [`ByError`] does, for classifiers that differ only in responses.
 pub fn of_error<E: StackError>(error: &E) -> Outcome {

@@ -94,6 +94,7 @@
     )
 )]
 
+mod accessors;
 pub mod budget;
 pub mod classify;
 pub mod context;

@@ -53,7 +53,7 @@ pub struct ErrorService<S> /* needs S: Service; error::layer() is the innermost 
 }
 
 impl<S> ErrorService<S> {
-    crate::layer::accessors!();
+    crate::accessors::accessors!();
 }
 
 impl<S, Req> Service<Req> for ErrorService<S>

@@ -37,13 +37,12 @@
 //!
 #![doc = include_str!("../../docs/troubleshooting.md")]
 
-pub(crate) mod config;
 mod kind;
 mod layer;
 mod rejection;
 mod stack;
 
-pub use config::ConfigError;
+pub use crate::value::ConfigError;
 pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};

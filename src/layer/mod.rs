@@ -1,11 +1,10 @@
 //! Code that all layers are built from.
 
-mod accessors;
 mod figures;
 mod handle;
 mod ready;
 
-pub(crate) use accessors::accessors;
+pub(crate) use crate::accessors::accessors;
 pub(crate) use figures::Figures;
 pub(crate) use handle::{SettingsOnly, Steer, Validate, handle, log_change, reconfigure};
 pub(crate) use ready::{CallIfReady, call_if_ready};

@@ -7,8 +7,6 @@ mod defaulted;
 pub(crate) mod duration;
 #[cfg(feature = "serde")]
 pub(crate) mod off;
-#[cfg(feature = "serde")]
-pub(crate) mod ratio;
 
 pub(crate) use defaulted::Defaulted;
 

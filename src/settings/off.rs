@@ -9,8 +9,6 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::value::Ratio;
-
 use super::duration;
 
 const OFF: &str = "off";
@@ -26,10 +24,6 @@ pub(crate) trait Value: Serialize + for<'de> Deserialize<'de> {
     fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         Self::deserialize(from)
     }
-}
-
-impl Value for Ratio {
-    const EXPECTED: &'static str = "a number from 0 to 1, a percentage such as \"20%\"";
 }
 
 impl Value for NonZeroU32 {

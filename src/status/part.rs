@@ -3,10 +3,10 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Value, to_value};
 
-use crate::error::config::present_name;
 use crate::layer::Figures;
 use crate::stack::Part;
 use crate::time::Instant;
+use crate::value::present_name;
 
 #[derive(Debug, Serialize)]
 pub(super) struct PartView {

@@ -1,9 +1,9 @@
 //! Events through `tracing`. Without the `tracing` feature, the same functions do nothing.
 
 #[cfg(not(feature = "tracing"))]
-pub(crate) use disabled::{CallSpan, decided, event, record, rejected, warn, warning};
+pub(crate) use disabled::{CallSpan, decided, event, record, rejected, warning};
 #[cfg(feature = "tracing")]
-pub(crate) use enabled::{CallSpan, decided, event, record, rejected, warn, warning};
+pub(crate) use enabled::{CallSpan, decided, event, record, rejected, warning};
 
 #[cfg(feature = "tracing")]
 mod enabled {
@@ -65,11 +65,6 @@ mod enabled {
         );
     }
 
-    /// Logs a mistake in the use of the crate at warn level.
-    pub(crate) fn warn(what: &'static str) {
-        tracing::warn!(target: "mainstay", "{what}");
-    }
-
     /// Records ids on the current span, each in the field of its name if the span has one.
     pub(crate) fn record<const N: usize>(ids: [(&'static str, &dyn fmt::Display); N]) {
         let span = tracing::Span::current();
@@ -109,8 +104,6 @@ mod disabled {
     pub(crate) fn decided(_scope: &Scope, _what: &'static str, _why: &'static str) {}
 
     pub(crate) fn rejected(_scope: &Scope, _kind: Kind) {}
-
-    pub(crate) fn warn(_what: &'static str) {}
 
     pub(crate) fn record<const N: usize>(_ids: [(&'static str, &dyn fmt::Display); N]) {}
 

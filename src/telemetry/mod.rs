@@ -46,7 +46,7 @@ mod silent;
 use crate::value::Name;
 
 pub(crate) use calls::{Calls, End, Metered, Start, Tally};
-pub(crate) use events::{CallSpan, decided, event, record, warn, warning};
+pub(crate) use events::{CallSpan, decided, event, record, warning};
 pub(crate) use outage::{Causes, OutageLog};
 #[cfg(feature = "metrics")]
 pub(crate) use recorded::{Counter, Gauge, Histogram};

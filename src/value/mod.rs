@@ -1,11 +1,16 @@
 //! Small values that all layers use.
 
+mod config_error;
 mod name;
 mod quantile;
 mod rate;
 mod ratio;
+#[cfg(feature = "serde")]
+mod ratio_forms;
 mod rng;
 
+pub use config_error::ConfigError;
+pub(crate) use config_error::present_name;
 pub use name::Name;
 pub(crate) use quantile::Quantiles;
 pub use rate::Rate;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::error::ConfigError;
+use super::ConfigError;
 
 /// A number of units in a time, such as 10 a second.
 ///

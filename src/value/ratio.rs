@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error::ConfigError;
+use super::ConfigError;
 
 /// A share between 0 and 1, exact to a millionth.
 ///

@@ -1,7 +1,9 @@
 //! Which module may use which: core modules, then patterns, then adapters, then the stack.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::Fault;
-use crate::source::{Source, Token, Tree, follows, group};
+use crate::source::{Kind, Source, Token, Tree, follows, group};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
@@ -14,6 +16,7 @@ pub(crate) enum Level {
 
 /// Every module at the root of the crate.
 pub(crate) const LEVELS: &[(&str, Level)] = &[
+    ("accessors", Level::Core),
     ("budget", Level::Core),
     ("classify", Level::Core),
     ("context", Level::Core),
@@ -62,7 +65,52 @@ const fn may_use(level: Level, used: Level) -> bool {
 }
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    tree.product().flat_map(check_file).collect()
+    let mut faults: Vec<_> = tree.product().flat_map(check_file).collect();
+    faults.extend(circles(tree));
+    faults
+}
+
+/// For each module, the modules that it uses outside tests, with the first place that does.
+type Uses<'a> = BTreeMap<&'a str, BTreeMap<String, (&'a str, usize)>>;
+
+/// No two modules use each other, directly or through other modules.
+fn circles(tree: &Tree) -> Vec<Fault> {
+    let mut uses = Uses::new();
+    for file in tree.product().filter(|file| !file.is_test_module()) {
+        let end = file.untested().last().map_or(0, |token| token.line);
+        let all = named(file).into_iter().chain(named_in_strings(file));
+        for (line, used) in all.filter(|(line, used)| *line <= end && used != file.module()) {
+            let used_by = uses.entry(file.module()).or_default();
+            used_by.entry(used).or_insert((&file.path, line));
+        }
+    }
+    let mut faults = Vec::new();
+    for (module, used) in &uses {
+        for (used, (path, line)) in used {
+            if reaches(&uses, used, module, &mut BTreeSet::new()) {
+                let what = format!("`{module}` and `{used}` use each other");
+                let remedy = "move the shared item into the lower module";
+                faults.push(Fault::new(path, *line, what, remedy));
+            }
+        }
+    }
+    faults
+}
+
+fn reaches<'a>(uses: &'a Uses<'_>, from: &'a str, to: &str, seen: &mut BTreeSet<&'a str>) -> bool {
+    let mut next = uses.get(from).into_iter().flat_map(BTreeMap::keys);
+    from == to || (seen.insert(from) && next.any(|next| reaches(uses, next, to, seen)))
+}
+
+/// The modules that serde's attributes name: `with = "crate::settings::duration"`.
+fn named_in_strings(file: &Source) -> impl Iterator<Item = (usize, String)> {
+    file.tokens.iter().filter_map(|token| match &token.kind {
+        Kind::Text(text) => {
+            let module = text.strip_prefix("crate::")?.split("::").next()?;
+            Some((token.line, module.to_owned()))
+        }
+        Kind::Word(_) | Kind::Mark(_) => None,
+    })
 }
 
 fn check_file(file: &Source) -> Vec<Fault> {

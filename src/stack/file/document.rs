@@ -8,9 +8,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer, Error, ValueDeserializer};
 
 use crate::error::ConfigError;
-use crate::error::config::present_name as present;
 use crate::stack::{PartConfig, Preset};
 use crate::value::Rate;
+use crate::value::present_name as present;
 
 use super::SettingsError;
 use super::messages::{allowed, hint, known_settings};

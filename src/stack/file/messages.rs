@@ -1,6 +1,6 @@
 //! Puts the messages of the parser and of serde into plain words.
 
-use crate::error::config::present_name as present;
+use crate::value::present_name as present;
 
 /// Returns the probable cause of an error in the syntax, if it is one that people cannot see.
 pub(super) fn hint(before: &str, after: &str) -> &'static str {

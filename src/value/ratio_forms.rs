@@ -1,11 +1,13 @@
-//! Ratios: `0.2` or `"20%"`.
+//! Ratios in files: `0.2` or `"20%"`.
 
 use std::fmt;
 
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::value::Ratio;
+use crate::settings::off;
+
+use super::Ratio;
 
 impl Serialize for Ratio {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -21,6 +23,10 @@ impl<'de> Deserialize<'de> for Ratio {
             from.deserialize_f64(Share)
         }
     }
+}
+
+impl off::Value for Ratio {
+    const EXPECTED: &'static str = "a number from 0 to 1, a percentage such as \"20%\"";
 }
 
 struct Share;
