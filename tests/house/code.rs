@@ -69,40 +69,24 @@ fn begins_item(tokens: &[Token]) -> bool {
     }
 }
 
-/// Words that are allowed in one place, or nowhere.
+/// Paths that only one module of `src` may use. `clippy.toml` would forbid them in all tests too.
 fn words(file: &Source) -> Vec<Fault> {
     let rules = [
-        (
-            "unsafe",
-            "",
-            "write it without; the compiler forbids it as well",
-        ),
         (
             "Instant : : now",
             "src/time/mod.rs",
             "take `now` as an argument; services read `crate::time::now()`",
         ),
         (
-            "std : : time : : Instant",
-            "src/time/mod.rs",
-            "use `crate::time::Instant`, which a paused clock stops",
-        ),
-        (
-            "SystemTime",
-            "src/http/retry_after.rs",
-            "a wall clock may step: decide by `crate::time`",
-        ),
-        (
             "std : : sync : : atomic",
             "src/sync",
             "use `crate::sync::atomic`, which loom replaces",
         ),
-        ("thread : : sleep", "", "use tokio's time"),
     ];
     let tokens = file.untested();
     let mut faults = Vec::new();
     for (word, place, remedy) in rules {
-        let is_home = !place.is_empty() && file.path.starts_with(place);
+        let is_home = file.path.starts_with(place);
         for at in (0..tokens.len()).filter(|_| !is_home) {
             if follows(&tokens[at..], word) {
                 let what = format!("`{}` is not allowed here", word.replace(' ', ""));

@@ -129,6 +129,25 @@ fn core_modules_and_the_test_kit_use_no_pattern() {
 }
 
 #[test]
+fn modules_that_use_each_other_are_found() {
+    let circles = |last: &str| {
+        let mut tree = Tree::default();
+        tree.add("src/error/mod.rs", "use crate::value::Name;");
+        tree.add("src/value/mod.rs", "use crate::time::now;");
+        tree.add("src/time/mod.rs", last);
+        let faults = faults(&tree).into_iter();
+        let circles = faults.filter(|fault| fault.contains("use each other"));
+        circles.count()
+    };
+    assert_eq!(circles("use crate::value::Rng;"), 2);
+    assert_eq!(circles("use crate::error::Kind;"), 3);
+    assert_eq!(circles("#[serde(with = \"crate::value::form\")] a: u8"), 2);
+    assert_eq!(circles("use crate::sync::Number;"), 0);
+    let tests = "fn f() {}\n#[cfg(test)]\nmod tests { use crate::error::Kind; }";
+    assert_eq!(circles(tests), 0);
+}
+
+#[test]
 fn file_names_module_roots_and_sizes_are_checked() {
     with(
         "src/error/utils.rs",
@@ -207,11 +226,6 @@ fn misplaced_clocks_atomics_and_sleeps_are_found() {
         &["src/retry/policy.rs:1: `Instant::now` is not allowed here"],
     );
     with("src/time/mod.rs", "fn f() { Instant::now() }", &[]);
-    with(
-        file,
-        "unsafe fn f() {}",
-        &["src/retry/policy.rs:1: `unsafe` is not allowed here"],
-    );
     with(
         file,
         "use std::sync::atomic::X;",
