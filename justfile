@@ -23,7 +23,7 @@ bench *text:
 instructions *text:
     .ci/counts.py --show {{ text }}
 
-# Draws a figure of `docs/figures.md` by its name, or all: a CSV and an SVG each.
+# Draws a figure of `docs/measurements/figures.md` by its name, or all: a CSV and an SVG each.
 figures name="all":
     cargo run --release --locked --manifest-path benches/figures/Cargo.toml -- {{ name }}
 

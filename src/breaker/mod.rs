@@ -222,7 +222,7 @@
 //! The lease of a probe and the limit of a timeout layer are both 30 s by default. With a timeout
 //! below the breaker, a hung probe therefore ends at about the same time as its lease.
 //!
-//! `docs/figures.md` shows in which traffic these defaults lose answers, and how rarely.
+//! `docs/measurements/figures.md` shows in which traffic these defaults lose answers.
 //!
 //! # Cost
 //! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only

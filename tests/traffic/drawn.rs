@@ -9,7 +9,7 @@ use crate::is_thorough;
 /// A loss above this many percentage points needs a server that finishes abandoned work.
 const LARGE_LOSS: f64 = 10.0;
 
-/// The other situations with a large loss. `docs/figures.md` names their causes.
+/// The other situations with a large loss. `docs/measurements/figures.md` names their causes.
 const KNOWN_LOSSES: [u64; 4] = [2_000_627, 2_001_400, 2_001_560, 2_001_643];
 
 fn variable(name: &str) -> Option<u64> {

@@ -1,9 +1,9 @@
-//! Draws the figures of `docs/figures.md`, in virtual time and with fixed seeds.
+//! Draws the figures of `docs/measurements/figures.md`, in virtual time and with fixed seeds.
 //!
 //! ```text
 //! cargo run --release -- jitter            # one figure
 //! cargo run --release -- all               # all figures
-//! cargo run --release -- all /some/folder  # writes to another folder than docs/figures
+//! cargo run --release -- all /some/folder  # writes to another folder
 //! ```
 
 mod amplification;
@@ -55,7 +55,7 @@ fn main() -> sim::Done {
     let mut arguments = std::env::args().skip(1);
     let name = arguments.next().unwrap_or_default();
     let folder = arguments.next().map_or_else(
-        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/figures"),
+        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/measurements/figures"),
         PathBuf::from,
     );
     std::fs::create_dir_all(&folder)?;

@@ -20,7 +20,6 @@ mod cases;
 mod check;
 mod counts;
 mod driver;
-mod goals;
 mod grow;
 mod measure;
 mod memory;
@@ -41,7 +40,7 @@ cargo run --release -- COMMAND
   table [--rounds N] [--only TEXT]     measures times, and writes the page
   counts [--only TEXT]                 counts instructions, locked operations and clock reads, with valgrind
   builds                               measures clean builds: their crates and seconds
-  page                                 writes docs/benchmarks.md from the latest results
+  page                                 writes docs/measurements/calls.md
   list                                 lists the cases
 ";
 

@@ -5,7 +5,6 @@ use std::fs;
 
 use super::number;
 use crate::driver::{Times, kept};
-use crate::goals::CRATES;
 use crate::{builds, cases};
 
 pub fn add(page: &mut String, times: &Times) {
@@ -88,35 +87,6 @@ pub fn builds(page: &mut String) {
             build.what,
             build.crates,
             build.seconds
-        );
-    }
-    line!(page);
-    for (what, most) in CRATES {
-        let found = builds.iter().find(|build| build.what == what);
-        let crates = found.map_or("not measured".to_owned(), |build| {
-            let is_met = if build.crates <= most {
-                "met"
-            } else {
-                "**missed**"
-            };
-            format!("{}, {is_met}", build.crates)
-        });
-        line!(page, "- Goal: {what}, at most {most} crates: {crates}.");
-    }
-    let seconds = |what: &str| {
-        builds
-            .iter()
-            .find(|build| build.what == what)
-            .map(|build| build.seconds)
-    };
-    if let (Some(ours), Some(theirs)) =
-        (seconds("mainstay, full"), seconds("tower-resilience, full"))
-    {
-        let ratio = ours / theirs;
-        let is_met = if ratio <= 0.4 { "met" } else { "**missed**" };
-        line!(
-            page,
-            "- Goal: mainstay, full, at most 0.40 of the seconds of tower-resilience, full: {ratio:.2}, {is_met}."
         );
     }
 }

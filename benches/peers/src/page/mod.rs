@@ -15,16 +15,15 @@ macro_rules! line {
 }
 
 mod costs;
-mod goals;
 mod growth;
 
 const BEGIN: &str = "<!-- generated from here on: change benches/peers, not this -->";
 const END: &str = "<!-- generated down to here -->";
-const HEAD: &str = "# Benchmarks\n\n";
-const TAIL: &str = "\n## Why a goal is missed\n\nNot written yet.\n";
+const HEAD: &str = "# One call at a time\n\n";
+const TAIL: &str = "\n";
 
 pub fn write() {
-    let path = root().join("docs/benchmarks.md");
+    let path = root().join("docs/measurements/calls.md");
     let old = fs::read_to_string(&path).unwrap_or_default();
     let (head, tail) = match (old.split_once(BEGIN), old.split_once(END)) {
         (Some((head, _)), Some((_, tail))) => (head, tail),
@@ -34,7 +33,6 @@ pub fn write() {
     let mut page = String::new();
     about(&mut page, &times);
     costs::add(&mut page, &times);
-    goals::add(&mut page, &times, tail);
     growth::add(&mut page, &times);
     growth::memory(&mut page);
     growth::builds(&mut page);
