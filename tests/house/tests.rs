@@ -356,6 +356,9 @@ fn long_and_evasive_comments_are_found() {
         "// What a call is told that wants to be admitted.",
         &["src/retry/policy.rs:1: 2 of"],
     );
+    let page = "docs/page.md";
+    with(page, "What\nwho", &["docs/page.md:2: 2 of"]);
+    with(page, "What\n| What |\n```\n# what\n```", &[]);
     let long = format!("\n// {}", "x".repeat(98));
     let expected = &["src/retry/policy.rs:2: a comment longer than 100 columns"];
     with(file, &long, expected);
