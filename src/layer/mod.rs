@@ -1,10 +1,12 @@
 //! Code that all layers are built from.
 
+mod admission;
 mod figures;
 mod handle;
 mod ready;
 
 pub(crate) use crate::accessors::accessors;
+pub(crate) use admission::{Admission, Claim};
 pub(crate) use figures::Figures;
 pub(crate) use handle::{SettingsOnly, Steer, Validate, handle, log_change, reconfigure};
 pub(crate) use ready::{CallIfReady, call_if_ready};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::error::{Executed, Kind, Rejection};
+use crate::layer::Claim;
 use crate::sync::ShardedRef;
 use crate::telemetry::Tally;
 use crate::time::{self, Instant, runtime};
@@ -73,17 +74,6 @@ impl Reservation {
         rejection.with_retry_after(wait)
     }
 
-    /// Sets whether the request may have reached the service. Otherwise it is refunded on drop.
-    pub(super) const fn set_sent(&mut self, is_sent: bool) {
-        if let Stage::Paid(charge) | Stage::Sent(charge) = self.stage {
-            self.stage = if is_sent {
-                Stage::Sent(charge)
-            } else {
-                Stage::Paid(charge)
-            };
-        }
-    }
-
     /// Ends the call with the contents that `read` finds in its response.
     pub(super) fn settle(&mut self, read: impl FnOnce() -> Reply) {
         if let Stage::Sent(charge) = self.stage {
@@ -92,6 +82,27 @@ impl Reservation {
             self.stage = Stage::Empty;
             self.tally
                 .change(|policy| policy.settle(&charge, &reply, now));
+        }
+    }
+}
+
+impl Claim for Reservation {
+    const LAYER: &'static str = "quota";
+
+    type Shared = Shared;
+
+    fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
+        &mut self.tally
+    }
+
+    /// A request that was not sent is refunded on drop.
+    fn set_sent(&mut self, is_sent: bool) {
+        if let Stage::Paid(charge) | Stage::Sent(charge) = self.stage {
+            self.stage = if is_sent {
+                Stage::Sent(charge)
+            } else {
+                Stage::Paid(charge)
+            };
         }
     }
 }

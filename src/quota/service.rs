@@ -6,11 +6,9 @@ use tower::Service;
 
 use crate::context::{Ambient, CallContext, Deadline};
 use crate::error::{Executed, Kind, StackError};
-use crate::layer::{CallIfReady, call_if_ready};
-use crate::telemetry::End;
+use crate::layer::Admission;
 use crate::time;
 
-use super::future::{Awaits, State};
 use super::policy::{Call, Decision};
 use super::reservation::Reservation;
 use super::routes::Route;
@@ -29,7 +27,7 @@ pub struct Quota<S, E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> /* 
 impl<S, E, U, R, X> Quota<S, E, U, R, X> {
     crate::layer::accessors!();
 
-    fn admit<Req>(&mut self, request: Req) -> State<S, Req>
+    fn admit<Req>(&mut self, request: Req) -> Admission<S, Req, Reservation>
     where
         S: Service<Req, Error: StackError> + Clone,
         E: CountTokens<Req>,
@@ -38,50 +36,23 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
         let layer = &self.layer;
         let mut reservation = Reservation::new(layer.shared.hold());
         if !layer.shared.switch.is_on() {
-            return self.send(request, Deadline::NEVER, reservation);
+            return Admission::now(&mut self.inner, request, Deadline::NEVER, reservation);
         }
         let estimate = layer.estimate.count(&request).unwrap_or_default();
         let deadline = layer.context.deadline(&request).unwrap_or(Deadline::NEVER);
         let now = time::now();
         if deadline.has_passed(now) {
             let tally = &mut reservation.tally;
-            let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
-            return State::Ended(Some(rejection.into()));
+            return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
         }
         let call = Call::new(estimate, Route::new(layer.context.route_parts(&request)));
         match reservation.admit(call, deadline.remaining(now), now) {
-            Decision::Pass(_) => self.send(request, deadline, reservation),
+            Decision::Pass(_) => Admission::now(&mut self.inner, request, deadline, reservation),
             Decision::Wait(patience) => {
-                let turn = Awaits::Turn(Box::pin(reservation.wait(now, patience)));
-                State::waiting(self.inner.clone(), request, deadline, turn)
+                let turn = reservation.wait(now, patience);
+                Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
-            Decision::Reject(wait) => State::Ended(Some(reservation.reject(wait).into())),
-        }
-    }
-
-    /// Calls the inner service if it is ready now. Otherwise the response future waits for it.
-    fn send<Req>(
-        &mut self,
-        request: Req,
-        deadline: Deadline,
-        mut reservation: Reservation,
-    ) -> State<S, Req>
-    where
-        S: Service<Req> + Clone,
-    {
-        // A service that panics may already have sent the request.
-        reservation.set_sent(true);
-        let called = call_if_ready(&mut self.inner, request);
-        reservation.set_sent(matches!(called, CallIfReady::Called(_)));
-        match called {
-            CallIfReady::Called(inner) => State::Running(inner, reservation),
-            CallIfReady::Failed(error) => {
-                reservation.tally.end(End::Error);
-                State::Ended(Some(error))
-            }
-            CallIfReady::NotReady(inner, request) => {
-                State::waiting(inner, request, deadline, Awaits::Service(reservation))
-            }
+            Decision::Reject(wait) => Admission::rejected(reservation.reject(wait)),
         }
     }
 }
@@ -108,7 +79,7 @@ where
         ResponseFuture {
             usage: self.layer.usage.clone(),
             reports: self.layer.reports.clone(),
-            state: self.admit(request),
+            call: self.admit(request),
         }
     }
 }

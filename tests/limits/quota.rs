@@ -1,11 +1,12 @@
 //! The limits of a quota's settings: estimates, refunds and waits.
 
-use std::future::Ready;
+use std::future::{Ready, ready};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
+use mainstay::context::CallContext;
 use mainstay::quota::{Dimension, QuotaConfig, QuotaHandle, QuotaLayer, Rate, Tokens};
 use mainstay::test_util::{Probe, Readiness};
 use mainstay::{Deadline, Executed, Kind, Rng, error};
@@ -191,6 +192,46 @@ async fn only_a_call_that_was_sent_is_paid() {
     breaker.handle().force_open();
     get(&client).await.unwrap_err();
     assert_eq!(remaining(), Some(4));
+}
+
+/// Reads the deadline from the request, so the task has none.
+#[derive(Clone)]
+struct InRequest;
+
+impl CallContext<Deadline> for InRequest {
+    fn deadline(&self, request: &Deadline) -> Option<Deadline> {
+        Some(*request)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn inner_layers_see_the_deadline_with_and_without_a_wait() {
+    let quota = QuotaLayer::new("peer", Rate::per_second(1)).unwrap();
+    let inner = service_fn(|_| ready(Ok::<_, BoxError>(Deadline::current())));
+    let service = quota.context(InRequest).layer(inner);
+    let (start, deadline) = (Instant::now(), Deadline::within(5 * SECOND));
+    for waits in [false, true] {
+        let seen = service.clone().oneshot(deadline).await.unwrap();
+        assert_eq!((seen, start.elapsed() >= SECOND), (Some(deadline), waits));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn passed_deadline_names_its_limit_with_and_without_a_wait() {
+    let quota = QuotaLayer::new("peer", Rate::per_second(1)).unwrap();
+    let probe = Probe::new();
+    let watch = probe.watch();
+    watch.readiness(Readiness::Pending);
+    let unready = (&quota, error::layer()).layer(probe);
+    let limit = 5 * SECOND;
+    for waits in [false, true] {
+        if waits {
+            get(&quota.layer(Peer::default().service())).await.unwrap();
+        }
+        let call = unready.clone().oneshot(watch.request());
+        let ended = rejection(Deadline::within(limit).scope(call).await);
+        assert_eq!(ended.limit_and_elapsed(), Some((limit, limit)));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,223 @@
+//! One call through a layer that admits calls: it waits for its turn, waits for the inner service,
+//! and runs.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use pin_project::pin_project;
+use tower::Service;
+
+use crate::context::{Deadline, enter_deadline};
+use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::sync::{Lock, ShardedRef};
+use crate::telemetry::{End, Metered, Tally};
+use crate::time::{self, Instant, Timer};
+
+use super::{CallIfReady, call_if_ready};
+
+/// The permit or the payment of an admitted call. It is released on drop.
+pub(crate) trait Claim {
+    /// The name of the layer, for the panic of a timer outside a runtime.
+    const LAYER: &'static str;
+
+    type Shared: Metered;
+
+    fn tally(&mut self) -> &mut Tally<Self::Shared, ShardedRef<Self::Shared>>;
+
+    /// Sets whether the request may have reached the inner service.
+    fn set_sent(&mut self, _is_sent: bool) {}
+
+    /// Returns false if the deadline must not end a wait for the inner service.
+    fn has_deadline(&self) -> bool {
+        true
+    }
+}
+
+/// The state of one call. An `Option` is empty only during a state change, and after the end.
+#[pin_project(project = Projection)]
+pub(crate) enum Admission<S: Service<Req>, Req, C> {
+    /// Boxed, because most calls do not wait, and it would enlarge every future.
+    Waiting(Option<Box<WaitingCall<S, Req, C>>>),
+    /// The inner future comes first, so that it is dropped before the claim is released.
+    Running(#[pin] S::Future, Option<C>),
+    Ended(Option<S::Error>),
+}
+
+/// A call that has not reached the inner service. `inner` comes first, so that any capacity that it
+/// reserved is free before the claim is.
+pub(crate) struct WaitingCall<S, Req, C> {
+    inner: S,
+    request: Req,
+    started: Instant,
+    deadline: Deadline,
+    awaits: Awaits<C>,
+}
+
+type Turn<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
+
+/// The next thing that a waiting call needs.
+enum Awaits<C> {
+    /// The lock keeps the response future `Sync`.
+    Turn(Lock<Turn<C>>),
+    /// The timer exists only if the inner service is pending and the call has a deadline.
+    Service(C, Option<Pin<Box<Timer>>>),
+}
+
+impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
+    /// Calls `inner` if it is ready now. Otherwise the call waits for it until the deadline.
+    #[inline]
+    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut claim: C) -> Self
+    where
+        S: Clone,
+    {
+        // For inner layers that read the task's context.
+        let _deadline = enter_deadline(deadline);
+        // A service that panics may already have sent the request.
+        claim.set_sent(true);
+        match call_if_ready(inner, request) {
+            CallIfReady::Called(future) => Self::Running(future, Some(claim)),
+            CallIfReady::Failed(error) => {
+                claim.set_sent(false);
+                claim.tally().end(End::Error);
+                Self::Ended(Some(error))
+            }
+            CallIfReady::NotReady(inner, request) => {
+                claim.set_sent(false);
+                let has_deadline = claim.has_deadline();
+                let deadline = if has_deadline {
+                    deadline
+                } else {
+                    Deadline::NEVER
+                };
+                let awaits = Awaits::Service(claim, None);
+                Self::waiting(inner, request, time::now(), deadline, awaits)
+            }
+        }
+    }
+
+    /// Waits for `turn`, and then for `inner`. `turn` must end by the deadline.
+    pub(crate) fn later(
+        inner: S,
+        request: Req,
+        started: Instant,
+        deadline: Deadline,
+        turn: impl Future<Output = Result<C, Rejection>> + Send + 'static,
+    ) -> Self {
+        let awaits = Awaits::Turn(Lock::new(Box::pin(turn)));
+        Self::waiting(inner, request, started, deadline, awaits)
+    }
+
+    #[inline]
+    pub(crate) fn rejected(rejection: Rejection) -> Self {
+        Self::Ended(Some(rejection.into()))
+    }
+
+    fn waiting(
+        inner: S,
+        request: Req,
+        started: Instant,
+        deadline: Deadline,
+        awaits: Awaits<C>,
+    ) -> Self {
+        Self::Waiting(Some(Box::new(WaitingCall {
+            inner,
+            request,
+            started,
+            deadline,
+            awaits,
+        })))
+    }
+
+    /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
+    /// is counted. Everything else is released before the caller sees the result.
+    #[expect(
+        clippy::expect_used,
+        reason = "a future is not polled after it was ready"
+    )]
+    #[inline]
+    pub(crate) fn poll<T>(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        finish: impl FnOnce(Result<S::Response, S::Error>, C) -> Result<T, S::Error>,
+    ) -> Poll<Result<T, S::Error>> {
+        const AFTER_READY: &str = "polled after ready";
+        let error = loop {
+            match self.as_mut().project() {
+                Projection::Waiting(slot) => {
+                    if let Err(error) = ready!(slot.as_mut().expect(AFTER_READY).poll_ready(cx)) {
+                        break error;
+                    }
+                    let running = slot.take().expect(AFTER_READY).send();
+                    self.set(running);
+                }
+                Projection::Running(inner, slot) => {
+                    let result = ready!(inner.poll(cx));
+                    let mut claim = slot.take().expect(AFTER_READY);
+                    claim.tally().answered(&result);
+                    self.set(Self::Ended(None));
+                    return Poll::Ready(finish(result, claim));
+                }
+                Projection::Ended(error) => break error.take().expect(AFTER_READY),
+            }
+        };
+        self.set(Self::Ended(None));
+        Poll::Ready(Err(error))
+    }
+}
+
+impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
+    /// Returns `Ready(Ok)` once the call has its claim and the inner service is ready.
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        let (tally, timer) = loop {
+            match &mut self.awaits {
+                Awaits::Turn(turn) => {
+                    let claim = ready!(turn.lock().as_mut().poll(cx))?;
+                    self.awaits = Awaits::Service(claim, None);
+                }
+                Awaits::Service(claim, timer) => break (claim.tally(), timer),
+            }
+        };
+        match (self.inner.poll_ready(cx), self.deadline.instant()) {
+            (Poll::Ready(Ok(())), _) if self.deadline.has_passed(time::now()) => {}
+            (Poll::Ready(ready), _) => {
+                return Poll::Ready(ready.inspect_err(|_| tally.end(End::Error)));
+            }
+            (Poll::Pending, None) => return Poll::Pending,
+            (Poll::Pending, Some(at)) => {
+                let timer = timer.get_or_insert_with(|| Box::pin(Timer::at(C::LAYER, at)));
+                ready!(timer.as_mut().poll_fired(cx));
+            }
+        }
+        let limit = self.deadline.remaining(self.started);
+        let elapsed = time::now().saturating_duration_since(self.started);
+        let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+        Poll::Ready(Err(rejection.with_limit(limit, elapsed).into()))
+    }
+
+    /// Calls the instance that was made ready.
+    fn send(self) -> Admission<S, Req, C> {
+        let Awaits::Service(mut claim, _) = self.awaits else {
+            unreachable!("a call is ready only after its turn")
+        };
+        // Declared after the claim, so that a panic drops it first.
+        let mut inner = self.inner;
+        // The future may be polled outside the scope in which it was created.
+        let _deadline = enter_deadline(self.deadline);
+        claim.set_sent(true);
+        let future = inner.call(self.request);
+        Admission::Running(future, Some(claim))
+    }
+}
+
+/// Prints the response future that wraps this state.
+impl<S: Service<Req>, Req, C> fmt::Debug for Admission<S, Req, C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self {
+            Self::Waiting(_) => "Waiting",
+            Self::Running(..) => "Running",
+            Self::Ended(_) => "Ended",
+        };
+        f.debug_tuple("ResponseFuture").field(&state).finish()
+    }
+}
