@@ -10,7 +10,7 @@ use crate::time::{self, Instant};
 
 use super::RateKey;
 use super::ledger::Ledger;
-use super::policy::{Admission, Arrivals, Limits, Payment};
+use super::policy::{Arrivals, Decision, Limits, Payment};
 
 /// The buckets of all keys of a layer.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Bucket {
         cost: u32,
         now: u64,
         deadline: u64,
-    ) -> (Admission, Payment) {
+    ) -> (Decision, Payment) {
         let mut arrivals = self.arrivals.lock();
         let before = *arrivals;
         let admission = limits.admit(&mut arrivals, cost, now, deadline);

@@ -70,7 +70,7 @@ pub(super) struct Limits {
 /// The result of asking for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub(super) enum Admission {
+pub(super) enum Decision {
     /// The call has paid, and may pass at this time: now, or after a wait.
     At(u64),
     /// The call could pass after this time.
@@ -115,9 +115,9 @@ impl Limits {
         cost: u32,
         now: u64,
         deadline: u64,
-    ) -> Admission {
+    ) -> Decision {
         if cost == 0 {
-            return Admission::At(now);
+            return Decision::At(now);
         }
         let shares = self.shares;
         let latest = now.saturating_add(self.max_wait);
@@ -125,7 +125,7 @@ impl Limits {
         for (limit, arrival) in self.of(arrivals) {
             let price = limit.price(cost);
             if price > limit.capacity {
-                return Admission::NeverPasses;
+                return Decision::NeverPasses;
             }
             // It is later only after a change of the settings.
             *arrival = (*arrival).min(latest.saturating_add(limit.capacity.saturating_mul(shares)));
@@ -133,13 +133,13 @@ impl Limits {
             at = at.max(arrival.saturating_add(price).saturating_sub(limit.capacity));
         }
         if at > latest || at >= deadline {
-            return Admission::Exceeded(Duration::from_nanos(at.saturating_sub(now)));
+            return Decision::Exceeded(Duration::from_nanos(at.saturating_sub(now)));
         }
         for (limit, arrival) in self.of(arrivals) {
             let price = limit.price(cost).saturating_mul(shares);
             *arrival = at.max(*arrival).saturating_add(price);
         }
-        Admission::At(at)
+        Decision::At(at)
     }
 
     /// Returns true if the state of a key decides about a call: it is neither free nor above a

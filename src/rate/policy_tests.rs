@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::Rng;
 
-use super::policy::{Admission, Arrivals, Limits, Payment};
+use super::policy::{Arrivals, Decision, Limits, Payment};
 use super::{Rate, RateConfig};
 
 const SECOND: u64 = 1_000_000_000;
@@ -20,8 +20,8 @@ fn waiting(rates: impl Into<Vec<Rate>>, max_wait: Duration) -> Limits {
     Limits::new(&RateConfig::default().limits(rates).max_wait(max_wait))
 }
 
-fn wait(nanos: u64) -> Admission {
-    Admission::Exceeded(Duration::from_nanos(nanos))
+fn wait(nanos: u64) -> Decision {
+    Decision::Exceeded(Duration::from_nanos(nanos))
 }
 
 #[test]
@@ -31,13 +31,13 @@ fn burst_passes_at_once_and_then_one_unit_at_a_time() {
     for _ in 0..3 {
         assert_eq!(
             limits.admit(&mut key, 1, SECOND, NEVER),
-            Admission::At(SECOND)
+            Decision::At(SECOND)
         );
     }
     assert_eq!(limits.admit(&mut key, 1, SECOND, NEVER), wait(SECOND / 10));
     let next = SECOND + SECOND / 10;
     assert_eq!(limits.admit(&mut key, 1, next - 1, NEVER), wait(1));
-    assert_eq!(limits.admit(&mut key, 1, next, NEVER), Admission::At(next));
+    assert_eq!(limits.admit(&mut key, 1, next, NEVER), Decision::At(next));
     assert_eq!(limits.admit(&mut key, 1, next, NEVER), wait(SECOND / 10));
 }
 
@@ -45,14 +45,14 @@ fn burst_passes_at_once_and_then_one_unit_at_a_time() {
 fn exceeded_limit_takes_nothing_from_the_others_i2() {
     let limits = limits([Rate::per_second(10), Rate::per_hour(12)]);
     let mut key = Arrivals::default();
-    assert_eq!(limits.admit(&mut key, 10, 0, NEVER), Admission::At(0));
+    assert_eq!(limits.admit(&mut key, 10, 0, NEVER), Decision::At(0));
     let now = SECOND;
     let before = key;
     for _ in 0..100 {
         assert_eq!(limits.admit(&mut key, 3, now, NEVER), wait(299 * SECOND));
     }
     assert_eq!(key, before);
-    assert_eq!(limits.admit(&mut key, 2, now, NEVER), Admission::At(now));
+    assert_eq!(limits.admit(&mut key, 2, now, NEVER), Decision::At(now));
 }
 
 #[test]
@@ -62,16 +62,12 @@ fn cost_above_a_burst_never_passes() {
     for cost in [6, u32::MAX] {
         assert_eq!(
             limits.admit(&mut key, cost, 0, NEVER),
-            Admission::NeverPasses
+            Decision::NeverPasses
         );
     }
     assert_eq!(key, Arrivals::default());
-    assert_eq!(limits.admit(&mut key, 5, 0, NEVER), Admission::At(0));
-    assert_eq!(
-        limits.admit(&mut key, 0, 0, NEVER),
-        Admission::At(0),
-        "free"
-    );
+    assert_eq!(limits.admit(&mut key, 5, 0, NEVER), Decision::At(0));
+    assert_eq!(limits.admit(&mut key, 0, 0, NEVER), Decision::At(0), "free");
 }
 
 #[test]
@@ -81,7 +77,7 @@ fn calls_wait_in_order_up_to_the_longest_wait_i4() {
     for turn in 0..3 {
         assert_eq!(
             limits.admit(&mut key, 1, 0, NEVER),
-            Admission::At(turn * SECOND)
+            Decision::At(turn * SECOND)
         );
     }
     assert_eq!(limits.admit(&mut key, 1, 0, NEVER), wait(3 * SECOND));
@@ -91,7 +87,7 @@ fn calls_wait_in_order_up_to_the_longest_wait_i4() {
     );
     assert_eq!(
         limits.admit(&mut key, 1, SECOND, NEVER),
-        Admission::At(3 * SECOND)
+        Decision::At(3 * SECOND)
     );
 }
 
@@ -99,11 +95,11 @@ fn calls_wait_in_order_up_to_the_longest_wait_i4() {
 fn call_does_not_wait_until_its_deadline() {
     let limits = waiting([Rate::per_second(1)], Duration::MAX);
     let mut key = Arrivals::default();
-    assert_eq!(limits.admit(&mut key, 1, 0, NEVER), Admission::At(0));
+    assert_eq!(limits.admit(&mut key, 1, 0, NEVER), Decision::At(0));
     assert_eq!(limits.admit(&mut key, 1, 0, SECOND), wait(SECOND));
     assert_eq!(
         limits.admit(&mut key, 1, 0, SECOND + 1),
-        Admission::At(SECOND)
+        Decision::At(SECOND)
     );
 }
 
@@ -111,12 +107,12 @@ fn call_does_not_wait_until_its_deadline() {
 fn stricter_settings_keep_no_key_out_longer_than_they_say() {
     let mut key = Arrivals::default();
     let hour = limits([Rate::per_hour(1)]);
-    assert_eq!(hour.admit(&mut key, 1, 0, NEVER), Admission::At(0));
+    assert_eq!(hour.admit(&mut key, 1, 0, NEVER), Decision::At(0));
     let second = limits([Rate::per_second(1)]);
     assert_eq!(second.admit(&mut key, 1, 0, NEVER), wait(SECOND));
     assert_eq!(
         second.admit(&mut key, 1, SECOND, NEVER),
-        Admission::At(SECOND)
+        Decision::At(SECOND)
     );
 }
 
@@ -126,9 +122,9 @@ fn largest_numbers_do_not_overflow() {
     let limits = waiting([most], Duration::MAX);
     let mut key = Arrivals::default();
     let late = u64::MAX / 2;
-    assert_eq!(limits.admit(&mut key, 1, late, NEVER), Admission::At(late));
+    assert_eq!(limits.admit(&mut key, 1, late, NEVER), Decision::At(late));
     for _ in 0..100 {
-        assert_ne!(limits.admit(&mut key, 1, late, NEVER), Admission::At(late));
+        assert_ne!(limits.admit(&mut key, 1, late, NEVER), Decision::At(late));
     }
 }
 
@@ -158,13 +154,13 @@ impl Model {
         self.now = now;
     }
 
-    fn admit(&mut self, cost: u64) -> Admission {
+    fn admit(&mut self, cost: u64) -> Decision {
         let buckets = self.buckets.iter();
         if buckets
             .clone()
             .any(|[capacity, interval, _]| cost * interval > *capacity)
         {
-            return Admission::NeverPasses;
+            return Decision::NeverPasses;
         }
         let missing = buckets.map(|[_, interval, level]| (cost * interval).saturating_sub(*level));
         match missing.max().unwrap() {
@@ -172,7 +168,7 @@ impl Model {
                 for [_, interval, level] in &mut self.buckets {
                     *level -= cost * *interval;
                 }
-                Admission::At(self.now)
+                Decision::At(self.now)
             }
             missing => wait(missing),
         }
@@ -207,12 +203,12 @@ fn random_calls_are_treated_as_by_a_simple_model() {
             let (units, before) = (u32::try_from(cost).unwrap(), key);
             let admission = limits.admit(&mut key, units, now, NEVER);
             assert_eq!(admission, model.admit(cost), "seed {seed}, {rates:?}");
-            if let Admission::Exceeded(wait) = admission {
+            if let Decision::Exceeded(wait) = admission {
                 assert_eq!(key, before, "I2");
                 let at = now + u64::try_from(wait.as_nanos()).unwrap();
                 assert_eq!(
                     limits.admit(&mut key.clone(), units, at, NEVER),
-                    Admission::At(at),
+                    Decision::At(at),
                     "I3"
                 );
             }
@@ -249,7 +245,7 @@ fn window_holds_for_calls_that_wait_and_leave_i1() {
             let cost = 1 + below(&rng, 3);
             let before = key;
             let admission = limits.admit(&mut key, u32::try_from(cost).unwrap(), now, NEVER);
-            if let Admission::At(at) = admission {
+            if let Decision::At(at) = admission {
                 assert!(
                     calls.last().is_none_or(|(last, ..)| *last <= at),
                     "I4, seed {seed}"

@@ -18,7 +18,7 @@ use super::bucket::Bucket;
 use super::future::Turn;
 use super::layer::Shared;
 use super::ledger::{Call, Ledger};
-use super::policy::{Admission, Arrivals, Limits, Payment};
+use super::policy::{Arrivals, Decision, Limits, Payment};
 use super::store::BoxFuture;
 use super::{Meter, RateKey, Sharing};
 
@@ -212,7 +212,7 @@ impl Applicant {
         let admission = self.update(arrival, |ledger, share| {
             let (before, limits) = (*share, self.limits.share(shares));
             let admission = limits.admit(share, self.cost, arrival, ends);
-            if matches!(admission, Admission::At(_)) && missed == Missed::Uncharged {
+            if matches!(admission, Decision::At(_)) && missed == Missed::Uncharged {
                 ledger.owe(self.cost);
             }
             (
@@ -224,15 +224,15 @@ impl Applicant {
             )
         });
         match admission {
-            (Admission::At(at), payment) => {
+            (Decision::At(at), payment) => {
                 let wait = Duration::from_nanos(at.saturating_sub(arrival));
                 Ok(self.turn(now, wait, Some(payment)))
             }
-            (Admission::Exceeded(retry_after), _) => Err(Exceeded {
+            (Decision::Exceeded(retry_after), _) => Err(Exceeded {
                 retry_after,
                 cost: self.cost.saturating_mul(shares),
             }),
-            (Admission::NeverPasses, _) => unreachable!("a call above a burst does not apply"),
+            (Decision::NeverPasses, _) => unreachable!("a call above a burst does not apply"),
         }
     }
 
