@@ -214,6 +214,7 @@ mod layer;
 mod loom_tests;
 #[cfg(all(test, not(mainstay_loom)))]
 mod model_tests;
+mod permit;
 mod policy;
 mod semaphore;
 mod service;
@@ -222,4 +223,5 @@ mod waiters;
 pub use config::{BulkheadConfig, Order};
 pub use future::ResponseFuture;
 pub use layer::{BulkheadHandle, BulkheadLayer, BulkheadSnapshot};
-pub use service::{Bulkhead, Hold, Permit, UntilResponse};
+pub use permit::{Hold, Permit, UntilResponse};
+pub use service::Bulkhead;

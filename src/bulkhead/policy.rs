@@ -14,7 +14,7 @@ use crate::time::{self, Instant};
 
 use super::semaphore::WaitSettings;
 
-/// The wait of one call: first for a permit, unless it already has one, then for the inner service.
+/// The wait of one call in the queue.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wait {
     started: Instant,
@@ -42,18 +42,6 @@ impl Wait {
         }
     }
 
-    pub(super) const fn for_inner(started: Instant, deadline: Deadline) -> Self {
-        Self {
-            started,
-            deadline,
-            queued: None,
-        }
-    }
-
-    pub(super) const fn deadline(&self) -> Deadline {
-        self.deadline
-    }
-
     pub(super) fn elapsed(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.started)
     }
@@ -66,11 +54,10 @@ impl Wait {
         time::sooner(queue_ends_at, self.deadline.instant())
     }
 
-    /// Records that the permit or the inner service became available at `now`. Returns why the call
-    /// must still be rejected, if it must.
+    /// Records that the permit came at `now`. Returns why the call must still be rejected, if it
+    /// must.
     ///
-    /// A permit that arrives after `max_wait` is still used. After the deadline, neither a permit
-    /// nor readiness is used.
+    /// A permit that arrives after `max_wait` is still used. After the deadline it is not.
     #[must_use]
     pub(super) fn admit(&mut self, now: Instant) -> Option<Expired> {
         self.queued = None;
@@ -129,7 +116,8 @@ mod tests {
         let mut wait = Wait::for_permit(now, Deadline::at(now + 2 * SECOND), settings(SECOND));
         assert_eq!(wait.admit(now + SECOND), None, "late, but it came");
         assert_eq!(wait.ends_at(), Some(now + 2 * SECOND));
-        assert_eq!(Wait::for_inner(now, Deadline::NEVER).ends_at(), None);
+        let mut endless = Wait::for_permit(now, Deadline::NEVER, settings(SECOND));
+        assert_eq!((endless.admit(now), endless.ends_at()), (None, None));
     }
 
     #[test]

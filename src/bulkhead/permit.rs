@@ -1,0 +1,183 @@
+//! The place of a call in the queue, and then its permit. Both are released on drop.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Poll, Waker};
+
+use crate::error::{Executed, Kind, Rejection};
+use crate::layer::Claim;
+use crate::sync::ShardedRef;
+use crate::telemetry::Tally;
+use crate::time::{self, Timer};
+
+use super::adaptive::Measurement;
+use super::layer::Shared;
+use super::policy::{Expired, Wait};
+use super::waiters::Ticket;
+
+/// The permit of one call in flight. It is released on drop.
+#[derive(Debug)]
+pub struct Permit {
+    tally: Tally<Shared, ShardedRef<Shared>>,
+}
+
+impl Permit {
+    /// Creates the permit of a call that the semaphore has admitted.
+    #[inline]
+    pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>) -> Self {
+        let permit = Self { tally };
+        permit.tally.in_flight.increment(1.0);
+        permit
+    }
+}
+
+impl Drop for Permit {
+    #[inline]
+    fn drop(&mut self) {
+        self.tally.semaphore.release();
+        self.tally.in_flight.decrement(1.0);
+    }
+}
+
+/// Decides when a call releases its permit after a response.
+///
+/// A call that fails, is rejected, panics or is dropped releases its permit immediately.
+pub trait Hold<Res> {
+    /// The response that the caller gets.
+    type Response;
+
+    /// Called when the inner service has responded. Keep `permit` as long as the response needs it.
+    fn hold(&self, response: Res, permit: Permit) -> Self::Response;
+}
+
+/// The default: releases the permit when the inner service has responded.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UntilResponse;
+
+impl<Res> Hold<Res> for UntilResponse {
+    type Response = Res;
+
+    fn hold(&self, response: Res, permit: Permit) -> Res {
+        drop(permit);
+        response
+    }
+}
+
+/// A call that has its permit.
+pub(super) struct Admitted {
+    pub(super) permit: Permit,
+    /// Only if the limit is adaptive.
+    pub(super) measurement: Option<Measurement>,
+}
+
+impl Admitted {
+    #[inline]
+    pub(super) fn new(permit: Permit) -> Self {
+        Self {
+            measurement: Measurement::start(permit.tally.shared()),
+            permit,
+        }
+    }
+}
+
+impl Claim for Admitted {
+    const LAYER: &'static str = "bulkhead";
+
+    type Shared = Shared;
+
+    #[inline]
+    fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
+        &mut self.permit.tally
+    }
+
+    fn has_deadline(&self) -> bool {
+        self.permit.tally.semaphore.is_enabled()
+    }
+}
+
+/// A place in the queue. It is released on drop.
+#[derive(Debug)]
+pub(super) struct QueuePlace {
+    ticket: Option<Ticket>,
+    tally: Tally<Shared, ShardedRef<Shared>>,
+}
+
+impl QueuePlace {
+    pub(super) fn new(ticket: Ticket, tally: Tally<Shared, ShardedRef<Shared>>) -> Self {
+        let ticket = Some(ticket);
+        let place = Self { ticket, tally };
+        place.tally.waiting.increment(1.0);
+        place
+    }
+
+    /// Waits until the call has its permit, or the wait has ended.
+    pub(super) async fn wait(mut self, mut wait: Wait) -> Result<Admitted, Rejection> {
+        let mut timer = pin!(Timer::unarmed());
+        let permit = poll_fn(|cx| {
+            if let Some(permit) = self.take_permit(cx.waker()) {
+                return Poll::Ready(Some(permit));
+            }
+            if !timer.is_armed() {
+                timer.as_mut().arm(Admitted::LAYER, wait.ends_at());
+            }
+            timer.as_mut().poll_fired(cx).map(|()| None)
+        });
+        let (permit, now) = (permit.await, time::now());
+        self.tally.wait_time.record(wait.elapsed(now));
+        let Some(mut permit) = permit else {
+            return Err(reject(&mut self.tally, wait.expire(now)));
+        };
+        match wait.admit(now) {
+            None => Ok(Admitted::new(permit)),
+            Some(expired) => Err(reject(&mut permit.tally, expired)),
+        }
+    }
+
+    /// Returns the permit once it is granted; the permit then also counts the call. Before that,
+    /// registers `waker`, which is woken when the permit is granted.
+    fn take_permit(&mut self, waker: &Waker) -> Option<Permit> {
+        let ticket = self.ticket.as_ref()?;
+        if !self.tally.semaphore.take_grant(ticket, waker) {
+            return None;
+        }
+        self.ticket = None;
+        let permit = Permit::new(self.tally.hand_on());
+        self.tally.waiting.decrement(1.0);
+        Some(permit)
+    }
+}
+
+impl Drop for QueuePlace {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.tally.semaphore.leave(ticket);
+            self.tally.waiting.decrement(1.0);
+        }
+    }
+}
+
+fn reject(tally: &mut Tally<Shared, ShardedRef<Shared>>, expired: Expired) -> Rejection {
+    let mut reject = |kind| tally.reject(kind, Executed::No);
+    match expired {
+        Expired::Queue { retry_hint } => reject(Kind::QueueTimeout).with_retry_after(retry_hint),
+        Expired::Deadline { limit, elapsed } => {
+            reject(Kind::DeadlineExceeded).with_limit(limit, elapsed)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permit_can_move_between_threads() {
+        fn anywhere<T: Send + Sync + std::fmt::Debug + 'static>() {}
+        anywhere::<Permit>();
+    }
+
+    #[test]
+    fn permit_fits_in_two_words() {
+        assert_eq!(size_of::<Option<Permit>>(), 2 * size_of::<usize>());
+    }
+}
