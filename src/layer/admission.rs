@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::context::{Deadline, enter_deadline};
+use crate::context::{CallerKey, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Metered, Tally};
@@ -51,6 +51,7 @@ pub(crate) struct WaitingCall<S, Req, C> {
     request: Req,
     started: Instant,
     deadline: Deadline,
+    caller: Option<CallerKey>,
     awaits: Awaits<C>,
 }
 
@@ -125,6 +126,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
             request,
             started,
             deadline,
+            caller: CallerKey::current(),
             awaits,
         })))
     }
@@ -204,6 +206,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
         let mut inner = self.inner;
         // The future may be polled outside the scope in which it was created.
         let _deadline = enter_deadline(self.deadline);
+        let _caller = self.caller.map(Entered::new);
         claim.set_sent(true);
         let future = inner.call(self.request);
         Admission::Running(future, Some(claim))

@@ -34,6 +34,10 @@ impl RateKey {
         }
     }
 
+    pub(super) const fn own(self) -> u64 {
+        self.own
+    }
+
     pub(super) const fn common(self) -> u64 {
         self.common
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tower::Service;
 
-use crate::context::{Ambient, CallContext, Deadline};
+use crate::context::{Ambient, CallContext, CallerKey, Deadline, Entered};
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
 use crate::sync::ShardedArc;
@@ -61,6 +61,9 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
             return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
         }
         let key = self.key.key(&request);
+        // The key of the outermost limit names the caller.
+        let caller = CallerKey::current().or(key.map(|key| CallerKey(key.own())));
+        let _caller = caller.map(Entered::new);
         let bucket = shared.buckets.get(key, now);
         let cost = self.cost.cost(&request);
         let remote = shared.remote.as_ref();
