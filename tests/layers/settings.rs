@@ -2,21 +2,10 @@
 
 use std::fmt::Debug;
 
-use mainstay::breaker::BreakerConfig;
-use mainstay::bulkhead::BulkheadConfig;
-use mainstay::coordination::{LeaderConfig, TimingConfig};
-use mainstay::deadline::{DeadlineClientConfig, DeadlineConfig, DeadlineServerConfig};
-use mainstay::hedge::HedgeConfig;
-use mainstay::http::BodyTimeoutConfig;
-use mainstay::idempotency::{IdempotencyConfig, MemoryStoreConfig};
-use mainstay::quota::QuotaConfig;
-use mainstay::rate::RateConfig;
-use mainstay::retry::{
-    ConcurrencyConfig, RetryConfig, ThrottleBudgetConfig, TokenConfig, WindowedConfig,
-};
-use mainstay::throttle::ThrottleConfig;
-use mainstay::timeout::TimeoutConfig;
-use mainstay::trace::TraceConfig;
+use mainstay::coordination::TimingConfig;
+use mainstay::idempotency::MemoryStoreConfig;
+use mainstay::retry::{ConcurrencyConfig, ThrottleBudgetConfig, TokenConfig, WindowedConfig};
+use mainstay::stack::PartConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
@@ -47,26 +36,16 @@ impl Sample {
 #[test]
 fn the_sample_has_every_setting_with_its_default() {
     let mut sample = Sample(SAMPLE.parse().unwrap());
-    sample.check::<TimeoutConfig>("timeout");
-    sample.check::<RetryConfig>("retry");
     sample.check::<WindowedConfig>("windowed_budget");
     sample.check::<TokenConfig>("token_budget");
     sample.check::<ConcurrencyConfig>("concurrency_budget");
     sample.check::<ThrottleBudgetConfig>("throttle_budget");
-    sample.check::<BreakerConfig>("breaker");
-    sample.check::<RateConfig>("rate");
-    sample.check::<HedgeConfig>("hedge");
-    sample.check::<ThrottleConfig>("throttle");
-    sample.check::<QuotaConfig>("quota");
-    sample.check::<BulkheadConfig>("bulkhead");
-    sample.check::<BodyTimeoutConfig>("body_timeout");
-    sample.check::<DeadlineConfig>("deadline");
-    sample.check::<DeadlineServerConfig>("deadline_server");
-    sample.check::<DeadlineClientConfig>("deadline_client");
-    sample.check::<TraceConfig>("trace");
-    sample.check::<IdempotencyConfig>("idempotency");
     sample.check::<MemoryStoreConfig>("memory_store");
     sample.check::<TimingConfig>("lease");
-    sample.check::<LeaderConfig>("leader");
-    assert!(sample.0.is_empty(), "unknown sections: {:?}", sample.0);
+    // The other sections are generated from the sample of stacks, which has every setting.
+    for (kind, section) in sample.0 {
+        let read = |keys| Table::from_iter([(kind.clone(), keys)]).try_into::<PartConfig>();
+        let default = read(Table::new().into()).expect(&kind);
+        assert_eq!(read(section).expect(&kind), default);
+    }
 }

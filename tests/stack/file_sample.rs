@@ -139,32 +139,12 @@ fn schema_has_every_setting_with_its_default() {
     let registry = Registry::new();
     let stacks = stacks(&registry);
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
-    let mut parts = schema["definitions"]["stack"]["properties"]
-        .as_object()
-        .unwrap()
-        .clone();
-    assert!(parts.remove("preset").is_some());
-    for kind in [
-        "timeout",
-        "retry",
-        "breaker",
-        "bulkhead",
-        "rate",
-        "body_timeout",
-        "deadline",
-    ]
-    .into_iter()
-    .chain(["deadline_server", "deadline_client"])
-    .chain(["hedge", "throttle", "quota"])
-    .chain(["trace", "idempotency", "leader"])
-    {
-        let stack = stacks
-            .iter()
-            .find(|stack| stack.parts().iter().any(|part| part.kind() == kind));
-        let part = settings(stack.expect(kind), kind);
-        let written = parts.remove(kind).expect(kind);
-        assert_eq!(written["additionalProperties"], false, "{kind}");
-        let properties = written["properties"].as_object().unwrap();
+    let parts = &schema["definitions"]["stack"]["properties"];
+    for kind in stacks.iter().flat_map(StackHandle::parts).map(Part::kind) {
+        let has_kind = |stack: &&StackHandle| stack.parts().iter().any(|part| part.kind() == kind);
+        let part = settings(stacks.iter().find(has_kind).expect(kind), kind);
+        assert_eq!(parts[kind]["additionalProperties"], false, "{kind}");
+        let properties = parts[kind]["properties"].as_object().unwrap();
         assert_eq!(
             properties.keys().cloned().collect::<BTreeSet<_>>(),
             names(kind)
@@ -174,7 +154,6 @@ fn schema_has_every_setting_with_its_default() {
             .filter_map(|(name, setting)| Some((name.clone(), setting.get("default")?.clone())));
         assert_complete(&part, &defaults.collect());
     }
-    assert!(parts.is_empty(), "unknown parts: {parts:?}");
 }
 
 #[test]

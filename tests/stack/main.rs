@@ -4,6 +4,7 @@ mod builder;
 mod defaults;
 mod file;
 mod file_errors;
+mod file_generated;
 mod file_reloads;
 mod file_sample;
 mod file_watch;
