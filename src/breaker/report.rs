@@ -28,13 +28,29 @@ pub(super) struct Reports {
 impl Reports {
     pub(super) fn new(name: Name) -> Self {
         let scope = Scope::new("breaker", name);
-        let gauge = |state: State| scope.gauge_by("mainstay_breaker_state", "state", state.label());
+        let gauge = |state: State| {
+            scope.gauge_by(
+                "mainstay_breaker_state",
+                "Circuits in each state.",
+                &[("state", state.label())],
+            )
+        };
         let transitions = |state: State| {
-            scope.counter_by("mainstay_breaker_transitions_total", "to", state.label())
+            scope.counter_by(
+                "mainstay_breaker_transitions_total",
+                "Changes of a circuit's state, by the new state.",
+                &[("to", state.label())],
+            )
         };
         let reports = Self {
-            stale: scope.counter("mainstay_breaker_stale_total"),
-            probes: scope.gauge("mainstay_breaker_probes_in_flight"),
+            stale: scope.counter(
+                "mainstay_breaker_stale_total",
+                "Results that came too late to count.",
+            ),
+            probes: scope.gauge(
+                "mainstay_breaker_probes_in_flight",
+                "Calls that test a half-open circuit.",
+            ),
             transitions: State::ALL.map(transitions),
             states: State::ALL.map(gauge),
             latest: watch::Sender::new(LatestState::FIRST),

@@ -64,10 +64,16 @@ impl BulkheadLayer {
         ];
         let shared = Shared {
             semaphore: Semaphore::new(config),
-            adaptive: Adaptive::new(scope.gauge("mainstay_bulkhead_limit")),
-            in_flight: scope.gauge("mainstay_bulkhead_in_flight"),
-            waiting: scope.gauge("mainstay_bulkhead_waiting"),
-            wait_time: scope.histogram("mainstay_bulkhead_wait_seconds"),
+            adaptive: Adaptive::new(scope.gauge(
+                "mainstay_bulkhead_limit",
+                "The current limit of an adaptive bulkhead.",
+            )),
+            in_flight: scope.gauge("mainstay_bulkhead_in_flight", "Calls that hold a permit."),
+            waiting: scope.gauge("mainstay_bulkhead_waiting", "Calls in the queue."),
+            wait_time: scope.histogram(
+                "mainstay_bulkhead_wait_seconds",
+                "Time that calls spent in the queue.",
+            ),
             calls: Calls::new(scope, &kinds),
         };
         shared.adaptive.publish(&shared.semaphore);

@@ -83,7 +83,10 @@ impl Record {
     /// `kinds` are the rejections that the layer can return.
     pub(super) fn new(scope: Scope, kinds: &[Kind]) -> Arc<Self> {
         Arc::new(Self {
-            malformed: scope.counter("mainstay_deadline_malformed_total"),
+            malformed: scope.counter(
+                "mainstay_deadline_malformed_total",
+                "Deadline fields that could not be read.",
+            ),
             calls: Calls::new(scope, kinds),
         })
     }

@@ -67,7 +67,13 @@ impl HedgeLayer {
         let config = config.into();
         config.validate()?;
         let scope = Scope::new("hedge", name.into());
-        let hedges = |outcome| scope.counter_by("mainstay_hedges_total", "outcome", outcome);
+        let hedges = |outcome| {
+            scope.counter_by(
+                "mainstay_hedges_total",
+                "Hedges that were due, by outcome.",
+                &[("outcome", outcome)],
+            )
+        };
         let shared = Shared {
             switch: Switch::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),

@@ -71,7 +71,10 @@ impl IdempotencyKeyLayer {
             field: Field::known("idempotency-key"),
             which: All,
             rng: Rng::thread(),
-            generated: scope.counter("mainstay_idempotency_keys_total"),
+            generated: scope.counter(
+                "mainstay_idempotency_keys_total",
+                "Idempotency keys that a client layer made.",
+            ),
         }
     }
 }

@@ -66,25 +66,53 @@ pub(super) struct Metrics {
 impl Metrics {
     fn new(scope: &Scope) -> Self {
         let executions = |disposition| {
-            let metric = "mainstay_idempotency_executions_total";
-            scope.counter_by(metric, "disposition", disposition)
+            scope.counter_by(
+                "mainstay_idempotency_executions_total",
+                "Finished executions, by what was stored.",
+                &[("disposition", disposition)],
+            )
         };
         let bypassed = |reason| {
             let labels = [("reason", reason), ("why", reason)];
-            scope.counter_with("mainstay_idempotency_bypassed_total", labels)
+            scope.counter_by(
+                "mainstay_idempotency_bypassed_total",
+                "Requests that ran without a claim on their key, by reason.",
+                &labels,
+            )
         };
         Self {
-            executing: scope.gauge("mainstay_idempotency_executing"),
-            waiting: scope.gauge("mainstay_idempotency_waiting"),
-            replays: scope.counter("mainstay_idempotency_replays_total"),
+            executing: scope.gauge(
+                "mainstay_idempotency_executing",
+                "Executions that run or whose result is not stored yet.",
+            ),
+            waiting: scope.gauge(
+                "mainstay_idempotency_waiting",
+                "Duplicates that wait for the first request.",
+            ),
+            replays: scope.counter(
+                "mainstay_idempotency_replays_total",
+                "Responses that were replayed from the store.",
+            ),
             kept: executions("keep"),
             tombstones: executions("tombstone"),
             released: executions("release"),
             unknown: executions("unknown"),
-            takeovers: scope.counter("mainstay_idempotency_takeovers_total"),
-            superseded: scope.counter("mainstay_idempotency_superseded_total"),
-            finish_failed: scope.counter("mainstay_idempotency_finish_failed_total"),
-            lease_lost: scope.counter("mainstay_idempotency_lease_lost_total"),
+            takeovers: scope.counter(
+                "mainstay_idempotency_takeovers_total",
+                "Executions that took over a lapsed claim.",
+            ),
+            superseded: scope.counter(
+                "mainstay_idempotency_superseded_total",
+                "Executions that another one took over while they ran.",
+            ),
+            finish_failed: scope.counter(
+                "mainstay_idempotency_finish_failed_total",
+                "Results that the store did not accept at the first attempt.",
+            ),
+            lease_lost: scope.counter(
+                "mainstay_idempotency_lease_lost_total",
+                "Executions that outlived their claim.",
+            ),
             bypassed_store_down: bypassed("store_down"),
             bypassed_nested: bypassed("nested"),
         }

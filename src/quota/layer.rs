@@ -105,8 +105,11 @@ impl QuotaLayer {
                 place: Semaphore::new(1),
                 changed: Notify::new(),
             }),
-            waiting: scope.gauge("mainstay_quota_waiting"),
-            wait_time: scope.histogram("mainstay_quota_wait_seconds"),
+            waiting: scope.gauge("mainstay_quota_waiting", "Calls that wait for their quota."),
+            wait_time: scope.histogram(
+                "mainstay_quota_wait_seconds",
+                "The time that calls waited for their quota.",
+            ),
             calls: Calls::new(scope, &[Kind::QuotaExhausted, Kind::DeadlineExceeded]),
         };
         Ok(Self {

@@ -104,11 +104,14 @@ impl RateLayer {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let scope = Scope::new("rate", name);
-        let without_room = scope.counter("mainstay_keys_without_room_total");
+        let without_room = scope.keys_without_room();
         let kinds = [Kind::RateLimited, Kind::CostTooHigh, Kind::DeadlineExceeded];
         let shared = Shared {
             buckets: Buckets::new(time::now(), config.keys, without_room),
-            waiting: scope.gauge("mainstay_rate_waiting"),
+            waiting: scope.gauge(
+                "mainstay_rate_waiting",
+                "Calls that wait for their rate limit.",
+            ),
             remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
             calls: Calls::new(scope, &kinds),
             settings: Settings::new(Current::new(config)),

@@ -93,7 +93,10 @@ impl Remote {
             sharing,
             outages: OutageLog::new(),
             next_probe: Lock::new(None),
-            local_calls: scope.counter("mainstay_rate_local_total"),
+            local_calls: scope.counter(
+                "mainstay_rate_local_total",
+                "Calls of a shared rate limit that were decided without its store.",
+            ),
         }
     }
 

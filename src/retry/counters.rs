@@ -65,10 +65,18 @@ impl ExportedCounter {
 
 impl RetryCounters {
     pub(super) fn new(scope: Scope) -> Self {
-        let stops =
-            |stop: Stop| scope.counter_by("mainstay_retry_stops_total", "reason", stop.label());
+        let stops = |stop: Stop| {
+            scope.counter_by(
+                "mainstay_retry_stops_total",
+                "Failed calls that were not retried, by reason.",
+                &[("reason", stop.label())],
+            )
+        };
         Self {
-            attempts: ExportedCounter::new(scope.counter("mainstay_retry_attempts_total")),
+            attempts: ExportedCounter::new(scope.counter(
+                "mainstay_retry_attempts_total",
+                "Attempts after the first one of a call.",
+            )),
             stops: Box::new(Stop::ALL.map(|stop| ExportedCounter::new(stops(stop)))),
             exhaustion: Lock::default(),
             calls: Calls::new(scope, &[Kind::DeadlineExceeded, Kind::NotReady]),

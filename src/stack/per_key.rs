@@ -147,7 +147,7 @@ impl<K, L> PerKeyLayer<K, L> {
         let shared = make(Name::from("other keys").in_family(name.label()))?;
         let scope = Scope::new("per_key", name.clone());
         let family = Family {
-            without_room: scope.counter("mainstay_keys_without_room_total"),
+            without_room: scope.keys_without_room(),
             make: Box::new(make),
             stacks: Keyed::new(capacity, Instance::new(shared)),
             changes: Lock::default(),

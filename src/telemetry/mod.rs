@@ -5,6 +5,7 @@
 //! | `mainstay_calls_total` | counter | `outcome`: `ok`, `error`, `rejected`, `cancelled` |
 //! | `mainstay_rejections_total` | counter | `kind`: [`Kind::label`](crate::Kind::label) |
 //! | `mainstay_call_duration_seconds` | histogram | none; only for names that are [`timed`](crate::Name::timed) |
+//! | `mainstay_keys_without_room_total` | counter | none; only for layers that keep state for each key |
 //!
 //! `layer` is the type of the layer (`retry`), `name` the name that you gave it (`payments`). Each
 //! module's page lists the metrics that its layers add. `docs/dashboard.json` is a Grafana
@@ -30,8 +31,6 @@
 //!   not to retry, with `why`. Healthy calls are not logged.
 
 mod calls;
-#[cfg(feature = "metrics")]
-mod described;
 mod events;
 #[cfg(feature = "metrics")]
 mod gauges;
@@ -53,7 +52,13 @@ pub(crate) use recorded::{Counter, Gauge, Histogram};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use silent::{Counter, Gauge, Histogram};
 
+/// The keys and values of a series, beside those of its [`Scope`].
+type Labels<'a> = &'a [(&'static str, &'static str)];
+
 /// The type and the name of a layer: the labels of its metrics and events.
+///
+/// A layer makes each instrument with the name of its metric and a description. The unit follows
+/// from the end of the name: `_seconds`, `_bytes`, or else a count.
 #[derive(Clone, Debug)]
 pub(crate) struct Scope {
     layer: &'static str,
@@ -67,5 +72,19 @@ impl Scope {
 
     pub(crate) fn name(&self) -> Name {
         self.name.clone()
+    }
+
+    pub(crate) fn counter(&self, metric: &'static str, text: &'static str) -> Counter {
+        self.counter_by(metric, text, &[])
+    }
+
+    pub(crate) fn gauge(&self, metric: &'static str, text: &'static str) -> Gauge {
+        self.gauge_by(metric, text, &[])
+    }
+
+    /// Returns the counter that all layers with a bounded number of keys have.
+    pub(crate) fn keys_without_room(&self) -> Counter {
+        let text = "Calls whose key had to share its state with others.";
+        self.counter("mainstay_keys_without_room_total", text)
     }
 }

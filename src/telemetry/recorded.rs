@@ -9,12 +9,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use metrics::{Key, Label, Level, Metadata, Recorder};
+use metrics::{Key, Label, Level, Metadata, Recorder, Unit, with_recorder};
 
 use crate::sync::Number;
 use crate::time::{elapsed_millis, recent_millis};
 
-use super::{Scope, described, gauges, shared};
+use super::{Labels, Scope, gauges, shared};
 
 /// Shorter than any sensible `idle_timeout`, and long enough that a busy series never registers
 /// again.
@@ -49,8 +49,7 @@ impl<T: Send + Sync + 'static> Series<T> {
 
 impl<T> Series<T> {
     fn new(key: Key, register: fn(&dyn Recorder, &Key) -> T) -> Self {
-        let (family, recorder, handle) = metrics::with_recorder(|recorder| {
-            described::describe(recorder, key.name());
+        let (family, recorder, handle) = with_recorder(|recorder| {
             let family = shared::family(recorder, &key);
             (family, address(recorder), register(recorder, &key))
         });
@@ -93,7 +92,7 @@ impl<T> Series<T> {
     /// Keeps the handle if another recorder is current: a test's own, or none.
     #[cold]
     fn register_again(&self) {
-        metrics::with_recorder(|recorder| {
+        with_recorder(|recorder| {
             if address(recorder) == self.recorder {
                 let handle = (self.register)(recorder, &self.key);
                 let handle = Arc::new(handle);
@@ -197,7 +196,7 @@ impl Drop for Gauge {
 }
 
 impl Scope {
-    fn key(&self, metric: &'static str, more: &[(&'static str, &'static str)]) -> Key {
+    fn key(&self, metric: &'static str, more: Labels<'_>) -> Key {
         let mut labels = vec![
             Label::from_static_parts("layer", self.layer),
             Label::new("name", self.name.label()),
@@ -207,51 +206,42 @@ impl Scope {
         Key::from_parts(metric, labels)
     }
 
-    pub(crate) fn counter(&self, metric: &'static str) -> Counter {
-        counter(self.key(metric, &[]))
-    }
-
     pub(crate) fn counter_by(
         &self,
         metric: &'static str,
-        key: &'static str,
-        value: &'static str,
+        text: &'static str,
+        labels: Labels<'_>,
     ) -> Counter {
-        counter(self.key(metric, &[(key, value)]))
-    }
-
-    pub(crate) fn counter_with(
-        &self,
-        metric: &'static str,
-        labels: [(&'static str, &'static str); 2],
-    ) -> Counter {
-        counter(self.key(metric, &labels))
-    }
-
-    pub(crate) fn gauge(&self, metric: &'static str) -> Gauge {
-        Gauge::new(self.key(metric, &[]))
+        with_recorder(|to| to.describe_counter(metric.into(), Some(unit(metric)), text.into()));
+        Counter(Series::shared(self.key(metric, labels), |recorder, key| {
+            recorder.register_counter(key, &METADATA)
+        }))
     }
 
     pub(crate) fn gauge_by(
         &self,
         metric: &'static str,
-        key: &'static str,
-        value: &'static str,
+        text: &'static str,
+        labels: Labels<'_>,
     ) -> Gauge {
-        Gauge::new(self.key(metric, &[(key, value)]))
+        with_recorder(|to| to.describe_gauge(metric.into(), Some(unit(metric)), text.into()));
+        Gauge::new(self.key(metric, labels))
     }
 
-    pub(crate) fn histogram(&self, metric: &'static str) -> Histogram {
+    pub(crate) fn histogram(&self, metric: &'static str, text: &'static str) -> Histogram {
+        with_recorder(|to| to.describe_histogram(metric.into(), Some(unit(metric)), text.into()));
         Histogram(Series::shared(self.key(metric, &[]), |recorder, key| {
             recorder.register_histogram(key, &METADATA)
         }))
     }
 }
 
-fn counter(key: Key) -> Counter {
-    Counter(Series::shared(key, |recorder, key| {
-        recorder.register_counter(key, &METADATA)
-    }))
+fn unit(metric: &str) -> Unit {
+    match metric.rsplit('_').next() {
+        Some("seconds") => Unit::Seconds,
+        Some("bytes") => Unit::Bytes,
+        _ => Unit::Count,
+    }
 }
 
 #[cfg(test)]
@@ -260,7 +250,7 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use metrics::{KeyName, SharedString, Unit};
+    use metrics::{KeyName, SharedString};
 
     use crate::time;
     use crate::value::Name;
@@ -323,8 +313,8 @@ mod tests {
         let recorder = Forgetful::default();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();
-        let (calls, held) = (scope().counter("calls"), scope().gauge("held"));
-        let same = scope().gauge("held");
+        let (calls, held) = (scope().counter("calls", ""), scope().gauge("held", ""));
+        let same = scope().gauge("held", "");
         calls.increment(5);
         held.increment(2.0);
         same.increment(1.0);
@@ -354,7 +344,7 @@ mod tests {
     async fn handles_stay_with_the_recorder_that_made_them() {
         let first = Forgetful::default();
         time::now();
-        let calls = metrics::with_local_recorder(&first, || scope().counter("calls"));
+        let calls = metrics::with_local_recorder(&first, || scope().counter("calls", ""));
         idle(&calls.0, 60_000.0).await;
         calls.increment(1);
         let other = Forgetful::default();
@@ -369,7 +359,7 @@ mod tests {
         let recorder = Forgetful::default();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();
-        let held = scope().gauge("held");
+        let held = scope().gauge("held", "");
         held.increment(2.0);
         recorder.0.lock().unwrap().values().for_each(|series| {
             series.store(0, Ordering::Relaxed);

@@ -86,7 +86,12 @@ mod tests {
     fn layers_of_a_family_share_series_until_the_last_ends() {
         let host = Name::from("a").in_family("hosts");
         let other = Name::from("b").in_family(host.label());
-        let make = |name| (scope(name).counter("calls"), scope(name).gauge("held"));
+        let make = |name| {
+            (
+                scope(name).counter("calls", ""),
+                scope(name).gauge("held", ""),
+            )
+        };
         let layers = (make(&host), make(&other));
         assert_eq!(series(&host), 2);
         drop(layers.0);
@@ -98,7 +103,9 @@ mod tests {
     #[test]
     fn equal_names_of_other_layers_share_no_series() {
         let names = [Name::from("same"), Name::from("same")];
-        let _counters = names.each_ref().map(|name| scope(name).counter("calls"));
+        let _counters = names
+            .each_ref()
+            .map(|name| scope(name).counter("calls", ""));
         assert_eq!(names.each_ref().map(series), [1, 1]);
     }
 }

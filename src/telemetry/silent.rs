@@ -1,6 +1,6 @@
 //! Instruments for builds without the `metrics` feature. They record nothing.
 
-use super::Scope;
+use super::{Labels, Scope};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Counter;
@@ -29,41 +29,15 @@ impl Histogram {
 
 #[expect(clippy::unused_self, reason = "the shape of the recorded scope")]
 impl Scope {
-    pub(crate) fn counter(&self, _metric: &'static str) -> Counter {
+    pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Counter {
         Counter
     }
 
-    pub(crate) fn counter_by(
-        &self,
-        _metric: &'static str,
-        _key: &'static str,
-        _value: &'static str,
-    ) -> Counter {
-        Counter
-    }
-
-    pub(crate) fn counter_with(
-        &self,
-        _metric: &'static str,
-        _labels: [(&'static str, &'static str); 2],
-    ) -> Counter {
-        Counter
-    }
-
-    pub(crate) fn gauge(&self, _metric: &'static str) -> Gauge {
+    pub(crate) fn gauge_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Gauge {
         Gauge
     }
 
-    pub(crate) fn gauge_by(
-        &self,
-        _metric: &'static str,
-        _key: &'static str,
-        _value: &'static str,
-    ) -> Gauge {
-        Gauge
-    }
-
-    pub(crate) fn histogram(&self, _metric: &'static str) -> Histogram {
+    pub(crate) fn histogram(&self, _metric: &str, _text: &str) -> Histogram {
         Histogram
     }
 }

@@ -46,12 +46,19 @@ impl Contexts {
     pub(super) fn new(scope: &Scope, origins: &[Origin]) -> Self {
         let counter = |origin: &Origin| {
             let label = origin.label();
-            let counter = scope.counter_by("mainstay_trace_contexts_total", "origin", label);
+            let counter = scope.counter_by(
+                "mainstay_trace_contexts_total",
+                "Trace contexts of calls, by origin.",
+                &[("origin", label)],
+            );
             (*origin, counter)
         };
         Self {
             by_origin: origins.iter().map(counter).collect(),
-            states_dropped: scope.counter("mainstay_trace_states_dropped_total"),
+            states_dropped: scope.counter(
+                "mainstay_trace_states_dropped_total",
+                "Invalid tracestate fields that were dropped.",
+            ),
         }
     }
 

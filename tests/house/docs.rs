@@ -21,7 +21,6 @@ const NO_METRICS: &[&str] = &["mainstay_loom"];
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().flat_map(instruments).collect();
     faults.extend(undocumented(tree));
-    faults.extend(undescribed(tree));
     faults.extend(unknown_metrics(tree));
     faults.extend(tree.pages.iter().flat_map(|page| paths(tree, page)));
     faults.extend(tree.pages.iter().flat_map(|page| links(tree, page)));
@@ -50,12 +49,9 @@ fn instruments(file: &Source) -> Vec<Fault> {
     faults
 }
 
-/// Has the description and unit of each metric.
-const DESCRIBED: &str = "src/telemetry/described.rs";
-
 /// Every metric, with the file and line that records it.
 fn metrics(tree: &Tree) -> BTreeMap<&str, (&Source, usize)> {
-    named(tree.product().filter(|file| file.path != DESCRIBED))
+    named(tree.product())
 }
 
 fn named<'a>(files: impl Iterator<Item = &'a Source>) -> BTreeMap<&'a str, (&'a Source, usize)> {
@@ -88,19 +84,6 @@ fn undocumented(tree: &Tree) -> Vec<Fault> {
         .map(|(metric, (file, line))| {
             let what = format!("`{metric}` is not documented");
             let remedy = "list it under Telemetry in the docs of the module's mod.rs";
-            Fault::new(&file.path, line, what, remedy)
-        })
-        .collect()
-}
-
-fn undescribed(tree: &Tree) -> Vec<Fault> {
-    let described = named(tree.product().filter(|file| file.path == DESCRIBED));
-    let metrics = metrics(tree).into_iter();
-    let missing = metrics.filter(|(metric, _)| !described.contains_key(metric));
-    missing
-        .map(|(metric, (file, line))| {
-            let what = format!("`{metric}` has no description");
-            let remedy = "add it to src/telemetry/described.rs";
             Fault::new(&file.path, line, what, remedy)
         })
         .collect()

@@ -34,10 +34,6 @@ fn with(path: &str, text: &str, expected: &[&str]) {
         "src/telemetry/calls.rs",
         "fn f() { s.counter(\"mainstay_known_total\") }",
     );
-    tree.add(
-        "src/telemetry/described.rs",
-        "const METRICS: &str = \"mainstay_known_total\";",
-    );
     tree.add(path, text);
     let faults = faults(&tree);
     let agree = faults.len() == expected.len()
@@ -289,10 +285,7 @@ fn metrics_need_a_name_a_page_and_a_description() {
         &counter("retries_total"),
         &["src/retry/policy.rs:2: a counter_by is called"],
     );
-    let unlisted = &[
-        "src/retry/policy.rs:2: `mainstay_new_total` is not documented",
-        "src/retry/policy.rs:2: `mainstay_new_total` has no description",
-    ];
+    let unlisted = &["src/retry/policy.rs:2: `mainstay_new_total` is not documented"];
     with(file, &counter("mainstay_new_total"), unlisted);
     with(
         "src/retry/mod.rs",

@@ -32,15 +32,33 @@ pub(super) struct ElectionEvents {
 impl ElectionEvents {
     pub(super) fn new(name: Name, leadership: watch::Sender<Leadership>) -> Self {
         let scope = Scope::new("election", name);
-        let ends = |end| scope.counter_by("mainstay_election_ends_total", "end", end);
+        let ends = |end| {
+            scope.counter_by(
+                "mainstay_election_ends_total",
+                "Leadership terms that ended, by reason.",
+                &[("end", end)],
+            )
+        };
         Self {
             leadership,
             outages: OutageLog::new(),
-            leading: scope.gauge("mainstay_election_leading"),
-            at_risk: scope.counter("mainstay_election_at_risk_total"),
-            terms: scope.counter("mainstay_election_terms_total"),
-            renewals: scope.histogram("mainstay_election_renewal_seconds"),
-            renewals_failed: scope.counter("mainstay_election_renewals_failed_total"),
+            leading: scope.gauge("mainstay_election_leading", "1 while this node leads."),
+            at_risk: scope.counter(
+                "mainstay_election_at_risk_total",
+                "Times that half of a lease passed without a renewal.",
+            ),
+            terms: scope.counter(
+                "mainstay_election_terms_total",
+                "Leadership terms that began.",
+            ),
+            renewals: scope.histogram(
+                "mainstay_election_renewal_seconds",
+                "Time that successful lease renewals took.",
+            ),
+            renewals_failed: scope.counter(
+                "mainstay_election_renewals_failed_total",
+                "Lease renewals that failed or had no result.",
+            ),
             resigned: ends("resigned"),
             lost: ends("lost"),
             unsealed: ends("unsealed"),

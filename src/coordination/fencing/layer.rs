@@ -177,10 +177,22 @@ impl FencingLayer {
             Kind::TermUnrecorded,
         ];
         let shared = Shared {
-            in_flight: scope.gauge("mainstay_fencing_in_flight"),
-            waiting: scope.gauge("mainstay_fencing_waiting"),
-            waited: scope.histogram("mainstay_fencing_wait_seconds"),
-            unfenced: scope.counter("mainstay_fencing_unfenced_total"),
+            in_flight: scope.gauge(
+                "mainstay_fencing_in_flight",
+                "Calls that run with a fencing token.",
+            ),
+            waiting: scope.gauge(
+                "mainstay_fencing_waiting",
+                "Calls of a new term that wait for those of the old one.",
+            ),
+            waited: scope.histogram(
+                "mainstay_fencing_wait_seconds",
+                "Time that calls of a new term waited for those of the old one.",
+            ),
+            unfenced: scope.counter(
+                "mainstay_fencing_unfenced_total",
+                "Calls that were admitted without a fencing token.",
+            ),
             calls: Calls::new(scope, &kinds),
             last_logged: Lock::new(None),
         };

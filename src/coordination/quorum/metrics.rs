@@ -24,14 +24,23 @@ pub(super) enum AttemptOutcome {
 
 impl QuorumMetrics {
     pub(super) fn new(scope: &Scope) -> Self {
-        let by = |outcome| scope.counter_by("mainstay_lease_attempts_total", "outcome", outcome);
+        let by = |outcome| {
+            scope.counter_by(
+                "mainstay_lease_attempts_total",
+                "Attempts to get or renew a lease, by outcome.",
+                &[("outcome", outcome)],
+            )
+        };
         Self {
             elected: by("elected"),
             renewed: by("renewed"),
             taken: by("taken"),
             failed: by("failed"),
             cancelled: by("cancelled"),
-            errors: scope.counter("mainstay_lease_transport_errors_total"),
+            errors: scope.counter(
+                "mainstay_lease_transport_errors_total",
+                "Calls to acceptors that failed.",
+            ),
         }
     }
 

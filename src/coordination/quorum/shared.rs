@@ -161,7 +161,10 @@ impl Waiters {
         Self {
             permits: Semaphore::new(MAX_WAITING),
             changed: watch::Sender::new(()),
-            waiting: scope.gauge("mainstay_acceptor_waits"),
+            waiting: scope.gauge(
+                "mainstay_acceptor_waits",
+                "Lease requests that wait at an acceptor.",
+            ),
         }
     }
 

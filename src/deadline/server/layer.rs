@@ -52,8 +52,13 @@ impl DeadlineServerLayer {
         let config = config.into();
         config.validate()?;
         let scope = Scope::new("deadline_server", name.into());
-        let expired =
-            |action| scope.counter_by("mainstay_deadline_expired_total", "action", action);
+        let expired = |action| {
+            scope.counter_by(
+                "mainstay_deadline_expired_total",
+                "Requests whose deadline had passed on arrival, by action.",
+                &[("action", action)],
+            )
+        };
         let shared = Shared {
             rejected: expired("refused"),
             admitted: expired("passed"),

@@ -67,7 +67,10 @@ impl<C: Copy> Answers<C> {
     pub(crate) fn new(protocol: &'static str) -> Self {
         let scope = Scope::new("respond", protocol.into());
         Self {
-            errors: scope.counter("mainstay_respond_errors_total"),
+            errors: scope.counter(
+                "mainstay_respond_errors_total",
+                "Errors that became a response of the status 500 or UNKNOWN.",
+            ),
             scope,
             codes: Vec::new(),
             names_layers: false,

@@ -22,10 +22,18 @@ pub(crate) struct Bodies {
 impl Bodies {
     pub(crate) fn new(layer: &'static str, name: Name) -> Self {
         let scope = Scope::new(layer, name);
-        let timeouts =
-            |by: LimitKind| scope.counter_by("mainstay_body_timeouts_total", "limit", by.label());
+        let timeouts = |by: LimitKind| {
+            scope.counter_by(
+                "mainstay_body_timeouts_total",
+                "Bodies that were cut, by limit.",
+                &[("limit", by.label())],
+            )
+        };
         Self {
-            open: scope.gauge("mainstay_bodies_open"),
+            open: scope.gauge(
+                "mainstay_bodies_open",
+                "Response bodies that are being read.",
+            ),
             first: timeouts(LimitKind::First),
             idle: timeouts(LimitKind::Idle),
             total: timeouts(LimitKind::Total),

@@ -155,8 +155,14 @@ impl Capacity {
                 keys: config.records,
                 bytes: config.bytes,
             },
-            keys: scope.gauge("mainstay_idempotency_store_records"),
-            bytes: scope.gauge("mainstay_idempotency_store_bytes"),
+            keys: scope.gauge(
+                "mainstay_idempotency_store_records",
+                "Keys that the store in memory holds.",
+            ),
+            bytes: scope.gauge(
+                "mainstay_idempotency_store_bytes",
+                "Memory that the store in memory holds.",
+            ),
             scope,
         }
     }

@@ -139,7 +139,13 @@ impl Registry {
 /// Counts and logs a change of the settings. `source` is the path of the file.
 fn report(source: &str, result: &Result<(), SettingsError>) {
     let scope = Scope::new("registry", Name::from(source));
-    let count = |outcome| scope.counter_by("mainstay_reloads_total", "outcome", outcome);
+    let count = |outcome| {
+        scope.counter_by(
+            "mainstay_reloads_total",
+            "Changes of settings from a file, by outcome.",
+            &[("outcome", outcome)],
+        )
+    };
     // Both, so that each has a series from the start.
     let (applied, rejected) = (count("applied"), count("rejected"));
     match result {
