@@ -286,6 +286,8 @@ mod opening;
 mod outage;
 mod permit;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod ramp;
 mod report;
 mod service;

@@ -216,6 +216,8 @@ mod loom_tests;
 mod model_tests;
 mod permit;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod semaphore;
 mod service;
 mod waiters;

@@ -239,6 +239,8 @@ mod call;
 mod client;
 mod future;
 mod message;
+#[cfg(feature = "http")]
+mod presets;
 mod server;
 mod share;
 mod wire;

@@ -220,7 +220,6 @@ mod cover;
 mod details;
 #[cfg(feature = "idempotency")]
 mod idempotency;
-mod presets;
 mod protobuf;
 mod pushback;
 #[cfg(feature = "quota")]

@@ -98,6 +98,8 @@ mod config;
 mod future;
 mod layer;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod service;
 
 pub use config::HedgeConfig;

@@ -317,7 +317,6 @@ mod fencing;
 mod hold;
 #[cfg(feature = "idempotency")]
 mod idempotency;
-mod presets;
 #[cfg(feature = "quota")]
 mod quota;
 #[cfg(feature = "rate")]

@@ -306,6 +306,8 @@ mod policy;
 #[cfg(test)]
 mod policy_tests;
 mod prepare;
+#[cfg(feature = "http")]
+mod presets;
 mod rejection;
 mod scope;
 mod service;

@@ -145,6 +145,8 @@ mod meter;
 mod named;
 mod pause;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod queues;
 mod report;
 mod reservation;

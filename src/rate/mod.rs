@@ -161,6 +161,8 @@ mod ledger;
 mod policy;
 #[cfg(all(test, not(mainstay_loom)))]
 mod policy_tests;
+#[cfg(feature = "http")]
+mod presets;
 mod remote;
 mod report;
 mod service;

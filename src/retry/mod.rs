@@ -220,6 +220,8 @@ mod layer;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod retrier;
 mod service;
 mod waiters;

@@ -84,6 +84,8 @@
 mod config;
 mod layer;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod service;
 
 pub use config::ThrottleConfig;

@@ -89,6 +89,8 @@ mod config;
 mod future;
 mod layer;
 mod policy;
+#[cfg(feature = "http")]
+mod presets;
 mod service;
 
 pub use config::TimeoutConfig;

@@ -24,7 +24,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(unknown_metrics(tree));
     faults.extend(tree.pages.iter().flat_map(|page| paths(tree, page)));
     faults.extend(tree.pages.iter().flat_map(|page| links(tree, page)));
-    faults.extend(tree.pages.iter().flat_map(modules));
+    faults.extend(tree.pages.iter().flat_map(|page| modules(tree, page)));
     faults
 }
 
@@ -178,7 +178,7 @@ fn normal(path: &Path) -> String {
     whole.to_string_lossy().into_owned()
 }
 
-fn modules(page: &Page) -> Vec<Fault> {
+fn modules(tree: &Tree, page: &Page) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (line, text) in lines(page) {
         let named = text
@@ -186,7 +186,7 @@ fn modules(page: &Page) -> Vec<Fault> {
             .skip(1)
             .filter_map(|rest| words(rest).next());
         let named = named.filter(|word| word.starts_with(char::is_lowercase));
-        for module in named.filter(|module| levels::of(module).is_none()) {
+        for module in named.filter(|module| levels::of(tree, module).is_none()) {
             let what = format!("there is no module `mainstay::{module}`");
             faults.push(Fault::new(
                 &page.path,

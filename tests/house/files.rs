@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::Fault;
-use crate::levels::{LEVELS, Level};
+use crate::levels::{self, Level};
 use crate::source::{Source, Tree};
 
 /// Unit tests are inline, or in a file `x_tests.rs` beside the code.
@@ -30,8 +30,11 @@ fn name(file: &Source) -> Option<Fault> {
 }
 
 fn missing_roots(tree: &Tree) -> impl Iterator<Item = Fault> {
-    let patterns = LEVELS.iter().filter(|(_, level)| *level == Level::Pattern);
-    let roots = patterns.map(|(pattern, _)| format!("src/{pattern}/mod.rs"));
+    let modules: BTreeSet<_> = tree.product().map(Source::module).collect();
+    let patterns = modules
+        .into_iter()
+        .filter(|module| levels::of(tree, module) == Some(Level::Pattern));
+    let roots = patterns.map(|pattern| format!("src/{pattern}/mod.rs"));
     roots.filter(|root| !tree.paths.contains(root)).map(|root| {
         let what = "a pattern without a `mod.rs`".to_owned();
         Fault::new(

@@ -14,8 +14,8 @@ pub(crate) enum Level {
     Stack,
 }
 
-/// Every module at the root of the crate.
-pub(crate) const LEVELS: &[(&str, Level)] = &[
+/// The modules at the root of the crate. Every other folder is a pattern.
+const LEVELS: &[(&str, Level)] = &[
     ("accessors", Level::Core),
     ("budget", Level::Core),
     ("classify", Level::Core),
@@ -30,29 +30,29 @@ pub(crate) const LEVELS: &[(&str, Level)] = &[
     ("transport", Level::Core),
     ("value", Level::Core),
     ("test_util", Level::TestKit),
-    ("breaker", Level::Pattern),
-    ("bulkhead", Level::Pattern),
-    ("coordination", Level::Pattern),
-    ("deadline", Level::Pattern),
-    ("hedge", Level::Pattern),
-    ("idempotency", Level::Pattern),
-    ("quota", Level::Pattern),
-    ("rate", Level::Pattern),
-    ("retry", Level::Pattern),
-    ("throttle", Level::Pattern),
-    ("timeout", Level::Pattern),
-    ("trace", Level::Pattern),
     ("grpc", Level::Adapter),
     ("http", Level::Adapter),
     ("stack", Level::Stack),
     ("status", Level::Stack),
 ];
 
-pub(crate) fn of(module: &str) -> Option<Level> {
-    LEVELS
-        .iter()
-        .find(|(name, _)| *name == module)
+pub(crate) fn of(tree: &Tree, module: &str) -> Option<Level> {
+    let listed = LEVELS.iter().find(|(name, _)| *name == module);
+    let folder = format!("src/{module}/");
+    let is_folder = || tree.product().any(|file| file.path.starts_with(&folder));
+    listed
         .map(|(_, level)| *level)
+        .or_else(|| is_folder().then_some(Level::Pattern))
+}
+
+/// Returns the level of a file that joins its pattern to a higher level.
+fn joined(tree: &Tree, file: &Source) -> Option<Level> {
+    let level = match file.stem() {
+        "presets" => Level::Adapter,
+        "stack" => Level::Stack,
+        _ => return None,
+    };
+    (of(tree, file.module()) == Some(Level::Pattern)).then_some(level)
 }
 
 /// Returns true if a module of one level may use a module of the level `used`.
@@ -65,7 +65,10 @@ const fn may_use(level: Level, used: Level) -> bool {
 }
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults: Vec<_> = tree.product().flat_map(check_file).collect();
+    let mut faults: Vec<_> = tree
+        .product()
+        .flat_map(|file| check_file(tree, file))
+        .collect();
     faults.extend(circles(tree));
     faults
 }
@@ -76,7 +79,10 @@ type Uses<'a> = BTreeMap<&'a str, BTreeMap<String, (&'a str, usize)>>;
 /// No two modules use each other, directly or through other modules.
 fn circles(tree: &Tree) -> Vec<Fault> {
     let mut uses = Uses::new();
-    for file in tree.product().filter(|file| !file.is_test_module()) {
+    for file in tree
+        .product()
+        .filter(|file| !file.is_test_module() && joined(tree, file).is_none())
+    {
         let end = file.untested().last().map_or(0, |token| token.line);
         let all = named(file).into_iter().chain(named_in_strings(file));
         for (line, used) in all.filter(|(line, used)| *line <= end && used != file.module()) {
@@ -113,23 +119,23 @@ fn named_in_strings(file: &Source) -> impl Iterator<Item = (usize, String)> {
     })
 }
 
-fn check_file(file: &Source) -> Vec<Fault> {
+fn check_file(tree: &Tree, file: &Source) -> Vec<Fault> {
     let module = file.module();
     if module == "lib" {
-        return check_root(file);
+        return check_root(tree, file);
     }
     let fault = |line, what: String, remedy| Fault::new(&file.path, line, what, remedy);
-    let Some(level) = of(module) else {
-        let remedy = "add it to tests/house/levels.rs";
+    let Some(level) = joined(tree, file).or_else(|| of(tree, module)) else {
+        let remedy = "make it a folder, or add it to tests/house/levels.rs";
         return vec![fault(1, format!("`{module}` has no level"), remedy)];
     };
     let mut faults = Vec::new();
     for (line, named) in named(file) {
         let what = format!("`{module}` uses `crate::{named}`");
-        match of(&named) {
+        match of(tree, &named) {
             _ if named == module => {}
-            // gRPC builds on HTTP.
-            Some(Level::Adapter) if module == "grpc" && named == "http" => {}
+            // gRPC builds on HTTP, and presets use both.
+            Some(Level::Adapter) if level == Level::Adapter && module != "http" => {}
             // Modules of tests and the suites for stores may use the test kit.
             Some(Level::TestKit) if file.is_test_module() || file.path.contains("/conformance") => {
             }
@@ -153,12 +159,12 @@ fn check_file(file: &Source) -> Vec<Fault> {
 }
 
 /// The root re-exports only core modules, so that `mainstay::X` never depends on a feature.
-fn check_root(file: &Source) -> Vec<Fault> {
+fn check_root(tree: &Tree, file: &Source) -> Vec<Fault> {
     let tokens = &file.tokens;
     let exports = (0..tokens.len()).filter(|&at| follows(&tokens[at..], "pub use"));
     let named = exports.filter_map(|at| tokens.get(at + 2));
     named
-        .filter(|token| token.word().and_then(of) != Some(Level::Core))
+        .filter(|token| token.word().and_then(|word| of(tree, word)) != Some(Level::Core))
         .map(|token| {
             let what = format!("the root re-exports from {:?}", token.word());
             let remedy = "re-export only core modules; users name the others by module";

@@ -7,20 +7,7 @@ use crate::source::Tree;
 /// `expected`.
 fn with(path: &str, text: &str, expected: &[&str]) {
     let mut tree = Tree::default();
-    for pattern in [
-        "breaker",
-        "bulkhead",
-        "coordination",
-        "deadline",
-        "hedge",
-        "idempotency",
-        "quota",
-        "rate",
-        "retry",
-        "throttle",
-        "timeout",
-        "trace",
-    ] {
+    for pattern in ["breaker", "retry", "timeout"] {
         let root = format!("src/{pattern}/mod.rs");
         if root != path {
             tree.add(
@@ -78,6 +65,32 @@ fn patterns_that_use_each_other_are_found() {
         &["src/retry/policy.rs:3: `retry` uses `crate::timeout`"],
     );
     with(file, "use crate::error::Kind; // not crate::timeout", &[]);
+}
+
+#[test]
+fn only_presets_and_stack_of_a_pattern_use_higher_levels() {
+    with("src/cache/mod.rs", "use crate::error::Kind;", &[]);
+    with(
+        "src/cache/mod.rs",
+        "use crate::http::X;",
+        &["src/cache/mod.rs:1: `cache` uses `crate::http`"],
+    );
+    with(
+        "src/retry/presets.rs",
+        "use crate::{grpc::X, http::Y};",
+        &[],
+    );
+    with(
+        "src/retry/presets.rs",
+        "use crate::stack::X;",
+        &["src/retry/presets.rs:1: `retry` uses `crate::stack`"],
+    );
+    with("src/retry/stack.rs", "use crate::stack::X;", &[]);
+    with(
+        "src/error/stack.rs",
+        "use crate::stack::X;",
+        &["src/error/stack.rs:1: `error` uses `crate::stack`"],
+    );
 }
 
 #[test]
@@ -166,8 +179,11 @@ fn file_names_module_roots_and_sizes_are_checked() {
         &["src/retry/policy_tests.rs:401: 401 lines of code"],
     );
 
-    let empty = faults(&Tree::default());
-    assert_eq!(empty.len(), 12, "patterns without a `mod.rs`: {empty:?}");
+    with(
+        "src/cache/layer.rs",
+        "",
+        &["src/cache/mod.rs:1: a pattern without a `mod.rs`"],
+    );
 }
 
 #[test]

@@ -1,0 +1,124 @@
+//! The constructors for HTTP and gRPC.
+
+#[cfg(feature = "grpc")]
+use http::Method;
+
+use crate::error::ConfigError;
+#[cfg(feature = "grpc")]
+use crate::grpc::ResultPolicy;
+use crate::http::{KeyHeader, PostAndPatch, RecordResponse, RequestContext};
+use crate::value::Name;
+
+use super::{IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, Unscoped};
+
+impl<T> IdempotencyLayer<KeyHeader, RecordResponse, T, Unscoped, RequestContext> {
+    /// Creates an idempotency layer for HTTP:
+    ///
+    /// - [`KeyHeader`] reads keys from the `Idempotency-Key` header of POST and PATCH requests.
+    ///   Replace it with [`prepare`](Self::prepare).
+    /// - [`RecordResponse`] stores and replays responses. Replace it with
+    ///   [`capture`](Self::capture).
+    /// - Deadlines are read from the request's extensions ([`RequestContext`]).
+    ///
+    /// The handler gets an [`Execution`](crate::idempotency::Execution) in the extensions of its
+    /// request.
+    ///
+    /// `config` decides whether a failed request runs again:
+    ///
+    /// - With [`IdempotencyConfig::at_most_once`], a request that has started never runs again.
+    /// - With [`IdempotencyConfig::at_least_once`], a failed request runs again.
+    ///
+    /// [`ResultPolicy`](crate::http::ResultPolicy) lists the result for each status.
+    /// **Authentication belongs outside of this layer**; `ResultPolicy` explains why.
+    ///
+    /// If a client's attempt times out before the handler responds, its retry is a duplicate of its
+    /// own request. Let duplicates wait for the result
+    /// ([`duplicates`](IdempotencyConfig::duplicates)), or configure enough attempts.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn http(
+        name: impl Into<Name>,
+        config: impl Into<IdempotencyConfig>,
+        store: T,
+    ) -> Result<Self, ConfigError> {
+        let (prepare, capture) = (KeyHeader::default(), RecordResponse::default());
+        let layer = IdempotencyLayer::new(name, config, prepare, capture, store)?;
+        Ok(layer.context(RequestContext::default()))
+    }
+}
+
+impl IdempotencyKeyLayer<PostAndPatch> {
+    /// Adds an `Idempotency-Key` header to POST and PATCH requests without a key. A retry layer
+    /// below then retries these requests (see `SafeMethods`). Use it only for callees that support
+    /// the header.
+    ///
+    /// ```
+    /// # use http::Request;
+    /// # use http_body_util::Full;
+    /// # use bytes::Bytes;
+    /// use mainstay::idempotency::IdempotencyKeyLayer;
+    /// use mainstay::retry::{RetryConfig, RetryLayer};
+    /// use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+    /// # use tower::{BoxError, ServiceBuilder};
+    ///
+    /// # fn main() -> Result<(), BoxError> {
+    /// # let transport = tower::service_fn(async |_: Request<Full<Bytes>>| {
+    /// #     Ok::<_, BoxError>(http::Response::new(Full::<Bytes>::default()))
+    /// # });
+    /// let client = ServiceBuilder::new()
+    ///     .layer(IdempotencyKeyLayer::http("payments")) // one key for all attempts
+    ///     .layer(RetryLayer::http("payments", RetryConfig::default().attempts(5))?)
+    ///     .layer(TimeoutLayer::http("payments", TimeoutConfig::default())?)
+    ///     .service(transport);
+    /// # let _ = client;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// After a timeout, the request of the first attempt still runs at the server. The next attempt
+    /// is rejected with a retry hint of one second, or waits for the result. See
+    /// [`IdempotencyConfig::duplicates`].
+    pub fn http(name: impl Into<Name>) -> Self {
+        IdempotencyKeyLayer::new(name).only(PostAndPatch)
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl<T> IdempotencyLayer<KeyHeader, RecordResponse<ResultPolicy>, T, Unscoped, RequestContext> {
+    /// Creates an idempotency layer for gRPC:
+    ///
+    /// - It reads keys from the metadata `idempotency-key` of any method ([`KeyHeader`]).
+    /// - It stores and replays responses by their status code ([`ResultPolicy`],
+    ///   [`RecordResponse`]).
+    /// - It reads deadlines from the request's extensions ([`RequestContext`]).
+    ///
+    /// Two calls are equal if they have the same method and the same message bytes on the wire. A
+    /// message with another compression or encoding therefore counts as different.
+    ///
+    /// Use it for calls with a single request message:
+    ///
+    /// - It reads a stream of requests completely before the handler gets the first one.
+    /// - A client of a bidirectional stream may wait for a response before it sends its next
+    ///   request. The layer would then wait until the deadline, or forever without one. Send such
+    ///   calls without a key.
+    /// - A stream of responses that has not ended in time is forwarded as it arrives, and leaves a
+    ///   tombstone.
+    ///
+    /// Results follow `config`. With [`IdempotencyConfig::at_most_once`], a request that has
+    /// started never runs again. With [`IdempotencyConfig::at_least_once`], a failed request can
+    /// run again.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn grpc(
+        name: impl Into<Name>,
+        config: impl Into<IdempotencyConfig>,
+        store: T,
+    ) -> Result<Self, ConfigError> {
+        let prepare = KeyHeader::default().methods([Method::POST]);
+        let capture = RecordResponse::new(ResultPolicy::default());
+        let layer = IdempotencyLayer::new(name, config, prepare, capture, store)?;
+        Ok(layer.context(RequestContext::default()))
+    }
+}

@@ -1,0 +1,43 @@
+//! The constructors for HTTP and gRPC.
+
+use crate::error::ConfigError;
+use crate::http::RequestContext;
+use crate::value::Name;
+
+use super::{Fixed, TimeoutConfig, TimeoutLayer};
+
+impl TimeoutLayer<Fixed, RequestContext> {
+    /// Creates a timeout that also reads deadlines from the request's extensions; see
+    /// [`RequestContext`].
+    ///
+    /// The limit covers the upload and the response head together, unless
+    /// [`while_uploading`](Self::while_uploading) is set. It does not cover the response body. For
+    /// that, put a [`BodyTimeoutLayer`](crate::http::BodyTimeoutLayer) directly above this layer.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn http(
+        name: impl Into<Name>,
+        config: impl Into<TimeoutConfig>,
+    ) -> Result<Self, ConfigError> {
+        Ok(TimeoutLayer::new(name, config)?.context(RequestContext::default()))
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl TimeoutLayer<Fixed, RequestContext> {
+    /// Creates a timeout for gRPC. It also reads deadlines from the request's extensions; see
+    /// [`RequestContext`].
+    ///
+    /// The timeout ends with the head of the response. A service may send the head before its first
+    /// message, or together with it.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn grpc(
+        name: impl Into<Name>,
+        config: impl Into<TimeoutConfig>,
+    ) -> Result<Self, ConfigError> {
+        Self::http(name, config)
+    }
+}
