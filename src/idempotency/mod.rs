@@ -250,7 +250,7 @@
 //! | `mainstay_idempotency_executing` | gauge: executions that are running, or whose result is not stored yet |
 //! | `mainstay_idempotency_waiting` | gauge: duplicates that wait for a result |
 //! | `mainstay_idempotency_takeovers_total` | executions that took over from a lost one |
-//! | `mainstay_idempotency_superseded_total` | executions whose result the store rejected, because another execution had taken over: the request ran twice |
+//! | `mainstay_idempotency_superseded_total` | executions whose result the store rejected, because another execution had taken over (the request ran twice), or because their transaction was rolled back |
 //! | `mainstay_idempotency_lease_lost_total` | executions that lost their lease, so that another could take over |
 //! | `mainstay_idempotency_finish_failed_total` | results that the store did not accept at once |
 //! | `mainstay_idempotency_bypassed_total` | requests that ran without a claim, by `reason`: `store_down`, `nested`; `why` is the former name of the label |

@@ -106,13 +106,13 @@ impl<T: Store> SentClaim<T> {
     }
 }
 
-/// Counts and logs an execution whose request another execution ran too.
+/// Counts and logs an execution whose result the store has rejected.
 fn report_superseded<T>(shared: &Shared<T>) {
     shared.metrics.superseded.increment(1);
     event(
         shared.calls().scope(),
         "an execution was superseded",
-        format_args!("another execution took over, so the request ran twice"),
+        format_args!("the request may have run twice, or its transaction was rolled back"),
     );
 }
 

@@ -7,6 +7,11 @@ use tokio_postgres::types::Type;
 use crate::Error;
 use crate::driver::Parameter;
 
+/// Aborts the outermost transaction. An error aborts only the innermost savepoint, and a rollback
+/// to that savepoint would let the earlier writes commit. The new transaction fails at once, so
+/// later statements do not run in autocommit.
+const ABORT: &str = "ROLLBACK; BEGIN; DO $$ BEGIN RAISE 'mainstay: transaction aborted'; END $$";
+
 #[doc = include_str!("../docs/drivers.md")]
 #[derive(Clone)]
 #[must_use = "a call has no effect until a transaction runs it"]
@@ -71,6 +76,33 @@ impl Call {
         let rows = crate::driver::sqlx::query(transaction, &sql, &parameters, false).await;
         let rows = rows.map_err(Error::raised)?;
         rows.first().ok_or(sqlx::Error::RowNotFound)?.get("result")
+    }
+
+    /// Runs a call that protects the whole transaction.
+    pub(crate) async fn guard(
+        &self,
+        transaction: &tokio_postgres::Transaction<'_>,
+    ) -> Result<(), Error> {
+        let result = self.run(transaction).await;
+        if result.is_err() {
+            transaction.batch_execute(ABORT).await.ok();
+        }
+        result.map(drop)
+    }
+
+    /// The same in a transaction of `sqlx`.
+    #[cfg(feature = "sqlx")]
+    pub(crate) async fn guard_sqlx(
+        &self,
+        transaction: &mut sqlx::PgTransaction<'_>,
+    ) -> Result<(), Error> {
+        let result = self.run_sqlx(transaction).await;
+        if result.is_err() {
+            sqlx::Executor::execute(&mut **transaction, ABORT)
+                .await
+                .ok();
+        }
+        result.map(drop)
     }
 
     fn statement(&self, cast: impl Fn(&Argument) -> &'static str) -> String {

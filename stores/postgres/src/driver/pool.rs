@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::ops::DerefMut as _;
 
+use deadpool::managed::Manager as _;
 use deadpool_postgres::{ClientWrapper, Object};
 use futures_util::future::{BoxFuture, join};
 use tokio_postgres::types::Type;
@@ -76,7 +77,7 @@ impl Borrowed for Object {
     }
 }
 
-/// A connection that has left its pool.
+/// A connection outside of its pool.
 struct Detached(ClientWrapper);
 
 impl Borrowed for Detached {
@@ -98,6 +99,17 @@ impl<P: Pool> Source for P {
             let borrowed = borrowed.map_err(|error| Error::Pool(error.into()))?;
             Ok(Box::new(borrowed) as _)
         })
+    }
+
+    fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
+        let pool = (self as &dyn Any).downcast_ref::<deadpool_postgres::Pool>();
+        let manager = pool.filter(|pool| !pool.is_closed())?.manager();
+        Some(Box::pin(async {
+            let client = manager.create().await;
+            let mut client = client.map_err(|error| Error::Pool(error.into()))?;
+            manager.detach(&mut client);
+            Ok(Box::new(Detached(client)) as _)
+        }))
     }
 }
 
@@ -146,7 +158,10 @@ impl<B: Borrowed> Link for B {
     }
 
     fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>> {
-        if !(&*self as &dyn Any).is::<Object>() {
+        let link = &*self as &dyn Any;
+        if link.is::<Detached>() {
+            return Ok(self);
+        } else if !link.is::<Object>() {
             return Err(self);
         }
         match (self as Box<dyn Any>).downcast::<Object>() {

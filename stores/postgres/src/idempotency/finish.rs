@@ -24,9 +24,7 @@ impl<P: Driver> PostgresStore<P> {
     /// - [`Error::AlreadyFinished`] if an earlier transaction of this execution has committed.
     /// - [`Error::Superseded`] if another execution has taken the key over.
     ///
-    /// After any error, roll the **outermost** transaction back. An error aborts it, unless the
-    /// call ran in a savepoint, such as a nested transaction. A rollback to that savepoint undoes
-    /// the call and its error, and the earlier writes can then commit a second time.
+    /// Any error aborts the outermost transaction, also from inside a nested one.
     pub async fn finish_in(
         &self,
         transaction: &Transaction<'_>,
@@ -34,8 +32,9 @@ impl<P: Driver> PostgresStore<P> {
         result: Stored,
     ) -> Result<(), Error> {
         let call = self.finish_call(claim, result);
-        let finished = self.server.timed("finish_in", call.run(transaction));
-        finished.await.map(drop)
+        self.server
+            .timed("finish_in", call.guard(transaction))
+            .await
     }
 
     /// Does the same as [`finish_in`](Self::finish_in) in a transaction of `sqlx`.
@@ -50,8 +49,9 @@ impl<P: Driver> PostgresStore<P> {
         result: Stored,
     ) -> Result<(), Error> {
         let call = self.finish_call(claim, result);
-        let finished = self.server.timed("finish_in", call.run_sqlx(transaction));
-        finished.await.map(drop)
+        self.server
+            .timed("finish_in", call.guard_sqlx(transaction))
+            .await
     }
 
     /// Returns the statement of [`finish_in`](Self::finish_in), for a transaction of any other

@@ -55,15 +55,15 @@ impl Fence {
 
     /// Checks that the term has not ended, and keeps a newer one from beginning until the
     /// transaction ends. Call it before the first write, in the **outermost** transaction. A
-    /// rollback to a savepoint, such as that of a nested transaction, undoes a check in it: later
-    /// writes are not fenced.
+    /// rollback to a savepoint, such as that of a nested transaction, undoes a check that has
+    /// passed in it: later writes are not fenced.
     ///
     /// If the transaction still runs half a ttl after the end of the lease, the next candidate
     /// closes its connection.
     ///
     /// # Errors
     /// Returns [`Error::Stale`] if the lease has ended or was released, or if a newer term has
-    /// begun. Any error aborts the transaction.
+    /// begun. Any error aborts the outermost transaction.
     ///
     /// Above READ COMMITTED, the transaction cannot read changes after its first statement:
     /// - If the term was released or followed since then, the error is a serialization failure
@@ -74,7 +74,7 @@ impl Fence {
         transaction: &Transaction<'_>,
         token: FencingToken,
     ) -> Result<(), Error> {
-        self.check_call(token).run(transaction).await.map(drop)
+        self.check_call(token).guard(transaction).await
     }
 
     /// Does the same as [`check`](Self::check) in a transaction of `sqlx`.
@@ -87,7 +87,7 @@ impl Fence {
         transaction: &mut sqlx::PgTransaction<'_>,
         token: FencingToken,
     ) -> Result<(), Error> {
-        self.check_call(token).run_sqlx(transaction).await.map(drop)
+        self.check_call(token).guard_sqlx(transaction).await
     }
 
     /// Returns the statement of [`check`](Self::check), for a transaction of any other driver.

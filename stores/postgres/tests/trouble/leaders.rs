@@ -87,6 +87,28 @@ async fn leases_work_while_requests_use_the_whole_pool() {
 }
 
 #[tokio::test]
+async fn lease_connects_and_reconnects_while_the_pool_is_full() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let pool = pool(postgres.server.address(), 1);
+    let busy = pool.get().await.unwrap();
+    let lease = PostgresLease::new(&Database::new(pool.clone()), "a");
+    let mut leader = lease.unwrap().timing(timing(20));
+    leader.acquire(None).await.unwrap();
+    let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+        WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    for _ in 0..2 {
+        busy.batch_execute(end).await.unwrap();
+        sleep(Duration::from_millis(50)).await;
+        eventually(async || leader.renew().await.is_ok()).await;
+    }
+    let connections = "pg_stat_activity WHERE backend_type = 'client backend'";
+    eventually(async || count(&busy, connections).await == 2).await;
+}
+
+#[tokio::test]
 async fn lease_of_sqlx_reconnects_while_the_pool_is_full() {
     let Some(postgres) = Postgres::start().await else {
         return;

@@ -1,12 +1,14 @@
 //! One transaction commits for a key, at each isolation level.
 
+use mainstay::coordination::FencingToken;
 use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store as _};
-use mainstay_postgres::{Error, PostgresStore};
+use mainstay_postgres::{Error, Fence, PostgresStore};
+use sqlx::{Connection as _, Executor as _};
 use tokio_postgres::IsolationLevel::{self, ReadCommitted, RepeatableRead, Serializable};
 use tokio_postgres::{Client, Transaction};
 
 use super::support::Postgres;
-use super::{claim, count, duplicate, record};
+use super::{claim, count, duplicate, record, sqlx_pool};
 
 /// Begins a transaction with a charge, so that it has its snapshot.
 async fn charge(client: &mut Client, level: IsolationLevel) -> Transaction<'_> {
@@ -90,4 +92,72 @@ async fn one_transaction_commits_for_a_key_at_each_level() {
         transaction.commit().await.unwrap();
     }
     assert_eq!(count(&one, "charges").await, 5);
+}
+
+#[tokio::test]
+async fn rollback_to_a_savepoint_does_not_undo_a_rejection() {
+    const INSERT: &str = "INSERT INTO charges DEFAULT VALUES";
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let database = postgres.database().await;
+    let (store, fence) = (PostgresStore::new(&database), Fence::new(&database, "a"));
+    let (claim, stale) = (claim(), FencingToken::from_number(1).unwrap());
+    let mut client = postgres.pool().get().await.unwrap();
+    client
+        .batch_execute("CREATE TABLE charges ()")
+        .await
+        .unwrap();
+    store.claim(&claim).await.unwrap();
+    let mut outer = charge(&mut client, ReadCommitted).await;
+    let nested = outer.transaction().await.unwrap();
+    store.finish_in(&nested, &claim, record("1")).await.unwrap();
+    nested.commit().await.unwrap();
+    outer.commit().await.unwrap();
+
+    // These handlers ignore every error, and write before and after the savepoint.
+    let pool = sqlx_pool(postgres.server.address(), 1);
+    for is_fence in [false, true] {
+        let check = |result: Result<(), Error>| match (is_fence, result) {
+            (true, Err(Error::Stale)) | (false, Err(Error::AlreadyFinished)) => {}
+            unexpected => panic!("{unexpected:?}"),
+        };
+        let mut outer = charge(&mut client, ReadCommitted).await;
+        let nested = outer.transaction().await.unwrap();
+        check(if is_fence {
+            fence.check(&nested, stale).await
+        } else {
+            store.finish_in(&nested, &claim, record("2")).await
+        });
+        nested.rollback().await.ok();
+        outer.batch_execute(INSERT).await.unwrap_err();
+        outer.commit().await.ok();
+
+        for is_dropped in [false, true] {
+            let mut outer = pool.begin().await.unwrap();
+            outer.execute(INSERT).await.unwrap();
+            let mut nested = outer.begin().await.unwrap();
+            check(if is_fence {
+                fence.check_sqlx(&mut nested, stale).await
+            } else {
+                store.finish_in_sqlx(&mut nested, &claim, record("2")).await
+            });
+            if is_dropped {
+                drop(nested);
+            } else {
+                nested.rollback().await.ok();
+            }
+            outer.execute(INSERT).await.unwrap_err();
+            outer.commit().await.ok();
+        }
+    }
+    assert_eq!(count(&client, "charges").await, 1);
+
+    // The connections of both drivers still begin and commit transactions.
+    let transaction = charge(&mut client, ReadCommitted).await;
+    transaction.commit().await.unwrap();
+    let mut transaction = pool.begin().await.unwrap();
+    transaction.execute(INSERT).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(count(&client, "charges").await, 3);
 }
