@@ -101,6 +101,8 @@ mod policy;
 #[cfg(feature = "http")]
 mod presets;
 mod service;
+#[cfg(feature = "stack")]
+mod stack;
 
 pub use config::HedgeConfig;
 pub use future::ResponseFuture;

@@ -46,7 +46,7 @@ impl<L> StackBuilder<L> {
         }
     }
 
-    pub(super) const fn name(&self) -> &Name {
+    pub(crate) const fn name(&self) -> &Name {
         &self.name
     }
 
@@ -72,7 +72,7 @@ impl<L> StackBuilder<L> {
     }
 
     /// Changes the settings of one part.
-    pub(super) fn set(mut self, config: impl Into<PartConfig>) -> Self {
+    pub(crate) fn set(mut self, config: impl Into<PartConfig>) -> Self {
         let config = defaults::alone(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
@@ -100,6 +100,12 @@ impl<L> StackBuilder<L> {
     pub(super) fn with(mut self, part: impl Into<Part>) -> Self {
         self.parts.push(part.into());
         self
+    }
+
+    /// Lists a part instead of an earlier one of its kind.
+    pub(crate) fn replace(self, part: impl Into<Part>) -> Self {
+        let part = part.into();
+        self.without(part.kind()).with(part)
     }
 
     pub(super) fn without(mut self, kind: &str) -> Self {
@@ -141,7 +147,7 @@ impl<L> StackBuilder<L> {
 }
 
 /// Returns a layer with default settings, which are valid.
-pub(super) fn valid<T>(layer: Result<T, ConfigError>) -> T {
+pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
     layer.unwrap_or_else(|wrong| unreachable!("a default is out of range: {wrong}"))
 }
 

@@ -9,14 +9,11 @@ use crate::breaker::{BreakerConfig, BreakerLayer};
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineClientConfig, DeadlineClientLayer, DeadlineConfig, DeadlineLayer};
 use crate::error::{ConfigError, ErrorLayer};
-use crate::hedge::{HedgeConfig, HedgeLayer};
 use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
     SafeMethods,
 };
-use crate::quota::QuotaLayer;
 use crate::retry::{RetryConfig, RetryLayer};
-use crate::throttle::{ThrottleConfig, ThrottleLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 use crate::value::Name;
@@ -46,9 +43,9 @@ where
     type Service = <(O, R, H::Layer, L::Layer, Q, K, C, Y, T, I) as Layer<S>>::Service;
 
     fn layer(&self, inner: S) -> Self::Service {
-        let (o, retry, (hedge, throttle, quota), k, c, body, limit, i) = self.clone().0;
-        let (hedge, throttle) = (hedge.with_rules_of(&retry), throttle.with_rules_of(&retry));
-        (o, retry, hedge, throttle, quota, k, c, body, limit, i).layer(inner)
+        let (o, r, (h, l, q), k, c, y, t, i) = self.clone().0;
+        let (h, l) = (h.with_rules_of(&r), l.with_rules_of(&r));
+        (o, r, h, l, q, k, c, y, t, i).layer(inner)
     }
 }
 
@@ -165,9 +162,9 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
         self,
         config: impl Into<DeadlineConfig>,
     ) -> ClientBuilder<Outer<DeadlineLayer, B, A>, R, M, K, C, Y, T, I> {
-        let deadline = valid(DeadlineLayer::new(DeadlineConfig::default()));
-        let builder = self.without("deadline").with(deadline.handle());
-        let set = builder.set(config.into());
+        let name = self.name().clone();
+        let deadline = valid(DeadlineLayer::named(name, DeadlineConfig::default()));
+        let set = self.replace(deadline.handle()).set(config.into());
         set.map(|Client(((a, _, b), r, m, k, c, y, t, i))| {
             Client(((a, deadline, b), r, m, k, c, y, t, i))
         })
@@ -183,49 +180,9 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     }
 }
 
-/// The layers between the retry and the bulkhead.
+/// The layers between the retry and the bulkhead have their methods in their own folders.
 impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
-    /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
-    /// uses the classifier, the replay rule and the budget of the retry layer.
-    pub fn hedge(
-        self,
-        config: impl Into<HedgeConfig>,
-    ) -> ClientBuilder<O, R, Middle<HedgeLayer, L, Q>, K, C, Y, T, I> {
-        let hedge = valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
-        let builder = self.without("hedge").with(hedge.handle());
-        let set = builder.set(config.into());
-        set.map_middle(|(_, throttle, quota)| (hedge, throttle, quota))
-    }
-
-    /// Rejects a share of the calls while the service is overloaded; see
-    /// [`throttle`](crate::throttle). It uses the classifier of the retry layer.
-    ///
-    /// A gRPC client must set [`ThrottleConfig::count_rate_limits`], because gRPC has one code for
-    /// overload and for rate limits.
-    pub fn throttle(
-        self,
-        config: impl Into<ThrottleConfig>,
-    ) -> ClientBuilder<O, R, Middle<H, ThrottleLayer, Q>, K, C, Y, T, I> {
-        let name = self.name().clone();
-        let throttle = valid(ThrottleLayer::new(name, ThrottleConfig::default()));
-        let builder = self.without("throttle").with(throttle.handle());
-        let set = builder.set(config.into());
-        set.map_middle(|(hedge, _, quota)| (hedge, throttle, quota))
-    }
-
-    /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
-    /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
-    ///
-    /// The stack then also sends a POST again after a 429. [`RetryConfig::resend`] turns that off.
-    pub fn quota<E, U, P, X>(
-        self,
-        quota: QuotaLayer<E, U, P, X>,
-    ) -> ClientBuilder<O, R, Middle<H, L, QuotaLayer<E, U, P, X>>, K, C, Y, T, I> {
-        let builder = self.without("quota").with(quota.handle());
-        builder.map_middle(|(hedge, throttle, _)| (hedge, throttle, quota))
-    }
-
-    fn map_middle<N>(
+    pub(crate) fn map_middle<N>(
         self,
         change: impl FnOnce(Middle<H, L, Q>) -> N,
     ) -> ClientBuilder<O, R, N, K, C, Y, T, I> {
@@ -239,7 +196,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     /// off.
     pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
-        let builder = self.without("trace").with(trace.handle());
+        let builder = self.replace(trace.handle());
         builder.map(|Client((o, r, m, k, c, y, t, (_, d, e)))| {
             Client((o, r, m, k, c, y, t, (trace, d, e)))
         })
@@ -255,8 +212,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
             self.name().clone(),
             DeadlineClientConfig::default(),
         ));
-        let builder = self.without("deadline_client").with(deadline.handle());
-        let set = builder.set(config.into());
+        let set = self.replace(deadline.handle()).set(config.into());
         set.map(|Client((o, r, m, k, c, y, t, (tr, _, e)))| {
             Client((o, r, m, k, c, y, t, (tr, deadline, e)))
         })

@@ -144,6 +144,9 @@ mod server;
 
 use crate::value::Name;
 
+pub(crate) use builder::valid;
+pub(crate) use rules::WithRulesOf;
+
 pub use builder::{StackBuilder, StackLayer};
 pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainClient};
 #[cfg(feature = "stack-file")]

@@ -1,13 +1,8 @@
 //! Gives the layers of a client the same rules, in whichever order they were set.
 
-use std::sync::Arc;
-
 use tower::layer::util::Identity;
 
 use crate::bulkhead::BulkheadLayer;
-use crate::hedge::HedgeLayer;
-use crate::retry::RetryLayer;
-use crate::throttle::ThrottleLayer;
 
 /// A part that uses the rules of the retry layer `R`.
 #[diagnostic::on_unimplemented(
@@ -25,25 +20,6 @@ impl<R> WithRulesOf<R> for Identity {
 
     fn with_rules_of(self, _retry: &R) -> Self {
         self
-    }
-}
-
-impl<K: Clone, R: Clone, X: Clone> WithRulesOf<RetryLayer<K, R, X>> for HedgeLayer {
-    type Layer = HedgeLayer<K, R, X>;
-
-    fn with_rules_of(self, retry: &RetryLayer<K, R, X>) -> Self::Layer {
-        self.budget(Arc::clone(&retry.budget))
-            .classify(retry.classify.clone())
-            .replay(retry.replay.clone())
-            .context(retry.context.clone())
-    }
-}
-
-impl<K: Clone, R, X> WithRulesOf<RetryLayer<K, R, X>> for ThrottleLayer {
-    type Layer = ThrottleLayer<K>;
-
-    fn with_rules_of(self, retry: &RetryLayer<K, R, X>) -> Self::Layer {
-        self.rng(retry.rng.clone()).classify(retry.classify.clone())
     }
 }
 

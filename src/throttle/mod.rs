@@ -87,6 +87,8 @@ mod policy;
 #[cfg(feature = "http")]
 mod presets;
 mod service;
+#[cfg(feature = "stack")]
+mod stack;
 
 pub use config::ThrottleConfig;
 pub use layer::{ThrottleHandle, ThrottleLayer, ThrottleSnapshot};

@@ -1,0 +1,33 @@
+//! The place of the hedge in a client's stack.
+
+use std::sync::Arc;
+
+use crate::retry::RetryLayer;
+use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
+
+use super::{HedgeConfig, HedgeLayer};
+
+impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+    /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
+    /// uses the classifier, the replay rule and the budget of the retry layer.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
+    pub fn hedge(
+        self,
+        config: impl Into<HedgeConfig>,
+    ) -> ClientBuilder<O, R, Middle<HedgeLayer, L, Q>, K, C, Y, T, I> {
+        let hedge = valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
+        let set = self.replace(hedge.handle()).set(config.into());
+        set.map_middle(|(_, l, q)| (hedge, l, q))
+    }
+}
+
+impl<K: Clone, R: Clone, X: Clone> WithRulesOf<RetryLayer<K, R, X>> for HedgeLayer {
+    type Layer = HedgeLayer<K, R, X>;
+
+    fn with_rules_of(self, retry: &RetryLayer<K, R, X>) -> Self::Layer {
+        self.budget(Arc::clone(&retry.budget))
+            .classify(retry.classify.clone())
+            .replay(retry.replay.clone())
+            .context(retry.context.clone())
+    }
+}

@@ -1,0 +1,32 @@
+//! The place of the throttle in a client's stack.
+
+use crate::retry::RetryLayer;
+use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
+
+use super::{ThrottleConfig, ThrottleLayer};
+
+impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+    /// Rejects a share of the calls while the service is overloaded; see
+    /// [`throttle`](crate::throttle). It uses the classifier of the retry layer.
+    ///
+    /// A gRPC client must set [`ThrottleConfig::count_rate_limits`], because gRPC has one code for
+    /// overload and for rate limits.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
+    pub fn throttle(
+        self,
+        config: impl Into<ThrottleConfig>,
+    ) -> ClientBuilder<O, R, Middle<H, ThrottleLayer, Q>, K, C, Y, T, I> {
+        let name = self.name().clone();
+        let throttle = valid(ThrottleLayer::new(name, ThrottleConfig::default()));
+        let set = self.replace(throttle.handle()).set(config.into());
+        set.map_middle(|(h, _, q)| (h, throttle, q))
+    }
+}
+
+impl<K: Clone, R, X> WithRulesOf<RetryLayer<K, R, X>> for ThrottleLayer {
+    type Layer = ThrottleLayer<K>;
+
+    fn with_rules_of(self, retry: &RetryLayer<K, R, X>) -> Self::Layer {
+        self.rng(retry.rng.clone()).classify(retry.classify.clone())
+    }
+}
