@@ -26,7 +26,7 @@ const UNSET: [&str; 1] = ["open_max"];
 
 /// The stacks of the sample, which have all parts with default settings. The server has an
 /// idempotency layer and a leader layer beside its stack.
-fn stacks(registry: &Registry) -> Vec<StackHandle> {
+pub(crate) fn stacks(registry: &Registry) -> Vec<StackHandle> {
     let payments = Stack::client("payments")
         .deadline(Duration::MAX)
         .send_deadline(DeadlineClientConfig::default())

@@ -2,6 +2,8 @@
 
 mod builder;
 mod defaults;
+#[path = "../support/events.rs"]
+pub mod events;
 mod file;
 mod file_errors;
 mod file_generated;
@@ -10,6 +12,7 @@ mod file_sample;
 mod file_watch;
 mod jobs;
 mod layers;
+mod parts;
 mod per_key;
 mod per_key_settings;
 mod places;

@@ -1,0 +1,81 @@
+//! Rules for every kind of part.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mainstay::stack::{Part, PartConfig, PerKeyLayer, Registry, Stack, StackHandle};
+use serde::Deserialize as _;
+use serde_json::json;
+use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
+
+use crate::events::Events;
+use crate::file_sample::stacks;
+use crate::layers::once;
+
+/// Returns the parts of the sample's stacks.
+fn parts() -> Vec<Part> {
+    let stacks = stacks(&Registry::new());
+    let parts = stacks.iter().flat_map(StackHandle::parts);
+    parts.cloned().collect()
+}
+
+fn changes(events: &Events) -> Vec<String> {
+    let mut lines = events.fields();
+    lines.retain(|line| line.contains("reconfigured"));
+    lines
+}
+
+#[test]
+fn stacks_of_the_sample_have_every_kind_of_part() {
+    let error = PartConfig::deserialize(json!({ "?": {} })).unwrap_err();
+    let error = error.to_string();
+    let (_, known) = error.split_once("expected").expect("the known kinds");
+    let kinds: BTreeSet<_> = known.split('`').skip(1).step_by(2).collect();
+    assert_eq!(kinds, parts().iter().map(Part::kind).collect());
+}
+
+#[test]
+fn every_part_logs_a_change_once_under_its_name() {
+    for part in parts() {
+        let events = Events::capture();
+        part.reconfigure(part.config()).unwrap();
+        let lines = changes(&events);
+        assert_eq!(lines.len(), 1, "{}: {lines:?}", part.kind());
+        let has = |text: &str| lines[0].contains(text);
+        assert!(has(&format!("layer={}", part.kind())), "{lines:?}");
+        assert!(has("name=payments") || has("name=orders"), "{lines:?}");
+    }
+}
+
+#[test]
+fn rejected_settings_are_not_logged_as_a_change() {
+    let parts = parts();
+    let events = Events::capture();
+    let wrong = PartConfig::Retry(0.into());
+    for part in parts {
+        part.reconfigure(wrong.clone()).unwrap_err();
+    }
+    assert_eq!(changes(&events), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_with_an_idempotency_layer_keeps_its_stack() -> Result<(), BoxError> {
+    for (has_keys, kept) in [(false, "second"), (true, "first")] {
+        let tenants = PerKeyLayer::new("orders", String::clone, 1, move |name| {
+            let stack = Stack::plain_client(name).own_error();
+            if has_keys {
+                stack.part(once().handle())
+            } else {
+                stack
+            }
+            .build()
+        })?;
+        let orders = tenants.layer(service_fn(async |_: String| Ok::<_, BoxError>(())));
+        orders.clone().oneshot("first".to_owned()).await?;
+        tokio::time::advance(Duration::from_secs(3600)).await;
+        orders.oneshot("second".to_owned()).await?;
+        let keys = tenants.handle().keys();
+        assert_eq!((keys.len(), &*keys[0].0), (1, kept));
+    }
+    Ok(())
+}
