@@ -158,6 +158,11 @@ struct Readme;
 #[doc = include_str!("../docs/clients.md")]
 struct Clients;
 
+/// The same for the page on writing layers.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/layers.md")]
+struct Layers;
+
 /// The same for the page on limits.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/limits.md")]
