@@ -126,17 +126,13 @@ impl Default for BreakerConfig {
 }
 
 impl BreakerConfig {
-    /// The calls over which the ratios are computed. Default: the last 10 s, in 10 buckets.
-    pub const fn window(mut self, window: Window) -> Self {
-        self.window = window;
-        self
-    }
+    crate::settings::setters! {
+        /// The calls over which the ratios are computed. Default: the last 10 s, in 10 buckets.
+        pub const fn window(window: Window);
 
-    /// The minimum number of calls in the window before a ratio can open the circuit. Default: 20.
-    /// Range: at least 1.
-    pub const fn min_calls(mut self, calls: u32) -> Self {
-        self.min_calls = Defaulted::set(calls);
-        self
+        /// The minimum number of calls in the window before a ratio can open the circuit. Default:
+        /// 20. Range: at least 1.
+        pub const fn min_calls(calls: u32) = Defaulted::set;
     }
 
     /// Former name of [`min_calls`](Self::min_calls).
@@ -180,62 +176,46 @@ impl BreakerConfig {
         self
     }
 
-    /// How long the circuit stays open the first time. Default: 250 ms. Range: above zero.
-    ///
-    /// The duration doubles each time the probes fail, up to [`open_max`](Self::open_max).
-    pub const fn open_base(mut self, base: Duration) -> Self {
-        self.open_base = Defaulted::set(base);
-        self
-    }
+    crate::settings::setters! {
+        /// How long the circuit stays open the first time. Default: 250 ms. Range: above zero.
+        ///
+        /// The duration doubles each time the probes fail, up to [`open_max`](Self::open_max).
+        pub const fn open_base(base: Duration) = Defaulted::set;
 
-    /// The maximum open duration, for doubling and for times that the service requests. Range: at
-    /// least [`open_base`](Self::open_base).
-    ///
-    /// Default: `open_base` for doubling, so the duration does not grow; 10 s for requested times,
-    /// or `open_base` if that is longer. In an [outage](super#outages), requested times are shorter.
-    pub const fn open_max(mut self, max: Duration) -> Self {
-        self.open_max = Some(max);
-        self
-    }
+        /// The maximum open duration, for doubling and for times that the service requests. Range:
+        /// at least [`open_base`](Self::open_base).
+        ///
+        /// Default: `open_base` for doubling, so the duration does not grow; 10 s for requested
+        /// times, or `open_base` if that is longer. In an [outage](super#outages), requested times
+        /// are shorter.
+        pub const fn open_max(max: Duration) = Some;
 
-    /// The random share of the open duration. Default: 10 %.
-    ///
-    /// The duration is uniformly distributed between `1 - jitter` of the full duration and all of
-    /// it.
-    pub const fn jitter(mut self, jitter: Ratio) -> Self {
-        self.jitter = jitter;
-        self
-    }
+        /// The random share of the open duration. Default: 10 %.
+        ///
+        /// The duration is uniformly distributed between `1 - jitter` of the full duration and all
+        /// of it.
+        pub const fn jitter(jitter: Ratio);
 
-    /// How to react to a failure that asks callers to retry later. Default: [`OnPushback::Extend`].
-    pub const fn pushback(mut self, pushback: OnPushback) -> Self {
-        self.pushback = pushback;
-        self
-    }
+        /// How to react to a failure that asks callers to retry later. Default:
+        /// [`OnPushback::Extend`].
+        pub const fn pushback(pushback: OnPushback);
 
-    /// The number of probes that a half-open circuit admits, counting those in flight and those
-    /// settled. Default: 1. Range: 1 to 64.
-    pub const fn probes(mut self, probes: u8) -> Self {
-        self.probes = Defaulted::set(probes);
-        self
-    }
+        /// The number of probes that a half-open circuit admits, counting those in flight and those
+        /// settled. Default: 1. Range: 1 to 64.
+        pub const fn probes(probes: u8) = Defaulted::set;
 
-    /// The number of probes that must succeed to close the circuit. Default: 1. Range: 1 to
-    /// [`probes`](Self::probes).
-    ///
-    /// The circuit opens again as soon as this number cannot be reached any more.
-    pub const fn probe_successes(mut self, successes: u8) -> Self {
-        self.probe_successes = successes;
-        self
-    }
+        /// The number of probes that must succeed to close the circuit. Default: 1. Range: 1 to
+        /// [`probes`](Self::probes).
+        ///
+        /// The circuit opens again as soon as this number cannot be reached any more.
+        pub const fn probe_successes(successes: u8);
 
-    /// How long a probe may take before it counts as failed. Default: 30 s. Range: above zero.
-    ///
-    /// It must be longer than the slowest call that you consider successful, or the circuit never
-    /// closes. With [`Duration::MAX`] there is no limit, and hung probes keep their slots.
-    pub const fn probe_lease(mut self, lease: Duration) -> Self {
-        self.probe_lease = Defaulted::set(lease);
-        self
+        /// How long a probe may take before it counts as failed. Default: 30 s. Range: above zero.
+        ///
+        /// It must be longer than the slowest call that you consider successful, or the circuit
+        /// never closes. With [`Duration::MAX`] there is no limit, and hung probes keep their
+        /// slots.
+        pub const fn probe_lease(lease: Duration) = Defaulted::set;
     }
 
     /// The time after closing in which the share of admitted calls grows to 100 %. Default: `None`,
@@ -245,32 +225,25 @@ impl BreakerConfig {
         self
     }
 
-    /// The share of calls that is admitted when the [`ramp`](Self::ramp) begins. Default: 10 %.
-    pub const fn ramp_floor(mut self, floor: Ratio) -> Self {
-        self.ramp_floor = floor;
-        self
-    }
+    crate::settings::setters! {
+        /// The share of calls that is admitted when the [`ramp`](Self::ramp) begins. Default: 10 %.
+        pub const fn ramp_floor(floor: Ratio);
 
-    /// How to count a call that was cancelled before its response arrived. Default:
-    /// [`Cancelled::Ignore`].
-    pub const fn cancelled(mut self, cancelled: Cancelled) -> Self {
-        self.cancelled = cancelled;
-        self
-    }
+        /// How to count a call that was cancelled before its response arrived. Default:
+        /// [`Cancelled::Ignore`].
+        pub const fn cancelled(cancelled: Cancelled);
 
-    /// A cancelled call is overdue, and counts as a failure, if it took at least this many times
-    /// the mean duration of successful calls. Default: 5. 0 turns it off.
-    ///
-    /// This opens the circuit of a hung service even if all callers leave before a timeout ends.
-    /// Impatient callers of a healthy service do not open it.
-    ///
-    /// - It applies only with [`Cancelled::Ignore`].
-    /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
-    /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
-    /// - With 0, the ratios also count calls only when they end, not while in flight.
-    pub const fn overdue_factor(mut self, factor: u32) -> Self {
-        self.overdue_factor = factor;
-        self
+        /// A cancelled call is overdue, and counts as a failure, if it took at least this many
+        /// times the mean duration of successful calls. Default: 5. 0 turns it off.
+        ///
+        /// This opens the circuit of a hung service even if all callers leave before a timeout
+        /// ends. Impatient callers of a healthy service do not open it.
+        ///
+        /// - It applies only with [`Cancelled::Ignore`].
+        /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
+        /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
+        /// - With 0, the ratios also count calls only when they end, not while in flight.
+        pub const fn overdue_factor(factor: u32);
     }
 
     /// Returns the window in which calls are recorded, or `None` if no ratio is configured.

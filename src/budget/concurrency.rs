@@ -41,16 +41,12 @@ impl Default for ConcurrencyConfig {
 }
 
 impl ConcurrencyConfig {
-    /// The share of the calls in flight. Default: 20 %.
-    pub const fn ratio(mut self, ratio: Ratio) -> Self {
-        self.ratio = ratio;
-        self
-    }
+    crate::settings::setters! {
+        /// The share of the calls in flight. Default: 20 %.
+        pub const fn ratio(ratio: Ratio);
 
-    /// The number of simultaneous extra attempts that are always allowed. Default: 3.
-    pub const fn minimum(mut self, minimum: u32) -> Self {
-        self.minimum = minimum;
-        self
+        /// The number of simultaneous extra attempts that are always allowed. Default: 3.
+        pub const fn minimum(minimum: u32);
     }
 
     /// Checks the settings, as [`ConcurrencyBudget::new`] does.

@@ -44,16 +44,13 @@ impl Default for ThrottleBudgetConfig {
 }
 
 impl ThrottleBudgetConfig {
-    /// The maximum number of tokens, and the number at the start. Default: 10. Range: 1 to 1000.
-    pub const fn tokens_max(mut self, tokens_max: u32) -> Self {
-        self.tokens_max = tokens_max;
-        self
-    }
+    crate::settings::setters! {
+        /// The maximum number of tokens, and the number at the start. Default: 10. Range: 1 to
+        /// 1000.
+        pub const fn tokens_max(tokens_max: u32);
 
-    /// The part of a token that a success returns. Default: 0.1. Range: above zero.
-    pub const fn token_ratio(mut self, token_ratio: Ratio) -> Self {
-        self.token_ratio = token_ratio;
-        self
+        /// The part of a token that a success returns. Default: 0.1. Range: above zero.
+        pub const fn token_ratio(token_ratio: Ratio);
     }
 
     /// Checks the settings, as [`ThrottleBudget::new`] does.

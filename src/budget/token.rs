@@ -47,28 +47,18 @@ impl Default for TokenConfig {
 }
 
 impl TokenConfig {
-    /// The maximum number of tokens, and the number at the start. Default: 500.
-    pub const fn capacity(mut self, capacity: u32) -> Self {
-        self.capacity = capacity;
-        self
-    }
+    crate::settings::setters! {
+        /// The maximum number of tokens, and the number at the start. Default: 500.
+        pub const fn capacity(capacity: u32);
 
-    /// The cost of an extra attempt. Default: 14. Range: at least 1.
-    pub const fn cost(mut self, cost: u32) -> Self {
-        self.cost = cost;
-        self
-    }
+        /// The cost of an extra attempt. Default: 14. Range: at least 1.
+        pub const fn cost(cost: u32);
 
-    /// The cost of an extra attempt after an overload. Default: 5. Range: at least 1.
-    pub const fn cost_overload(mut self, cost: u32) -> Self {
-        self.cost_overload = cost;
-        self
-    }
+        /// The cost of an extra attempt after an overload. Default: 5. Range: at least 1.
+        pub const fn cost_overload(cost: u32);
 
-    /// The tokens that a call adds if it succeeds at its first attempt. Default: 1.
-    pub const fn reward(mut self, reward: u32) -> Self {
-        self.reward = reward;
-        self
+        /// The tokens that a call adds if it succeeds at its first attempt. Default: 1.
+        pub const fn reward(reward: u32);
     }
 
     /// Checks the settings, as [`TokenBudget::new`] does.

@@ -68,33 +68,23 @@ impl Default for WindowedConfig {
 }
 
 impl WindowedConfig {
-    /// The share of the calls in a window. Default: 20 %, as in Finagle.
-    pub const fn ratio(mut self, ratio: Ratio) -> Self {
-        self.ratio = ratio;
-        self
-    }
+    crate::settings::setters! {
+        /// The share of the calls in a window. Default: 20 %, as in Finagle.
+        pub const fn ratio(ratio: Ratio);
 
-    /// The number of extra attempts that are always allowed in each second, so that a client with
-    /// few calls can retry at all. Default: 2.
-    pub const fn floor(mut self, floor: u32) -> Self {
-        self.floor = floor;
-        self
-    }
+        /// The number of extra attempts that are always allowed in each second, so that a client
+        /// with few calls can retry at all. Default: 2.
+        pub const fn floor(floor: u32);
 
-    /// The number of extra attempts kept in reserve for calls that the service asked to come back.
-    /// Other calls may use a fifth of it. Default: 100.
-    ///
-    /// The reserve refills at `floor` a second. With a `floor` of zero there is no reserve.
-    pub const fn reserve(mut self, reserve: u32) -> Self {
-        self.reserve = reserve;
-        self
-    }
+        /// The number of extra attempts kept in reserve for calls that the service asked to come
+        /// back. Other calls may use a fifth of it. Default: 100.
+        ///
+        /// The reserve refills at `floor` a second. With a `floor` of zero there is no reserve.
+        pub const fn reserve(reserve: u32);
 
-    /// How long calls and extra attempts count toward the budget. Default: 10 s. Range: at least 1
-    /// ms.
-    pub const fn window(mut self, window: Duration) -> Self {
-        self.window = window;
-        self
+        /// How long calls and extra attempts count toward the budget. Default: 10 s. Range: at
+        /// least 1 ms.
+        pub const fn window(window: Duration);
     }
 
     /// Checks the settings, as [`WindowedBudget::new`] does.

@@ -31,39 +31,29 @@ impl Default for TimingConfig {
 }
 
 impl TimingConfig {
-    /// The length of a lease on its holder's clock, counted from before the first request. Default:
-    /// 2 s. Range: 10 ticks to one day.
-    pub const fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = ttl;
-        self
-    }
+    crate::settings::setters! {
+        /// The length of a lease on its holder's clock, counted from before the first request.
+        /// Default: 2 s. Range: 10 ticks to one day.
+        pub const fn ttl(ttl: Duration);
 
-    /// The largest difference between the rate of any member's clock and true time, as a fraction:
-    /// 0.01 is 1 %. Default: 0.1. Range: 0 to 0.5.
-    ///
-    /// Time daemons slew a clock to correct it, and leases are measured on the slewed clock. chrony
-    /// slews by up to 1/12, unless `maxslewrate` is lower. On Linux no daemon can change a rate by
-    /// more than 0.1 (`chrony.conf(5)`).
-    ///
-    /// Set a smaller value only if the daemon of every member is limited to it. Otherwise two nodes
-    /// may hold the lease at once. Compared with 0.01, a drift of 0.1 makes failover longer by a
-    /// fifth of the ttl.
-    pub const fn drift(mut self, drift: f64) -> Self {
-        self.drift = drift;
-        self
-    }
+        /// The largest difference between the rate of any member's clock and true time, as a
+        /// fraction: 0.01 is 1 %. Default: 0.1. Range: 0 to 0.5.
+        ///
+        /// Time daemons slew a clock to correct it, and leases are measured on the slewed clock.
+        /// chrony slews by up to 1/12, unless `maxslewrate` is lower. On Linux no daemon can change
+        /// a rate by more than 0.1 (`chrony.conf(5)`).
+        ///
+        /// Set a smaller value only if the daemon of every member is limited to it. Otherwise two
+        /// nodes may hold the lease at once. Compared with 0.01, a drift of 0.1 makes failover
+        /// longer by a fifth of the ttl.
+        pub const fn drift(drift: f64);
 
-    /// The coarsest step of any member's clock. Default: 1 ms. Range: above zero.
-    pub const fn tick(mut self, tick: Duration) -> Self {
-        self.tick = tick;
-        self
-    }
+        /// The coarsest step of any member's clock. Default: 1 ms. Range: above zero.
+        pub const fn tick(tick: Duration);
 
-    /// How long before the end of its lease a holder stops. Allow enough time to stop all work that
-    /// depends on the lease. Default: 200 ms. Range: below the ttl.
-    pub const fn margin(mut self, margin: Duration) -> Self {
-        self.margin = margin;
-        self
+        /// How long before the end of its lease a holder stops. Allow enough time to stop all work
+        /// that depends on the lease. Default: 200 ms. Range: below the ttl.
+        pub const fn margin(margin: Duration);
     }
 
     /// Checks the durations.

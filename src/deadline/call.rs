@@ -46,18 +46,14 @@ impl From<Duration> for DeadlineConfig {
 }
 
 impl DeadlineConfig {
-    /// The time that a call has from its start. Default: [`Duration::MAX`], which means no limit.
-    /// Range: above zero.
-    pub const fn total(mut self, total: Duration) -> Self {
-        self.total = Defaulted::set(total);
-        self
-    }
+    crate::settings::setters! {
+        /// The time that a call has from its start. Default: [`Duration::MAX`], which means no
+        /// limit. Range: above zero.
+        pub const fn total(total: Duration) = Defaulted::set;
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`DeadlineLayer::new`] does.

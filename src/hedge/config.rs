@@ -44,45 +44,32 @@ impl From<Ratio> for HedgeConfig {
 }
 
 impl HedgeConfig {
-    /// The largest share of the calls that is hedged. Default: 5 %. Range: above zero, at most 50
-    /// %.
-    ///
-    /// It also sets the delay. With 5 %, a call is hedged once it has taken longer than 95 % of the
-    /// recent calls.
-    pub const fn share(mut self, share: Ratio) -> Self {
-        self.share = share;
-        self
-    }
+    crate::settings::setters! {
+        /// The largest share of the calls that is hedged. Default: 5 %. Range: above zero, at most
+        /// 50 %.
+        ///
+        /// It also sets the delay. With 5 %, a call is hedged once it has taken longer than 95 % of
+        /// the recent calls.
+        pub const fn share(share: Ratio);
 
-    /// The shortest delay before a hedge. Default: 1 ms.
-    ///
-    /// Set it to a duration that is good enough for your callers. A fast service then gets no
-    /// hedges.
-    pub const fn min_delay(mut self, min_delay: Duration) -> Self {
-        self.min_delay = min_delay;
-        self
-    }
+        /// The shortest delay before a hedge. Default: 1 ms.
+        ///
+        /// Set it to a duration that is good enough for your callers. A fast service then gets no
+        /// hedges.
+        pub const fn min_delay(min_delay: Duration);
 
-    /// The number of durations that must be known before the first hedge. Default: 100. Range: at
-    /// least 1.
-    pub const fn min_calls(mut self, min_calls: u32) -> Self {
-        self.min_calls = min_calls;
-        self
-    }
+        /// The number of durations that must be known before the first hedge. Default: 100. Range:
+        /// at least 1.
+        pub const fn min_calls(min_calls: u32);
 
-    /// The length of a window. The delay follows the calls of the current and the previous window.
-    /// A window with fewer than [`min_calls`](Self::min_calls) calls lasts longer. Default: 15 s.
-    /// Range: above zero.
-    pub const fn window(mut self, window: Duration) -> Self {
-        self.window = window;
-        self
-    }
+        /// The length of a window. The delay follows the calls of the current and the previous
+        /// window. A window with fewer than [`min_calls`](Self::min_calls) calls lasts longer.
+        /// Default: 15 s. Range: above zero.
+        pub const fn window(window: Duration);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`HedgeLayer::new`](super::HedgeLayer::new) does.

@@ -117,97 +117,63 @@ impl IdempotencyConfig {
         Self::at_most_once().on_lapse(OnLeaseExpired::TakeOver)
     }
 
-    /// How long a claim is valid without renewal. It is renewed after every third of this time
-    /// while the handler runs. Default: 30 s. Range: from 1 s.
-    pub const fn lease(mut self, lease: Duration) -> Self {
-        self.lease = lease;
-        self
-    }
+    crate::settings::setters! {
+        /// How long a claim is valid without renewal. It is renewed after every third of this time
+        /// while the handler runs. Default: 30 s. Range: from 1 s.
+        pub const fn lease(lease: Duration);
 
-    /// The longest time for which a claim is renewed. A handler that runs longer loses its key. A
-    /// result that the store does not accept is retried for the same time. Default: 5 min. Range:
-    /// from the lease.
-    pub const fn ceiling(mut self, ceiling: Duration) -> Self {
-        self.ceiling = ceiling;
-        self
-    }
+        /// The longest time for which a claim is renewed. A handler that runs longer loses its key.
+        /// A result that the store does not accept is retried for the same time. Default: 5 min.
+        /// Range: from the lease.
+        pub const fn ceiling(ceiling: Duration);
 
-    /// How long a key is kept after its last update. After that time, a duplicate runs again, so
-    /// clients must know it. Default: 24 h. Range: from the ceiling to a hundred years.
-    pub const fn retention(mut self, retention: Duration) -> Self {
-        self.retention = retention;
-        self
-    }
+        /// How long a key is kept after its last update. After that time, a duplicate runs again,
+        /// so clients must know it. Default: 24 h. Range: from the ceiling to a hundred years.
+        pub const fn retention(retention: Duration);
 
-    /// How long to wait for one response of the store. Each operation is tried twice. Default: 1 s.
-    /// Range: above zero, below the lease.
-    pub const fn store_timeout(mut self, store_timeout: Duration) -> Self {
-        self.store_timeout = store_timeout;
-        self
-    }
+        /// How long to wait for one response of the store. Each operation is tried twice. Default:
+        /// 1 s. Range: above zero, below the lease.
+        pub const fn store_timeout(store_timeout: Duration);
 
-    /// How to handle a key after its execution was lost. Default:
-    /// [`OnLeaseExpired::Indeterminate`].
-    pub const fn on_lapse(mut self, on_lapse: OnLeaseExpired) -> Self {
-        self.on_lapse = on_lapse;
-        self
-    }
+        /// How to handle a key after its execution was lost. Default:
+        /// [`OnLeaseExpired::Indeterminate`].
+        pub const fn on_lapse(on_lapse: OnLeaseExpired);
 
-    /// How to handle a request when the store is unavailable. Default: [`StoreDown::Refuse`].
-    pub const fn store_down(mut self, store_down: StoreDown) -> Self {
-        self.store_down = store_down;
-        self
-    }
+        /// How to handle a request when the store is unavailable. Default: [`StoreDown::Refuse`].
+        pub const fn store_down(store_down: StoreDown);
 
-    /// Rejects a request with [`StoreUnavailable`](crate::Kind::StoreUnavailable) if it ran but its
-    /// result could not be stored. Default: off; the client gets its response.
-    pub const fn strict_finish(mut self, strict_finish: bool) -> Self {
-        self.strict_finish = strict_finish;
-        self
-    }
+        /// Rejects a request with [`StoreUnavailable`](crate::Kind::StoreUnavailable) if it ran but
+        /// its result could not be stored. Default: off; the client gets its response.
+        pub const fn strict_finish(strict_finish: bool);
 
-    /// How to handle a duplicate while the first request is still running. Default:
-    /// [`Duplicates::Refuse`].
-    pub const fn duplicates(mut self, duplicates: Duplicates) -> Self {
-        self.duplicates = duplicates;
-        self
-    }
+        /// How to handle a duplicate while the first request is still running. Default:
+        /// [`Duplicates::Refuse`].
+        pub const fn duplicates(duplicates: Duplicates);
 
-    /// How many duplicates may wait for one key. Default: 64. 0 rejects all.
-    pub const fn waiters_per_key(mut self, waiters_per_key: u32) -> Self {
-        self.waiters_per_key = waiters_per_key;
-        self
-    }
+        /// How many duplicates may wait for one key. Default: 64. 0 rejects all.
+        pub const fn waiters_per_key(waiters_per_key: u32);
 
-    /// How many duplicates may wait in total. Default: 4096. 0 rejects all.
-    pub const fn waiters(mut self, waiters: u32) -> Self {
-        self.waiters = waiters;
-        self
-    }
+        /// How many duplicates may wait in total. Default: 4096. 0 rejects all.
+        pub const fn waiters(waiters: u32);
 
-    /// How many executions may run at once. Executions outlive their callers, so limits further out
-    /// do not apply to them. Default: 4096. Range: from 1.
-    pub const fn executions(mut self, executions: u32) -> Self {
-        self.executions = executions;
-        self
-    }
+        /// How many executions may run at once. Executions outlive their callers, so limits further
+        /// out do not apply to them. Default: 4096. Range: from 1.
+        pub const fn executions(executions: u32);
 
-    /// Turns the layer on or off. Default: `true`.
-    ///
-    /// **A layer that is off protects no request: duplicates run again**, also those of requests
-    /// that are running or whose results are stored. Turn it off only if an effect that happens
-    /// twice is better than no service, for example while the store fails.
-    ///
-    /// - Executions that have begun continue under their keys, and their results are stored.
-    /// - Keys and results in the store stay valid. They count again when the layer is on.
-    /// - A request that arrives while the layer is off does not run in a task of its own. A caller
-    ///   that goes away stops it, perhaps half done, and
-    ///   [`drain`](super::IdempotencyHandle::drain) does not wait for it.
-    /// - Such a request leaves no key. Its duplicates run again even
-    ///   after the layer is on.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Default: `true`.
+        ///
+        /// **A layer that is off protects no request: duplicates run again**, also those of
+        /// requests that are running or whose results are stored. Turn it off only if an effect
+        /// that happens twice is better than no service, for example while the store fails.
+        ///
+        /// - Executions that have begun continue under their keys, and their results are stored.
+        /// - Keys and results in the store stay valid. They count again when the layer is on.
+        /// - A request that arrives while the layer is off does not run in a task of its own. A
+        ///   caller that goes away stops it, perhaps half done, and
+        ///   [`drain`](super::IdempotencyHandle::drain) does not wait for it.
+        /// - Such a request leaves no key. Its duplicates run again even
+        ///   after the layer is on.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`IdempotencyLayer::new`](super::IdempotencyLayer::new) does.

@@ -80,42 +80,31 @@ impl QuotaConfig {
         self
     }
 
-    /// The number of processes that use the same account. After each response, this process uses at
-    /// most its share of the quota that the service reports. Default: 1. Range: at least 1.
-    ///
-    /// If the number varies, set the highest one. It does not divide the limits of these settings.
-    pub const fn clients(mut self, clients: u32) -> Self {
-        self.clients = clients;
-        self
-    }
+    crate::settings::setters! {
+        /// The number of processes that use the same account. After each response, this process
+        /// uses at most its share of the quota that the service reports. Default: 1. Range: at
+        /// least 1.
+        ///
+        /// If the number varies, set the highest one. It does not divide the limits of these
+        /// settings.
+        pub const fn clients(clients: u32);
 
-    /// The longest wait for quota. A call that would wait longer, or too close to its
-    /// [`Deadline`](crate::Deadline), is rejected at once. Default: 30 s. Zero means that no call
-    /// waits, and [`Duration::MAX`] means no limit.
-    pub const fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = Defaulted::set(max_wait);
-        self
-    }
+        /// The longest wait for quota. A call that would wait longer, or too close to its
+        /// [`Deadline`](crate::Deadline), is rejected at once. Default: 30 s. Zero means that no
+        /// call waits, and [`Duration::MAX`] means no limit.
+        pub const fn max_wait(max_wait: Duration) = Defaulted::set;
 
-    /// The maximum number of calls that wait. Default: 1000.
-    pub const fn queue(mut self, queue: u32) -> Self {
-        self.queue = queue;
-        self
-    }
+        /// The maximum number of calls that wait. Default: 1000.
+        pub const fn queue(queue: u32);
 
-    /// The time after which a report of the service is forgotten, including a `Retry-After`.
-    /// Otherwise one wrong date could stop all calls for years. Default: 15 min. Range: above zero.
-    /// [`Duration::MAX`] means never.
-    pub const fn max_report_age(mut self, max_report_age: Duration) -> Self {
-        self.max_report_age = Defaulted::set(max_report_age);
-        self
-    }
+        /// The time after which a report of the service is forgotten, including a `Retry-After`.
+        /// Otherwise one wrong date could stop all calls for years. Default: 15 min. Range: above
+        /// zero. [`Duration::MAX`] means never.
+        pub const fn max_report_age(max_report_age: Duration) = Defaulted::set;
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`QuotaLayer::new`](super::QuotaLayer::new) does.

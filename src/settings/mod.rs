@@ -7,8 +7,10 @@ mod defaulted;
 pub(crate) mod duration;
 #[cfg(feature = "serde")]
 pub(crate) mod off;
+mod setters;
 
 pub(crate) use defaulted::Defaulted;
+pub(crate) use setters::setters;
 
 /// Leaves a switch that is on out of files, so that earlier releases can read them.
 #[cfg(feature = "serde")]

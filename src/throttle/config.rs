@@ -38,52 +38,36 @@ impl Default for ThrottleConfig {
 }
 
 impl ThrottleConfig {
-    /// The share of the calls that the service must accept. Below it, the throttle rejects calls.
-    /// Default: 50 %. Range: above zero, below 100 %.
-    ///
-    /// It is `1 / K` in the formula of the SRE book. With 50 %, an overloaded service gets twice as
-    /// many calls as it accepts.
-    pub const fn accept_ratio(mut self, accept_ratio: Ratio) -> Self {
-        self.accept_ratio = accept_ratio;
-        self
-    }
+    crate::settings::setters! {
+        /// The share of the calls that the service must accept. Below it, the throttle rejects
+        /// calls. Default: 50 %. Range: above zero, below 100 %.
+        ///
+        /// It is `1 / K` in the formula of the SRE book. With 50 %, an overloaded service gets
+        /// twice as many calls as it accepts.
+        pub const fn accept_ratio(accept_ratio: Ratio);
 
-    /// The largest share of the calls that the throttle rejects. The other calls show when the
-    /// service has recovered. Default: 90 %. Range: below 100 %.
-    pub const fn max_rejected(mut self, max_rejected: Ratio) -> Self {
-        self.max_rejected = max_rejected;
-        self
-    }
+        /// The largest share of the calls that the throttle rejects. The other calls show when the
+        /// service has recovered. Default: 90 %. Range: below 100 %.
+        pub const fn max_rejected(max_rejected: Ratio);
 
-    /// A number that is added to the calls of the window, so that a few calls have little effect.
-    /// It also sets the [evidence](super#the-share-of-rejections) that the first rejection needs.
-    /// Default: 8, as in gRPC. Range: at least 1.
-    pub const fn padding(mut self, padding: u32) -> Self {
-        self.padding = padding;
-        self
-    }
+        /// A number that is added to the calls of the window, so that a few calls have little
+        /// effect. It also sets the [evidence](super#the-share-of-rejections) that the first
+        /// rejection needs. Default: 8, as in gRPC. Range: at least 1.
+        pub const fn padding(padding: u32);
 
-    /// The time for which a call counts. Default: 30 s. Range: 1 s to 1 h.
-    pub const fn window(mut self, window: Duration) -> Self {
-        self.window = window;
-        self
-    }
+        /// The time for which a call counts. Default: 30 s. Range: 1 s to 1 h.
+        pub const fn window(window: Duration);
 
-    /// Whether a 429 or `RESOURCE_EXHAUSTED` counts as overload. Default: `false`, because such a
-    /// response often concerns only one tenant or route.
-    ///
-    /// Turn it on for a service that sheds load with these responses, as many gRPC servers do. It
-    /// applies to all overloads that a breaker does not [count](crate::Failure::is_counted).
-    pub const fn count_rate_limits(mut self, count_rate_limits: bool) -> Self {
-        self.count_rate_limits = count_rate_limits;
-        self
-    }
+        /// Whether a 429 or `RESOURCE_EXHAUSTED` counts as overload. Default: `false`, because such
+        /// a response often concerns only one tenant or route.
+        ///
+        /// Turn it on for a service that sheds load with these responses, as many gRPC servers do.
+        /// It applies to all overloads that a breaker does not [count](crate::Failure::is_counted).
+        pub const fn count_rate_limits(count_rate_limits: bool);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`ThrottleLayer::new`](super::ThrottleLayer::new) does.

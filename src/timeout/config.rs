@@ -37,18 +37,14 @@ impl From<Duration> for TimeoutConfig {
 }
 
 impl TimeoutConfig {
-    /// The maximum duration of a call, measured from the first poll that is pending. Default: 30 s.
-    /// Range: above zero. [`Duration::MAX`] means no limit.
-    pub const fn limit(mut self, limit: Duration) -> Self {
-        self.limit = Defaulted::set(limit);
-        self
-    }
+    crate::settings::setters! {
+        /// The maximum duration of a call, measured from the first poll that is pending. Default:
+        /// 30 s. Range: above zero. [`Duration::MAX`] means no limit.
+        pub const fn limit(limit: Duration) = Defaulted::set;
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`TimeoutLayer::new`](super::TimeoutLayer::new) does.

@@ -30,31 +30,28 @@ impl Default for LeaderConfig {
 }
 
 impl LeaderConfig {
-    /// Rejects a call if less than `left` remains until the leader has to stop without a renewal.
-    /// Default: zero, so every call may start. Range: below the ttl less the margin.
-    ///
-    /// A lease is first renewed after a third of its ttl. If this setting is above two thirds of
-    /// the ttl, less the margin and the duration of a renewal, a healthy leader rejects calls.
-    pub const fn min_remaining(mut self, left: Duration) -> Self {
-        self.min_remaining = left;
-        self
-    }
+    crate::settings::setters! {
+        /// Rejects a call if less than `left` remains until the leader has to stop without a
+        /// renewal. Default: zero, so every call may start. Range: below the ttl less the margin.
+        ///
+        /// A lease is first renewed after a third of its ttl. If this setting is above two thirds
+        /// of the ttl, less the margin and the duration of a renewal, a healthy leader rejects
+        /// calls.
+        pub const fn min_remaining(left: Duration);
 
-    /// Turns the layer on or off. Default: `true`.
-    ///
-    /// **With a layer that is off, every node runs every request, whichever node leads. Followers
-    /// then write too.** Turn it off only if no other node can write, for example while no leader
-    /// can be elected and only one node gets requests.
-    ///
-    /// - Requests get no fencing token, and lose one that a client sent. So a
-    ///   [`FencingLayer`](crate::coordination::FencingLayer) at the resource still rejects their
-    ///   writes, unless it lets requests without a token pass.
-    /// - Calls that are running stay bound to their term.
-    /// - Calls that began while the layer was off are not stopped when it is turned on, and a
-    ///   leader that resigns does not wait for them.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Default: `true`.
+        ///
+        /// **With a layer that is off, every node runs every request, whichever node leads.
+        /// Followers then write too.** Turn it off only if no other node can write, for example
+        /// while no leader can be elected and only one node gets requests.
+        ///
+        /// - Requests get no fencing token, and lose one that a client sent. So a
+        ///   [`FencingLayer`](crate::coordination::FencingLayer) at the resource still rejects their
+        ///   writes, unless it lets requests without a token pass.
+        /// - Calls that are running stay bound to their term.
+        /// - Calls that began while the layer was off are not stopped when it is turned on, and a
+        ///   leader that resigns does not wait for them.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings for leases with `timing`.

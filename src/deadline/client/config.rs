@@ -38,41 +38,29 @@ impl Default for DeadlineClientConfig {
 }
 
 impl DeadlineClientConfig {
-    /// The time to keep back from the remaining time. It covers the network in both directions and
-    /// the caller's own work on the response. Default: 5 ms. Zero keeps nothing back.
-    pub const fn margin(mut self, margin: Duration) -> Self {
-        self.margin = margin;
-        self
-    }
+    crate::settings::setters! {
+        /// The time to keep back from the remaining time. It covers the network in both directions
+        /// and the caller's own work on the response. Default: 5 ms. Zero keeps nothing back.
+        pub const fn margin(margin: Duration);
 
-    /// The longest time that the next service receives. Default: [`Duration::MAX`], which is no
-    /// limit. Range: above zero, and at least [`min`](Self::min).
-    pub const fn max(mut self, max: Duration) -> Self {
-        self.max = max;
-        self
-    }
+        /// The longest time that the next service receives. Default: [`Duration::MAX`], which is no
+        /// limit. Range: above zero, and at least [`min`](Self::min).
+        pub const fn max(max: Duration);
 
-    /// The shortest time that is worth a call. With less time left, the call is rejected without
-    /// being made. Default: zero, which means the shortest time that the formats can express.
-    pub const fn min(mut self, min: Duration) -> Self {
-        self.min = min;
-        self
-    }
+        /// The shortest time that is worth a call. With less time left, the call is rejected
+        /// without being made. Default: zero, which means the shortest time that the formats can
+        /// express.
+        pub const fn min(min: Duration);
 
-    /// Whether the next service receives the [`Priority`](crate::Priority) of the call. Default:
-    /// `false`.
-    ///
-    /// If it does, a priority that a forwarded request carries is replaced or removed.
-    pub const fn send_priority(mut self, send_priority: bool) -> Self {
-        self.send_priority = send_priority;
-        self
-    }
+        /// Whether the next service receives the [`Priority`](crate::Priority) of the call.
+        /// Default: `false`.
+        ///
+        /// If it does, a priority that a forwarded request carries is replaced or removed.
+        pub const fn send_priority(send_priority: bool);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as the layer does.

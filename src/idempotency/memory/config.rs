@@ -39,32 +39,25 @@ impl MemoryStoreConfig {
         self
     }
 
-    /// How many keys the store may hold, claimed and finished together. Default: as many as
-    /// [`bytes`](Self::bytes) allows. Range: from 1.
-    ///
-    /// If the limit is reached, a new key is answered with
-    /// [`Claimed::Full`](crate::idempotency::Claimed::Full).
-    pub const fn records(mut self, records: usize) -> Self {
-        self.records = records;
-        self
-    }
+    crate::settings::setters! {
+        /// How many keys the store may hold, claimed and finished together. Default: as many as
+        /// [`bytes`](Self::bytes) allows. Range: from 1.
+        ///
+        /// If the limit is reached, a new key is answered with
+        /// [`Claimed::Full`](crate::idempotency::Claimed::Full).
+        pub const fn records(records: usize);
 
-    /// How many bytes the store may hold: those of its records, and 576 for each key. Default: 256
-    /// MiB, enough for the keys of 5 requests a second for a day. Range: from 576. See
-    /// [`MemoryStore`](super::MemoryStore#how-large) for other rates.
-    ///
-    /// If the limit is reached, the oldest records become tombstones. If none are left, a new key
-    /// is answered with [`Claimed::Full`](crate::idempotency::Claimed::Full).
-    pub const fn bytes(mut self, bytes: usize) -> Self {
-        self.bytes = bytes;
-        self
-    }
+        /// How many bytes the store may hold: those of its records, and 576 for each key. Default:
+        /// 256 MiB, enough for the keys of 5 requests a second for a day. Range: from 576. See
+        /// [`MemoryStore`](super::MemoryStore#how-large) for other rates.
+        ///
+        /// If the limit is reached, the oldest records become tombstones. If none are left, a new
+        /// key is answered with [`Claimed::Full`](crate::idempotency::Claimed::Full).
+        pub const fn bytes(bytes: usize);
 
-    /// Forgets the oldest finished key instead of rejecting a new one. A duplicate of the forgotten
-    /// request **runs again**. Default: off.
-    pub const fn evict_oldest(mut self, evict_oldest: bool) -> Self {
-        self.evict_oldest = evict_oldest;
-        self
+        /// Forgets the oldest finished key instead of rejecting a new one. A duplicate of the
+        /// forgotten request **runs again**. Default: off.
+        pub const fn evict_oldest(evict_oldest: bool);
     }
 
     /// Checks the settings, as [`MemoryStore::new`](super::MemoryStore::new) does.
