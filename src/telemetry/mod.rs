@@ -34,6 +34,8 @@ mod calls;
 mod events;
 #[cfg(feature = "metrics")]
 mod gauges;
+#[cfg(feature = "metrics")]
+mod newest;
 mod outage;
 #[cfg(feature = "metrics")]
 mod recorded;

@@ -8,12 +8,12 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use metrics::{Key, Label, Level, Metadata, Recorder, Unit, with_recorder};
 
 use crate::sync::Number;
 use crate::time::{elapsed_millis, recent_millis};
 
+use super::newest::{Handle, Newest};
 use super::{Labels, Scope, gauges, shared};
 
 /// Shorter than any sensible `idle_timeout`, and long enough that a busy series never registers
@@ -31,7 +31,7 @@ struct Series<T> {
     recorder: Option<usize>,
     first: T,
     /// The newest handle, once the series was registered again.
-    newest: OnceLock<ArcSwap<T>>,
+    newest: OnceLock<Newest<T>>,
     /// The last update that read the clock, by [`recent_millis`] and by [`elapsed_millis`].
     recent: Number,
     used: Number,
@@ -39,15 +39,13 @@ struct Series<T> {
     registered: Number,
 }
 
-impl<T: Send + Sync + 'static> Series<T> {
+impl<T: Handle> Series<T> {
     /// Registers the series, and returns the one that other layers of the family use.
     fn shared(key: Key, register: fn(&dyn Recorder, &Key) -> T) -> Arc<Self> {
         let new = Arc::new(Self::new(key, register));
         shared::share(new.family, &new.key, Arc::clone(&new))
     }
-}
 
-impl<T> Series<T> {
     fn new(key: Key, register: fn(&dyn Recorder, &Key) -> T) -> Self {
         let (family, recorder, handle) = with_recorder(|recorder| {
             let family = shared::family(recorder, &key);
@@ -67,7 +65,7 @@ impl<T> Series<T> {
     }
 
     /// Updates the series.
-    fn update(&self, update: impl FnOnce(&T)) {
+    fn update(&self, update: impl Fn(&T)) {
         let recent = recent_millis();
         if recent > self.recent.get() && self.recorder.is_some() {
             self.recent.set(recent);
@@ -80,7 +78,7 @@ impl<T> Series<T> {
         }
         match self.newest.get() {
             None => update(&self.first),
-            Some(newest) => update(&newest.load()),
+            Some(newest) => newest.with(update),
         }
     }
 
@@ -95,11 +93,8 @@ impl<T> Series<T> {
         with_recorder(|recorder| {
             if address(recorder) == self.recorder {
                 let handle = (self.register)(recorder, &self.key);
-                let handle = Arc::new(handle);
-                let newest = self
-                    .newest
-                    .get_or_init(|| ArcSwap::new(Arc::clone(&handle)));
-                newest.store(handle);
+                let newest = self.newest.get_or_init(|| Newest::new(handle.clone()));
+                newest.replace(handle);
                 gauges::publish(self.recorder, &self.key, recorder, &METADATA);
             }
         });
@@ -251,6 +246,8 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use metrics::{KeyName, SharedString};
+    use metrics_exporter_prometheus::PrometheusBuilder;
+    use metrics_util::MetricKindMask;
 
     use crate::time;
     use crate::value::Name;
@@ -338,6 +335,34 @@ mod tests {
             ("held".to_owned(), 2.0_f64.to_bits()),
         ];
         assert_eq!(recorder.values(), expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn series_return_each_time_that_prometheus_deletes_them() {
+        let recorder = PrometheusBuilder::new()
+            .idle_timeout(MetricKindMask::ALL, Some(Duration::from_nanos(1)))
+            .build_recorder();
+        let exporter = recorder.handle();
+        let _current = metrics::set_default_local_recorder(&recorder);
+        time::now();
+        let (calls, held) = (scope().counter("calls", ""), scope().gauge("held", ""));
+        let took = scope().histogram("took", "");
+        for round in 1..=3 {
+            while exporter.render().contains("name=") {}
+            idle(&calls.0, 60_000.0).await;
+            idle(&held.series, 60_000.0).await;
+            idle(&took.0, 60_000.0).await;
+            for _ in 0..2 {
+                calls.increment(1);
+                held.increment(1.0);
+                took.record(Duration::ZERO);
+            }
+            let page = exporter.render();
+            for (metric, value) in [("calls", 2), ("held", 2 * round), ("took_count", 2)] {
+                let line = format!("{metric}{{layer=\"test\",name=\"idle\"}} {value}\n");
+                assert!(page.contains(&line), "{line} in {page}");
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]
