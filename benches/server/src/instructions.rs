@@ -1,26 +1,57 @@
 //! Counts the instructions of a request, by running this program under valgrind.
 
-use std::env;
 use std::process::Command;
+use std::{env, fs};
 
-use crate::rounds::PROFILED;
+use crate::rounds::{WINDOW, percentile};
+use crate::tables::Table;
 
 /// Makes the C library copy memory in the same way on all processors, as in `.ci/counts.py`.
 const TUNABLES: &str = "glibc.cpu.hwcaps=-AVX2,-AVX,-AVX_Fast_Unaligned_Load,-ERMS,-FSRM";
 
-/// Returns `None` if valgrind is not installed.
-pub fn count(side: &str, row: usize) -> Option<f64> {
+/// The counts of one request.
+pub struct Count {
+    pub instructions: f64,
+    pub locked: f64,
+    pub allocations: f64,
+}
+
+/// Returns the counts by row, then by load.
+pub fn count(table: &Table) -> Vec<Vec<Count>> {
+    let loads = 0..table.loads.len();
+    let row = |row| loads.clone().map(|load| one(table, row, load)).collect();
+    (0..(table.subjects)().len()).map(row).collect()
+}
+
+fn one(table: &Table, row: usize, load: usize) -> Count {
+    let program = env::current_exe().expect("this program has a path");
+    let file = program.with_file_name(format!("callgrind.{}.{row}.{load}", table.name));
     let output = Command::new("valgrind")
         .env("GLIBC_TUNABLES", TUNABLES)
-        .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        .args(["--collect-atstart=no", "--toggle-collect=*::profiled"])
-        .arg(env::current_exe().expect("this program has a path"))
-        .args(["--profile", side, &row.to_string()])
+        .args(["--tool=callgrind", "--collect-bus=yes"])
+        .args(["--collect-atstart=no", "--toggle-collect=*::lane::profiled"])
+        .args([
+            "--dump-after=mainstay_server::rounds::window",
+            "--combine-dumps=yes",
+        ])
+        .arg(format!("--callgrind-out-file={}", file.display()))
+        .arg(program)
+        .args(["profile", table.name, &row.to_string(), &load.to_string()])
         .output()
-        .ok()?;
+        .expect("valgrind is installed");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{log}");
-    let line = log.lines().find_map(|line| line.split_once("Collected : "));
-    let total: Option<f64> = line.and_then(|(_, total)| total.parse().ok());
-    Some(total.expect("valgrind prints its count") / f64::from(PROFILED))
+    let profile = fs::read_to_string(file).expect("valgrind has written it");
+    // The median of the windows, because a layer that the machine holds up registers its metrics.
+    let median = |event: usize| {
+        let totals = profile.lines().filter_map(|it| it.strip_prefix("totals: "));
+        let counts = totals.filter_map(|totals| totals.split(' ').nth(event)?.parse().ok());
+        percentile(counts.filter(|count| *count > 0.0).collect(), 50) / f64::from(WINDOW)
+    };
+    let allocations = String::from_utf8_lossy(&output.stdout);
+    Count {
+        instructions: median(0),
+        locked: median(1),
+        allocations: allocations.trim().parse().expect("it prints a number"),
+    }
 }

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use axum::Router;
-use http::Uri;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustix::time::{ClockId, clock_gettime};
@@ -18,17 +18,10 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::sleep;
 
 use crate::clients::{Call, Transport};
-use crate::subjects::Subject;
+use crate::tables::{Load, Side, Subject};
 
 /// Number of requests in flight, each on its own connection.
 pub const CALLS: u32 = 32;
-
-/// The cost of one request: of the server and of the client.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Cost {
-    pub server: f64,
-    pub client: f64,
-}
 
 /// Runs a turn and returns its cost.
 pub type Meter = fn(turn: &mut dyn FnMut()) -> f64;
@@ -47,11 +40,6 @@ pub fn time(turn: &mut dyn FnMut()) -> f64 {
 /// Counts allocations.
 pub fn allocations(turn: &mut dyn FnMut()) -> f64 {
     allocation_counter::measure(turn).count_total as f64
-}
-
-/// Counts allocated bytes.
-pub fn bytes(turn: &mut dyn FnMut()) -> f64 {
-    allocation_counter::measure(turn).bytes_total as f64
 }
 
 /// Runs a turn that a profiler collects, by the name of this function.
@@ -102,39 +90,58 @@ impl Runtimes {
         self.server
             .spawn(async { axum::serve(listener, app).await.expect("it serves") });
         let _entered = self.client.enter();
-        let transport: Transport = Client::builder(TokioExecutor::new())
+        let client = Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .build_http();
         Lane {
-            call: (subject.client)(transport),
+            call: (subject.client)(Transport::new(client)),
             address,
         }
     }
 
-    /// Sends a request on each connection. Returns the mean cost of a request, by one meter for the
-    /// server and one for the client.
-    pub fn batch(&self, lane: &Lane, path: &str, [server, client]: [Meter; 2]) -> Cost {
-        let uri: Uri = format!("http://{}{path}", lane.address)
-            .parse()
-            .expect("it is valid");
+    /// Sends a request on each connection. Returns the mean cost of a request for one side.
+    pub fn batch(&self, lane: &Lane, load: &Load, side: Side, meter: Meter) -> f64 {
+        let (server, client): (Meter, Meter) = match side {
+            Side::Server => (meter, unmeasured),
+            Side::Client => (unmeasured, meter),
+        };
+        let uri = format!("http://{}{}", lane.address, load.path);
+        let uri: Uri = uri.parse().expect("it is valid");
+        // Before the measurement, because it is the work of the caller.
+        let mut headers: Vec<_> = (0..CALLS).map(|_| headers(load)).collect();
         let mut calls: Vec<JoinHandle<()>> = Vec::with_capacity(CALLS as usize);
-        let mut cost = Cost::default();
-        cost.client += client(&mut || {
+        let mut cost = client(&mut || {
             let _entered = self.client.enter();
-            calls.extend((0..CALLS).map(|_| (lane.call)(uri.clone())));
+            let call = |headers| (lane.call)(uri.clone(), headers);
+            calls.extend(headers.drain(..).map(call));
         });
         while !calls.iter().all(JoinHandle::is_finished) {
-            cost.client += client(&mut || take_turn(&self.client));
-            cost.server += server(&mut || take_turn(&self.server));
+            cost += client(&mut || take_turn(&self.client));
+            cost += server(&mut || take_turn(&self.server));
         }
         for call in calls {
             self.client.block_on(call).expect("the response is right");
         }
-        cost.server /= f64::from(CALLS);
-        cost.client /= f64::from(CALLS);
-        cost
+        cost / f64::from(CALLS)
     }
+
+    /// Sends nothing for this time.
+    pub fn rest(&self, time: Duration) {
+        self.client.block_on(async { sleep(time).await });
+    }
+}
+
+/// The token, the cookie and the id are made for each request. The other values are constants.
+fn headers(load: &Load) -> HeaderMap {
+    let header = |(at, &(name, value)): (usize, &(&'static str, &'static str))| {
+        let value = match at {
+            4 | 6 | 7 => HeaderValue::from_str(value).expect("it is valid"),
+            _ => HeaderValue::from_static(value),
+        };
+        (HeaderName::from_static(name), value)
+    };
+    load.headers.iter().enumerate().map(header).collect()
 }
 
 /// Keeps an early timer, as calls in flight do in a busy service. Without one, tokio wakes its

@@ -1,52 +1,90 @@
-//! What the layers cost in a real server and a real client.
-//!
-//! `cargo run --release` measures for a few minutes, and writes the tables into
-//! `docs/benchmarks.md`. With `--show` it only prints them, without instructions. With `--profile
-//! client 1`, a profiler can collect the second row of the client's table.
+//! The cost of the layers in a real server and a real client, beside that of other crates.
 
 mod clients;
 mod instructions;
 mod lane;
 mod page;
+mod peers;
 #[path = "../../instructions/recorder.rs"]
 mod recorder;
 mod rounds;
-mod subjects;
+mod servers;
+mod tables;
 
+use std::process::ExitCode;
 use std::time::Duration;
 
+use metrics_exporter_prometheus::PrometheusBuilder;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-fn main() {
+use crate::tables::{TABLES, Table};
+
+const HELP: &str = "\
+cargo run --release -- COMMAND
+
+  times [TABLE]...         measures processor time, for a minute each table
+  counts [TABLE]...        counts instructions, locked operations and allocations, with valgrind
+  profile TABLE ROW LOAD   sends requests for a profiler; rows and loads are numbered from 0
+
+The tables are client, server, client-layers and server-layers. Default: all.
+`times` and `counts` write their tables into the docs. With `--show` they only print them.
+";
+
+/// Whether all crates are built with metrics.
+const HAS_METRICS: bool = cfg!(feature = "metrics");
+
+fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let writes = !arguments.iter().any(|argument| argument == "--show");
+    let words = arguments.iter().map(String::as_str);
+    let words: Vec<_> = words.filter(|word| *word != "--show").collect();
     allow_sockets();
-    recorder::install(0_u8);
-    let (writes, seconds) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--profile", side, row] => {
-            let (subjects, meters) = match side {
-                "server" => (subjects::servers(), [lane::profiled, lane::unmeasured]),
-                _ => (subjects::clients(), [lane::unmeasured, lane::profiled]),
-            };
-            let row: usize = row.parse().expect("the number of a row");
-            return rounds::profile(&subjects[row], meters);
+    if run(&words, writes).is_none() {
+        eprint!("{HELP}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+/// Returns `None` if the arguments are wrong.
+fn run(words: &[&str], writes: bool) -> Option<()> {
+    match words {
+        ["times", names @ ..] => {
+            let recorder = PrometheusBuilder::new().install_recorder();
+            let recorder = recorder.expect("no recorder is installed yet");
+            for table in tables(names)? {
+                let each = Duration::from_secs(30);
+                let times =
+                    |threads| rounds::times(table, threads, each, &|| recorder.run_upkeep());
+                let text = page::times(table, &[times(1), times(2)]);
+                page::publish(table, "times", &text, writes);
+            }
         }
-        [] => (true, 90.0),
-        ["--show"] => (false, 90.0),
-        ["--show", seconds] => (false, seconds.parse().expect("a number of seconds")),
-        _ => panic!("usage: cargo run --release [-- --show [seconds]]"),
-    };
-    let each = Duration::from_secs_f64(seconds / 4.0);
-    let mut servers = page::measure(&subjects::servers(), each);
-    let mut clients = page::measure(&subjects::clients(), each);
-    if writes {
-        page::add_instructions(&mut servers, "server");
-        page::add_instructions(&mut clients, "client");
+        ["counts", names @ ..] => {
+            for table in tables(names)? {
+                let text = page::counts(table, &instructions::count(table));
+                page::publish(table, "counts", &text, writes);
+            }
+        }
+        ["profile", name, row, load] => {
+            // A recorder with a size, so that idle series are registered again.
+            recorder::install(0_u8);
+            let table = Table::named(name)?;
+            let subjects = (table.subjects)();
+            let subject = subjects.get(row.parse::<usize>().ok()?)?;
+            let load = table.loads.get(load.parse::<usize>().ok()?)?;
+            println!("{}", rounds::profile(subject, table.side, load));
+        }
+        _ => return None,
     }
-    let text = page::tables(&servers, &clients);
-    println!("{text}");
-    if writes {
-        page::write(&text);
+    Some(())
+}
+
+fn tables(names: &[&str]) -> Option<Vec<&'static Table>> {
+    if names.is_empty() {
+        return Some(TABLES.iter().collect());
     }
+    names.iter().map(|name| Table::named(name)).collect()
 }
 
 /// Allows as many open files as this user may have, for some thousand sockets.

@@ -1,99 +1,90 @@
-//! Shows the measurements in `docs/benchmarks.md`.
+//! Writes the measurements into the docs.
 
-use std::fmt::Write;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
-use crate::lane::{self, Cost};
-use crate::subjects::Subject;
-use crate::{instructions, rounds};
+use crate::HAS_METRICS;
+use crate::instructions::Count;
+use crate::rounds::{Times, percentile};
+use crate::tables::Table;
 
-const BEGIN: &str = "<!-- measured by benches/server from here on -->\n";
-const END: &str = "<!-- measured by benches/server down to here -->\n";
+const PAGES: [&str; 2] = ["docs/benchmarks.md", "docs/measurements/server.md"];
+const END: &str = "<!-- end -->";
 
-/// The costs of one subject: of each handler on one thread, then on two.
-pub struct Row {
-    name: &'static str,
-    times: [Cost; 4],
-    allocations: Cost,
-    bytes: Cost,
-    instructions: Option<f64>,
+/// Shows the time that each row adds to the first, on one thread and on two. A cell has the median
+/// of the parts of the run, and half their range.
+pub fn times(table: &Table, by_threads: &[Times; 2]) -> String {
+    let loads = table.loads.iter();
+    let titles = loads.flat_map(|load| [load.name.to_owned(), "on two threads".to_owned()]);
+    let cell = |times: &Times, row: usize, load: usize| {
+        let pairs = times[row][load].iter().zip(times[0][load]);
+        let added: Vec<_> = pairs
+            .map(|(time, bare)| (time / bare - 1.0) * 100.0)
+            .collect();
+        let [least, median, most] = [0, 50, 99].map(|percent| percentile(added.clone(), percent));
+        format!("{median:.0} ± {:.0}", (most - least) / 2.0)
+    };
+    markdown(table, "Added time in %", titles.collect(), 1, |row| {
+        let of_load = |load| by_threads.each_ref().map(|times| cell(times, row, load));
+        (0..table.loads.len()).flat_map(of_load).collect()
+    })
 }
 
-pub fn measure(subjects: &[Subject], each: Duration) -> Vec<Row> {
-    let allocations = rounds::count(subjects, lane::allocations);
-    let bytes = rounds::count(subjects, lane::bytes);
-    let one = rounds::times(subjects, 1, each);
-    let two = rounds::times(subjects, 2, each);
-    let mut rows = Vec::new();
-    for (index, subject) in subjects.iter().enumerate() {
-        let ([a, b], [c, d]) = (one[index], two[index]);
-        rows.push(Row {
-            name: subject.name,
-            times: [a, b, c, d],
-            allocations: allocations[index],
-            bytes: bytes[index],
-            instructions: None,
+/// Shows the counts that each row adds to the first.
+pub fn counts(table: &Table, counts: &[Vec<Count>]) -> String {
+    let loads = table.loads.iter().map(|load| load.name);
+    let titles = loads.chain(["locked", "allocations"]).map(str::to_owned);
+    let added = |row: usize, load: usize, of: fn(&Count) -> f64| match row {
+        0 => of(&counts[0][load]),
+        _ => of(&counts[row][load]) - of(&counts[0][load]),
+    };
+    let first = usize::from(!table.compares);
+    markdown(table, "Instructions", titles.collect(), first, |row| {
+        let sign = if row == 0 { "" } else { "+" };
+        let instructions = (0..table.loads.len()).map(|load| {
+            let of = |row| added(row, load, |count| count.instructions);
+            if table.compares && row > 1 {
+                format!("{sign}{:.0} ({:.2} ×)", of(row), of(row) / of(1))
+            } else {
+                format!("{sign}{:.0}", of(row))
+            }
         });
-    }
-    rows
+        let others = [
+            added(row, 0, |it| it.locked),
+            added(row, 0, |it| it.allocations),
+        ];
+        let others = others.map(|count| format!("{sign}{:.0}", count.round() + 0.0));
+        instructions.chain(others).collect()
+    })
 }
 
-pub fn add_instructions(rows: &mut [Row], side: &str) {
-    for (index, row) in rows.iter_mut().enumerate() {
-        row.instructions = instructions::count(side, index);
+fn markdown(
+    table: &Table,
+    corner: &str,
+    titles: Vec<String>,
+    first: usize,
+    cells: impl Fn(usize) -> Vec<String>,
+) -> String {
+    let rule = "--:|".repeat(titles.len());
+    let mut text = format!("| {corner} | {} |\n|---|{rule}\n", titles.join(" | "));
+    for (row, subject) in (table.subjects)().iter().enumerate().skip(first) {
+        text += &format!("| {} | {} |\n", subject.name, cells(row).join(" | "));
     }
-}
-
-pub fn tables(servers: &[Row], clients: &[Row]) -> String {
-    let mut text = String::new();
-    table(&mut text, "Server", servers, |cost| cost.server);
-    text.push('\n');
-    table(&mut text, "Client", clients, |cost| cost.client);
     text
 }
 
-fn table(text: &mut String, title: &str, rows: &[Row], part: fn(&Cost) -> f64) {
-    let _ = writeln!(
-        text,
-        "| {title} | ready | pending | 2 threads, ready | 2 threads, pending | allocations | bytes | instructions |\n\
-         |---|--:|--:|--:|--:|--:|--:|--:|"
-    );
-    let bare = &rows[0];
-    for row in rows {
-        let _ = write!(text, "| {} |", row.name);
-        for (time, bare) in row.times.iter().zip(&bare.times) {
-            let (time, bare) = (part(time), part(bare));
-            let more = (time / bare - 1.0) * 100.0;
-            let _ = write!(text, " {time:.1} µs, {more:+.0} % |");
+/// Prints a table, and replaces the text after its marker if a page has that marker.
+pub fn publish(table: &Table, measure: &str, text: &str, writes: bool) {
+    let metrics = if HAS_METRICS { "" } else { ", no metrics" };
+    let marker = format!("<!-- benches/server: {measure} {}{metrics} -->", table.name);
+    println!("{marker}\n{text}");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    for path in PAGES.iter().filter(|_| writes).map(|page| root.join(page)) {
+        let page = fs::read_to_string(&path).expect("the page exists");
+        if let Some((head, rest)) = page.split_once(&marker) {
+            let (_, tail) = rest.split_once(END).expect("the table has an end");
+            let page = format!("{head}{marker}\n\n{text}\n{END}{tail}");
+            fs::write(&path, page).expect("it can be written");
         }
-        let counts = |row: &Row| {
-            [
-                Some(part(&row.allocations)),
-                Some(part(&row.bytes)),
-                row.instructions,
-            ]
-        };
-        for (count, bare) in counts(row).into_iter().zip(counts(bare)) {
-            let _ = match count.zip(bare) {
-                Some((count, bare)) => write!(text, " {count:.0}, {:+.0} |", count - bare),
-                None => write!(text, " — |"),
-            };
-        }
-        text.push('\n');
     }
-}
-
-/// Replaces the text between the two markers.
-pub fn write(text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks.md");
-    let page = fs::read_to_string(&path).expect("the page exists");
-    let (head, rest) = page
-        .split_once(BEGIN)
-        .expect("the page has the first marker");
-    let (_, tail) = rest
-        .split_once(END)
-        .expect("the page has the second marker");
-    fs::write(&path, format!("{head}{BEGIN}\n{text}\n{END}{tail}")).expect("it can be written");
 }

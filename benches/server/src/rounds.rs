@@ -1,109 +1,127 @@
 //! Measures subjects in turns, on one thread or several.
 
+#![expect(clippy::disallowed_methods, reason = "it measures real time")]
+
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::lane::{CALLS, Cost, Lane, Meter, Runtimes, time, unmeasured};
-use crate::subjects::Subject;
+use crate::lane::{CALLS, Lane, Runtimes, allocations, profiled, time, unmeasured};
+use crate::tables::{Load, Side, Subject, Table};
 
-/// The handlers: one is ready at once, one is pending once.
-pub const PATHS: [&str; 2] = ["/ready", "/pending"];
-/// The number of requests that a profiler sees.
-pub const PROFILED: u32 = 1920;
-/// Batches that a subject has before the next has its turn.
-const BLOCK: usize = 12;
+/// Batches that a subject has before the next has its turn. So few, that no layer becomes idle
+/// while the others have their turns.
+const BLOCK: usize = 6;
 /// Batches at the start of a block that are not counted, because the caches hold another subject.
 const WARM_UP: usize = 2;
+/// A run is cut into so many parts, and their differences show its noise.
+const PARTS: usize = 5;
+/// Longer than the time after which a layer registers its metrics again.
+const IDLE: Duration = Duration::from_millis(300);
+/// A profiler sees so many windows, each with [`WINDOW`] requests.
+const WINDOWS: usize = 9;
+pub const WINDOW: u32 = 2 * CALLS;
 
-/// The batches of one subject: of each handler.
-type Batches = [Vec<Cost>; 2];
+/// The processor time of a request in each part of a run: by row, then by load.
+pub type Times = Vec<Vec<[f64; PARTS]>>;
 
-/// Returns the processor time of a request for each subject and handler.
-///
 /// Each thread has its own server and client. All threads measure the same subject at the same
-/// time, with the same layers.
-#[expect(clippy::disallowed_methods, reason = "it measures real time")]
-pub fn times(subjects: &[Subject], threads: usize, duration: Duration) -> Vec<[Cost; 2]> {
+/// time, with the same layers. `upkeep` runs between the rounds, and is not measured.
+pub fn times(
+    table: &Table,
+    threads: usize,
+    duration: Duration,
+    upkeep: &(dyn Fn() + Sync),
+) -> Times {
+    let subjects = (table.subjects)();
     let barrier = Barrier::new(threads);
     let is_over = AtomicBool::new(false);
-    let end = Instant::now() + duration;
     let measure = || {
-        let (runtimes, lanes) = open(subjects);
-        let mut batches: Vec<Batches> = subjects.iter().map(|_| Batches::default()).collect();
-        loop {
+        let (runtimes, lanes) = open(&subjects, table.loads);
+        let mut batches = vec![vec![Vec::new(); table.loads.len()]; lanes.len()];
+        let end = Instant::now() + duration;
+        while !is_over.load(Ordering::Relaxed) {
             for (lane, batches) in lanes.iter().zip(&mut batches) {
-                for (path, batches) in PATHS.iter().zip(batches) {
+                for (load, batches) in table.loads.iter().zip(batches) {
                     barrier.wait();
-                    let block = (0..BLOCK).map(|_| runtimes.batch(lane, path, [time; 2]));
-                    batches.extend(block.skip(WARM_UP));
+                    let block = (0..BLOCK).map(|_| runtimes.batch(lane, load, table.side, time));
+                    batches.extend(block.collect::<Vec<_>>().split_off(WARM_UP));
                 }
             }
             if barrier.wait().is_leader() {
+                upkeep();
                 is_over.store(Instant::now() >= end, Ordering::Relaxed);
             }
             barrier.wait();
-            if is_over.load(Ordering::Relaxed) {
-                return batches;
-            }
         }
+        batches
     };
-    let measured: Vec<Vec<Batches>> = thread::scope(|scope| {
+    let measured: Vec<Vec<Vec<Vec<f64>>>> = thread::scope(|scope| {
         let threads: Vec<_> = (0..threads).map(|_| scope.spawn(measure)).collect();
         let joined = threads.into_iter().map(|thread| thread.join());
         joined
             .map(|batches| batches.expect("no check failed"))
             .collect()
     });
-    let of = |subject: usize, path: usize| {
-        let all = measured.iter().flat_map(|batches| &batches[subject][path]);
-        let (server, client) = all.map(|cost| (cost.server, cost.client)).unzip();
-        Cost {
-            server: low(server),
-            client: low(client),
-        }
+    let parts = |row: usize, load: usize| {
+        std::array::from_fn(|part| {
+            let of_part = measured.iter().flat_map(|batches| {
+                let all = &batches[row][load];
+                &all[part * all.len() / PARTS..(part + 1) * all.len() / PARTS]
+            });
+            // Other programs slow down most batches of a busy machine.
+            percentile(of_part.copied().collect(), 10)
+        })
     };
-    (0..subjects.len())
-        .map(|subject| [of(subject, 0), of(subject, 1)])
-        .collect()
+    let row = |row| {
+        (0..table.loads.len())
+            .map(|load| parts(row, load))
+            .collect()
+    };
+    (0..subjects.len()).map(row).collect()
 }
 
-/// Returns the count of `meter` for a request of each subject, with the handler that is ready.
-pub fn count(subjects: &[Subject], meter: Meter) -> Vec<Cost> {
-    let (runtimes, lanes) = open(subjects);
-    let count = |lane| {
-        // The metrics of layers that were idle register again, which allocates.
-        runtimes.batch(lane, PATHS[0], [unmeasured; 2]);
-        runtimes.batch(lane, PATHS[0], [meter; 2])
-    };
-    lanes.iter().map(count).collect()
+/// Sends requests for a profiler, and returns the allocations of one.
+pub fn profile(subject: &Subject, side: Side, load: &Load) -> f64 {
+    let (runtimes, lanes) = open(std::slice::from_ref(subject), std::slice::from_ref(load));
+    let batch = |meter| runtimes.batch(&lanes[0], load, side, meter);
+    for _ in 0..WINDOWS {
+        window(&|| batch(profiled));
+    }
+    percentile((0..3).map(|_| batch(allocations)).collect(), 50)
 }
 
-/// Sends requests to the handler that is ready, for a profiler.
-pub fn profile(subject: &Subject, meters: [Meter; 2]) {
-    let (runtimes, lanes) = open(std::slice::from_ref(subject));
-    for lane in lanes.iter().cycle().take((PROFILED / CALLS) as usize) {
-        runtimes.batch(lane, PATHS[0], meters);
+/// Valgrind writes its counts after each call of this function.
+#[inline(never)]
+fn window(batch: &dyn Fn() -> f64) {
+    for _ in 0..WINDOW / CALLS {
+        std::hint::black_box(batch());
     }
 }
 
-fn open(subjects: &[Subject]) -> (Runtimes, Vec<Lane>) {
+/// Connects, and brings the layers into their state in production: idle once, and busy since.
+fn open(subjects: &[Subject], loads: &[Load]) -> (Runtimes, Vec<Lane>) {
     let runtimes = Runtimes::new();
-    let open = |subject| {
-        let lane = runtimes.open(subject);
-        // Connects, and fills caches and pools.
-        for path in PATHS.iter().cycle().take(20) {
-            runtimes.batch(&lane, path, [unmeasured; 2]);
+    let lanes: Vec<_> = subjects.iter().map(|it| runtimes.open(it)).collect();
+    let round = || {
+        for lane in &lanes {
+            for load in loads {
+                runtimes.batch(lane, load, Side::Client, unmeasured);
+            }
         }
-        lane
     };
-    let lanes = subjects.iter().map(open).collect();
+    (0..4).for_each(|_| round());
+    runtimes.rest(IDLE);
+    round();
+    let end = Instant::now() + IDLE;
+    while Instant::now() < end {
+        round();
+    }
     (runtimes, lanes)
 }
 
-/// Returns the tenth percentile, because other programs slow down most batches of a busy machine.
-fn low(mut values: Vec<f64>) -> f64 {
+pub fn percentile(mut values: Vec<f64>, percent: usize) -> f64 {
     values.sort_by(f64::total_cmp);
-    values[values.len() / 10]
+    values[values.len() * percent / 100]
 }

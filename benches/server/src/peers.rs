@@ -1,0 +1,220 @@
+//! The layers of other crates, set up for the jobs of ours.
+//!
+//! Retry and breaker treat errors and responses of the class 5xx as failures, as ours do.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::error_handling::HandleErrorLayer;
+use axum::extract::Request;
+use http::{Response, StatusCode};
+use opentelemetry::Context;
+use opentelemetry::propagation::TextMapPropagator;
+use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags};
+use opentelemetry_http::{HeaderExtractor, HeaderInjector};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator};
+use seatbelt::retry::Backoff;
+use seatbelt::{RecoveryInfo, ResilienceContext};
+use tokio::runtime::{Builder, Runtime};
+use tower::layer::layer_fn;
+use tower::limit::GlobalConcurrencyLimitLayer;
+use tower::load_shed::LoadShedLayer;
+use tower::retry::{Policy, RetryLayer};
+use tower::timeout::TimeoutLayer;
+use tower::util::{MapErrLayer, MapRequestLayer};
+use tower::{BoxError, Layer};
+use tower_http::timeout::ResponseBodyTimeoutLayer;
+use tower_resilience::bulkhead::BulkheadLayer;
+use tower_resilience::circuitbreaker::CircuitBreakerLayer;
+use tower_resilience::retry::ExponentialRandomBackoff;
+use tower_resilience::timelimiter::TimeLimiterLayer;
+
+use crate::clients::{self, MakeClient, behind};
+use crate::servers::{self, app};
+
+/// The default of our bulkhead.
+const CONCURRENCY: usize = 1_000;
+const BASE_DELAY: Duration = Duration::from_millis(10);
+
+fn has_failed<B, E>(result: &Result<Response<B>, E>) -> bool {
+    !result
+        .as_ref()
+        .is_ok_and(|it| !it.status().is_server_error())
+}
+
+/// Retries so many more times.
+#[derive(Clone)]
+struct Retries(u8);
+
+impl<Q: Clone, B, E> Policy<Q, Response<B>, E> for Retries {
+    type Future = tokio::time::Sleep;
+
+    fn retry(&mut self, _: &mut Q, result: &mut Result<Response<B>, E>) -> Option<Self::Future> {
+        self.0 = self.0.checked_sub(1).filter(|_| has_failed(result))?;
+        Some(tokio::time::sleep(BASE_DELAY))
+    }
+
+    fn clone_request(&mut self, request: &Q) -> Option<Q> {
+        Some(request.clone())
+    }
+}
+
+fn limit() -> GlobalConcurrencyLimitLayer {
+    GlobalConcurrencyLimitLayer::new(CONCURRENCY)
+}
+
+fn bulkhead() -> BulkheadLayer {
+    let bulkhead = BulkheadLayer::builder().max_concurrent_calls(CONCURRENCY);
+    bulkhead
+        .reject_when_full()
+        .name("api")
+        .build()
+        .expect("valid")
+}
+
+fn context<In, Out>() -> ResilienceContext<In, Out> {
+    // The clock starts a task that fires its timers. No timer is due here, so it need not run.
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+        let runtime = Builder::new_current_thread().enable_time().build();
+        runtime.expect("a runtime starts")
+    });
+    let _entered = RUNTIME.enter();
+    with_metrics(ResilienceContext::new(tick::Clock::new_tokio()))
+}
+
+#[cfg(feature = "metrics")]
+fn with_metrics<In, Out>(context: ResilienceContext<In, Out>) -> ResilienceContext<In, Out> {
+    use opentelemetry_sdk::metrics::SdkMeterProvider;
+    static METERS: LazyLock<SdkMeterProvider> = LazyLock::new(SdkMeterProvider::default);
+    context.use_metrics(&*METERS)
+}
+
+#[cfg(not(feature = "metrics"))]
+fn with_metrics<In, Out>(context: ResilienceContext<In, Out>) -> ResilienceContext<In, Out> {
+    context
+}
+
+fn recovery<B>(result: &Result<Response<B>, BoxError>) -> RecoveryInfo {
+    if has_failed(result) {
+        RecoveryInfo::retry()
+    } else {
+        RecoveryInfo::never()
+    }
+}
+
+pub fn tower_client() -> MakeClient {
+    let retry = RetryLayer::new(Retries(2));
+    behind((retry, limit(), TimeoutLayer::new(clients::LIMIT)))
+}
+
+/// Bulkhead, retry, breaker and timeout. With `whole`, also a limit for the body.
+pub fn tower_resilience_client(whole: bool) -> MakeClient {
+    let retry = tower_resilience::retry::RetryLayer::builder()
+        .max_attempts(3)
+        .backoff(ExponentialRandomBackoff::new(BASE_DELAY, 0.5).expect("valid"))
+        .retry_on_response(|response: &Response<_>| response.status().is_server_error());
+    let breaker = CircuitBreakerLayer::builder().failure_classifier(has_failed);
+    let timeout = TimeLimiterLayer::builder().timeout_duration(clients::LIMIT);
+    let layers = (
+        bulkhead(),
+        retry.name("api").build(),
+        breaker.name("api").build().expect("valid"),
+        timeout.name("api").build(),
+    );
+    if whole {
+        behind((body_timeout(), layers))
+    } else {
+        behind(layers)
+    }
+}
+
+/// The same with seatbelt. It has no bulkhead, so the limit is tower's.
+pub fn seatbelt_client(whole: bool) -> MakeClient {
+    let context = context();
+    let retry = seatbelt::retry::Retry::layer("retry", &context)
+        .clone_input()
+        .recovery_with(|result, _| recovery(result))
+        .max_retry_attempts(2)
+        .base_delay(BASE_DELAY)
+        .backoff(Backoff::Exponential);
+    let breaker = seatbelt::breaker::Breaker::layer("breaker", &context)
+        .recovery_with(|result, _| recovery(result))
+        .rejected_input_error(|_, _| BoxError::from("the circuit is open"));
+    let timeout = seatbelt::timeout::Timeout::layer("timeout", &context)
+        .timeout(clients::LIMIT)
+        .timeout_error(|_| BoxError::from("timed out"));
+    let errors = MapErrLayer::new(BoxError::from);
+    let layers = (limit(), retry, breaker, timeout, errors);
+    if whole {
+        behind((body_timeout(), layers))
+    } else {
+        behind(layers)
+    }
+}
+
+/// Neither crate limits a body, so the limit is that of tower-http.
+fn body_timeout() -> ResponseBodyTimeoutLayer {
+    ResponseBodyTimeoutLayer::new(servers::LIMIT)
+}
+
+/// Neither crate has a trace. This reads or starts one with OpenTelemetry's propagator, and gives
+/// it to the handler in the header and in the extensions, as ours does.
+fn trace(mut request: Request) -> Request {
+    let (propagator, ids) = (TraceContextPropagator::new(), RandomIdGenerator::default());
+    let headers = HeaderExtractor(request.headers());
+    let context = propagator.extract_with_context(&Context::new(), &headers);
+    let remote = context.span().span_context().clone();
+    let (id, flags) = if remote.is_valid() {
+        (remote.trace_id(), remote.trace_flags())
+    } else {
+        (ids.new_trace_id(), TraceFlags::default())
+    };
+    let state = remote.trace_state().clone();
+    let span = SpanContext::new(id, ids.new_span_id(), flags, false, state);
+    let context = context.with_remote_span_context(span);
+    propagator.inject_context(&context, &mut HeaderInjector(request.headers_mut()));
+    request.extensions_mut().insert(context);
+    request
+}
+
+async fn unavailable<E>(_: E) -> StatusCode {
+    StatusCode::SERVICE_UNAVAILABLE
+}
+
+pub fn tower_server() -> Router {
+    let respond = HandleErrorLayer::<_, ()>::new(unavailable);
+    let timeout = TimeoutLayer::new(servers::LIMIT);
+    app().layer((respond, LoadShedLayer::new(), limit(), timeout))
+}
+
+/// Bulkhead and timeout. With `whole`, also a trace and a limit for the body.
+pub fn tower_resilience_server(whole: bool) -> Router {
+    let respond = HandleErrorLayer::<_, ()>::new(unavailable);
+    let timeout = TimeLimiterLayer::builder().timeout_duration(servers::LIMIT);
+    let layers = (respond, bulkhead(), timeout.name("api").build());
+    if whole {
+        app().layer((MapRequestLayer::new(trace), body_timeout(), layers))
+    } else {
+        app().layer(layers)
+    }
+}
+
+/// The same with seatbelt, and tower's limit.
+pub fn seatbelt_server(whole: bool) -> Router {
+    let respond = HandleErrorLayer::<_, ()>::new(unavailable);
+    let timeout = seatbelt::timeout::Timeout::layer("timeout", &context())
+        .timeout(servers::LIMIT)
+        .timeout_error(|_| BoxError::from("timed out"));
+    // axum clones a layer, and this one is not `Clone`.
+    let timeout = Arc::new(timeout);
+    let timeout = layer_fn(move |inner| timeout.layer(inner));
+    let errors = MapErrLayer::new(BoxError::from);
+    let layers = (respond, LoadShedLayer::new(), limit(), timeout, errors);
+    if whole {
+        app().layer((MapRequestLayer::new(trace), body_timeout(), layers))
+    } else {
+        app().layer(layers)
+    }
+}

@@ -1,0 +1,106 @@
+//! Servers with and without layers.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::routing::get;
+use http::header::HOST;
+use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::deadline::DeadlineServerLayer;
+use mainstay::error;
+use mainstay::http::{ByStatus, CoverBody, RespondLayer};
+use mainstay::rate::{Rate, RateKey, RateLayer};
+use mainstay::stack::Stack;
+use mainstay::timeout::TimeoutLayer;
+use mainstay::trace::TraceServerLayer;
+use tower::util::MapRequestLayer;
+
+use crate::peers;
+
+pub const RESPONSE: &str = "hello\n";
+pub const LIMIT: Duration = Duration::from_secs(30);
+
+/// The route behind these layers, and behind the two that every server needs.
+macro_rules! behind {
+    ($($layer:expr),*) => {
+        app().layer((RespondLayer::new(), $($layer,)* error::layer()))
+    };
+}
+
+pub fn stacks() -> Vec<(&'static str, Router)> {
+    let stack = Stack::server("api").deadline(LIMIT).build().expect("valid");
+    let bulkhead = BulkheadLayer::http("api", BulkheadConfig::default()).expect("valid");
+    let timeout = TimeoutLayer::http("api", LIMIT).expect("valid");
+    vec![
+        ("the route alone", app()),
+        (
+            "tower: load shed, concurrency limit, timeout",
+            peers::tower_server(),
+        ),
+        ("**`Stack::server`**", app().layer(stack)),
+        (
+            "the same job with tower-resilience",
+            peers::tower_resilience_server(true),
+        ),
+        ("the same job with seatbelt", peers::seatbelt_server(true)),
+        ("**bulkhead, timeout**", behind!(bulkhead, timeout)),
+        (
+            "these two with tower-resilience",
+            peers::tower_resilience_server(false),
+        ),
+        ("these two with seatbelt", peers::seatbelt_server(false)),
+    ]
+}
+
+pub fn layers() -> Vec<(&'static str, Router)> {
+    let cover = || CoverBody::new("api").same_type(Body::new);
+    let deadline = DeadlineServerLayer::new("api", LIMIT).expect("valid");
+    let bulkhead = BulkheadLayer::http("api", BulkheadConfig::default()).expect("valid");
+    let limited = |config| {
+        let bulkhead = BulkheadLayer::http("api", config).expect("valid");
+        behind!(bulkhead.classify(ByStatus))
+    };
+    // The minimum is above the size of a batch, so that a busy machine causes no rejection.
+    let adaptive = BulkheadConfig::default()
+        .adaptive(true)
+        .min_concurrency(100);
+    let shedding = BulkheadConfig::default().queue(100).by_priority(true);
+    let rate = || RateLayer::http("api", Rate::per_second(u32::MAX)).expect("valid");
+    let client = |request: &Request| request.headers().get(HOST).map(RateKey::of);
+    let timeout = TimeoutLayer::http("api", LIMIT).expect("valid");
+    let fewer = Stack::server("api")
+        .deadline(LIMIT)
+        .map_trace(|trace| trace.attach(false))
+        .map_deadline(|deadline| deadline.attach(false).cover(cover()));
+    let nothing = MapRequestLayer::new(|request: Request| request);
+    vec![
+        ("the route alone", app()),
+        ("a layer that does nothing", app().layer(nothing)),
+        ("respond and error", behind!()),
+        ("trace", behind!(TraceServerLayer::new("api").attach(false))),
+        ("deadline", behind!(deadline.attach(false).cover(cover()))),
+        ("bulkhead", behind!(bulkhead)),
+        ("adaptive bulkhead", limited(adaptive)),
+        ("bulkhead that sheds", limited(shedding)),
+        ("rate limit", behind!(rate())),
+        ("rate limit for each client", behind!(rate().key(client))),
+        ("timeout", behind!(timeout)),
+        (
+            "`Stack::server` with fewer allocations",
+            app().layer(fewer.build().expect("valid")),
+        ),
+    ]
+}
+
+/// A handler that is ready at once, and one that is pending once.
+pub fn app() -> Router {
+    let pending = async || {
+        tokio::task::yield_now().await;
+        RESPONSE
+    };
+    Router::new()
+        .route("/ready", get(async || RESPONSE))
+        .route("/pending", get(pending))
+}
