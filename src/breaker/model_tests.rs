@@ -106,7 +106,7 @@ impl Run {
             }
             _ => {
                 let config = random_config(&self.rng);
-                self.circuit.reconfigure(config.clone()).unwrap();
+                self.circuit.reconfigure(config.clone());
                 self.model.reconfigure(config);
             }
         }
