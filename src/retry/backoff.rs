@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use crate::time::nanos;
 use crate::value::Rng;
 
 use super::{Jitter, RetryConfig};
@@ -27,7 +26,7 @@ pub(super) fn draw(
     } else {
         *config.base_delay
     };
-    let grown = || grow(base, config.factor, retry).min(max);
+    let grown = || config.factor.grow(base, retry).min(max);
     match *config.jitter {
         Jitter::None => grown(),
         Jitter::Full => rng.duration(Duration::ZERO..=grown()),
@@ -60,12 +59,6 @@ pub(super) fn spread(config: &RetryConfig, asked: Duration, rng: &Rng) -> Durati
 pub(super) fn until_check(checks: u8, most: Duration, rng: &Rng) -> Duration {
     let range = Duration::from_millis(250).saturating_mul(checks.clamp(1, 80).into());
     rng.duration(Duration::ZERO..=range.min(most))
-}
-
-/// Returns `base * factor^exponent`. Saturates like [`nanos`].
-fn grow(base: Duration, factor: u32, exponent: u32) -> Duration {
-    let growth = u64::from(factor).saturating_pow(exponent);
-    Duration::from_nanos(nanos(base).saturating_mul(growth))
 }
 
 pub(super) fn part(whole: Duration, of: u32) -> Duration {

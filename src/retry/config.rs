@@ -5,6 +5,8 @@ use std::time::Duration;
 use crate::error::ConfigError;
 use crate::settings::Defaulted;
 
+use super::factor::Factor;
+
 /// Settings of a [`RetryLayer`](super::RetryLayer): attempts, waits and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -23,7 +25,7 @@ pub struct RetryConfig {
     pub(crate) base_delay: Defaulted<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) base_overload: Duration,
-    pub(super) factor: u32,
+    pub(super) factor: Factor,
     #[cfg_attr(
         feature = "serde",
         serde(
@@ -124,7 +126,7 @@ impl Default for RetryConfig {
             attempts: Defaulted::unset(3),
             base_delay: Defaulted::unset(Duration::from_millis(50)),
             base_overload: Duration::from_secs(1),
-            factor: 2,
+            factor: Factor(2.0),
             max_delay: Defaulted::unset(Duration::from_secs(20)),
             jitter: Defaulted::unset(Jitter::Full),
             max_elapsed: Duration::MAX,
@@ -168,9 +170,15 @@ impl RetryConfig {
     /// The factor by which the backoff grows from one retry to the next. Default: 2. Range: at
     /// least 1.
     ///
-    /// It is an integer, so waits are exact to the nanosecond for any number of retries.
-    pub const fn factor(mut self, factor: u32) -> Self {
-        self.factor = factor;
+    /// With a whole factor, waits are exact to the nanosecond for any number of retries.
+    pub const fn factor(self, factor: u32) -> Self {
+        self.factor_f64(factor as f64)
+    }
+
+    /// The same as [`factor`](Self::factor), for a factor such as 1.5. Binary formats of serde
+    /// can only store a whole factor.
+    pub const fn factor_f64(mut self, factor: f64) -> Self {
+        self.factor = Factor(factor);
         self
     }
 
@@ -255,10 +263,7 @@ impl RetryConfig {
         if *self.attempts == 0 {
             return Err(ConfigError::new("attempts", 0, "at least 1"));
         }
-        if self.factor == 0 {
-            return Err(ConfigError::new("factor", 0, "at least 1"));
-        }
-        Ok(())
+        self.factor.validate()
     }
 }
 

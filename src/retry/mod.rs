@@ -158,7 +158,7 @@
 //! | [`attempts`](RetryConfig::attempts) | 3, including the first | at least 1 |
 //! | [`base_delay`](RetryConfig::base_delay) | 50 ms | any |
 //! | [`base_overload`](RetryConfig::base_overload) | 1 s | any |
-//! | [`factor`](RetryConfig::factor) | 2 | at least 1 |
+//! | [`factor`](RetryConfig::factor), [`factor_f64`](RetryConfig::factor_f64) | 2 | at least 1 |
 //! | [`max_delay`](RetryConfig::max_delay) | 20 s | any |
 //! | [`jitter`](RetryConfig::jitter) | [`Jitter::Full`] | |
 //! | [`max_elapsed`](RetryConfig::max_elapsed) | no limit | any |
@@ -214,6 +214,7 @@
 mod backoff;
 mod config;
 mod counters;
+mod factor;
 mod future;
 mod guard;
 mod layer;

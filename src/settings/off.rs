@@ -77,7 +77,10 @@ impl<'de, T: Value> Visitor<'de> for ValueOrOff<T> {
         if text.trim().eq_ignore_ascii_case(OFF) {
             return Ok(None);
         }
-        T::read(text.into_deserializer()).map(Some)
+        match text.trim().parse() {
+            Ok(number) => self.visit_u64(number),
+            Err(_) => T::read(text.into_deserializer()).map(Some),
+        }
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Option<T>, E> {

@@ -2,39 +2,40 @@
 
 use std::fmt;
 
-use super::{PartConfig, StackHandle};
+use super::StackHandle;
+use super::slot::Configs;
 
-/// Applies a settings file to the stack of one key.
-pub(super) type ApplyFile = Box<dyn Fn(&StackHandle) + Send>;
+/// Applies the settings of files and other sources to the stack of one key.
+pub(super) type ApplyFile = Box<dyn Fn(&str, &StackHandle) + Send>;
 
 /// The changes that are still in force, in their order. It holds at most two for each part.
 #[derive(Default)]
 pub(super) struct Changes {
-    before_file: Vec<PartConfig>,
+    before_file: Configs,
     file: Option<ApplyFile>,
-    after_file: Vec<PartConfig>,
+    after_file: Configs,
 }
 
 impl Changes {
-    pub(super) fn record_handle(&mut self, configs: &[PartConfig]) {
-        replace(&mut self.after_file, configs);
+    pub(super) fn record_handle(&mut self, configs: &Configs) {
+        self.after_file.extend(configs.clone());
     }
 
     /// Records the next file. It ends the handle's changes of the parts in `last_file`, as it does
     /// for a stack that already exists.
     #[cfg(feature = "stack-file")]
-    pub(super) fn record_file(&mut self, file: Option<ApplyFile>, last_file: &[PartConfig]) {
+    pub(super) fn record_file(&mut self, file: ApplyFile, last_file: &Configs) {
         let mut kept = std::mem::take(&mut self.after_file);
-        kept.retain(|config| of_kind(last_file, config.kind()).is_none());
-        replace(&mut self.before_file, &kept);
-        self.file = file;
+        kept.retain(|slot, _| !last_file.contains_key(slot));
+        self.before_file.extend(kept);
+        self.file = Some(file);
     }
 
     /// Applies all changes to the stack of a new key.
-    pub(super) fn replay(&self, stack: &StackHandle) {
+    pub(super) fn replay(&self, key: &str, stack: &StackHandle) {
         stack.apply(&self.before_file);
         if let Some(file) = &self.file {
-            file(stack);
+            file(key, stack);
         }
         stack.apply(&self.after_file);
     }
@@ -44,13 +45,4 @@ impl fmt::Debug for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes").finish_non_exhaustive()
     }
-}
-
-pub(super) fn of_kind<'a>(configs: &'a [PartConfig], kind: &str) -> Option<&'a PartConfig> {
-    configs.iter().find(|config| config.kind() == kind)
-}
-
-fn replace(old: &mut Vec<PartConfig>, new: &[PartConfig]) {
-    old.retain(|config| of_kind(new, config.kind()).is_none());
-    old.extend_from_slice(new);
 }

@@ -31,13 +31,17 @@ macro_rules! defaulted {
                 all.into_iter().filter_map(|(name, is_set)| (!is_set).then_some(name)).collect()
             }
 
-            /// Returns the default settings of a part that a preset can name.
+            /// Returns the settings that a preset in a file starts from.
             #[cfg(feature = "stack-file")]
             pub(super) fn cleared(&self) -> Self {
-                match self {
+                let mut cleared = match self {
                     $(Self::$kind(_) => Self::$kind(Default::default()),)*
                     other => other.clone(),
+                };
+                if let (Self::Retry(code), Self::Retry(cleared)) = (self, &mut cleared) {
+                    keep_limits_on_sending(code, cleared);
                 }
+                cleared
             }
 
             /// Returns true if the values are equal, and would follow others in the same way.
@@ -68,6 +72,18 @@ defaulted! {
     Breaker: probe_lease, probes, min_calls, open_base;
     Quota: max_wait, max_report_age;
     Bulkhead: concurrency, queue, max_wait;
+}
+
+/// Only the code can know that a request must not be sent twice. A preset leaves that as it is.
+#[cfg(feature = "stack-file")]
+fn keep_limits_on_sending(code: &crate::retry::RetryConfig, new: &mut crate::retry::RetryConfig) {
+    new.enabled = code.enabled;
+    if *code.attempts == 1 {
+        new.attempts = code.attempts;
+    }
+    if code.resend.is_set() {
+        new.resend = code.resend;
+    }
 }
 
 /// Computes the unset settings of one part, without regard to other parts.
@@ -145,6 +161,12 @@ pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> 
         return Ok(());
     };
     Err(ConfigError::duration("limit", limit, allowed).of("timeout"))
+}
+
+/// Names a setting that another one overrules. That is not an error, because releases allowed it.
+pub(super) fn without_effect(config: &PartConfig) -> Option<&'static str> {
+    matches!(config, PartConfig::DeadlineServer(own) if own.is_default_time_above_max())
+        .then_some("`default_time` is above `max`, so a request without a deadline gets `max`")
 }
 
 /// The settings on which others depend. Parts that are off do not count.

@@ -5,10 +5,12 @@ use std::sync::{Arc, Weak};
 
 use crate::error::ConfigError;
 use crate::sync::Lock;
+use crate::telemetry::{Scope, warning};
 use crate::value::Name;
 
-use super::changes::{Changes, of_kind};
+use super::changes::Changes;
 use super::part::WeakPart;
+use super::slot::{Configs, Slot, TableName};
 use super::{Part, PartConfig, Preset, defaults};
 
 /// Reads and changes the settings of a whole stack while it runs.
@@ -29,11 +31,24 @@ pub(super) struct Sources {
     pub(super) is_client: bool,
     pub(super) code_preset: Option<Preset>,
     pub(super) file_preset: Option<Preset>,
-    /// The code's settings of the parts that a settings file has changed. `None` before any file.
-    pub(super) before_file: Option<Vec<PartConfig>>,
+    /// The code's settings of the parts that a settings file has changed.
+    pub(super) before_file: Configs,
+    /// True if all parts of one kind have one table, as the layers of `Registry::add` do.
+    pub(super) shares_tables: bool,
+    /// True if this is the stack of a key, and a source has a table for that key.
+    pub(super) has_key_table: bool,
 }
 
 impl Sources {
+    /// Returns the name of the table that a file has for a part.
+    pub(super) fn table_name(&self, slot: Slot) -> TableName {
+        if self.shares_tables || slot.number == 1 {
+            slot.kind.into()
+        } else {
+            slot.to_string().into()
+        }
+    }
+
     fn preset(&self) -> Option<Preset> {
         self.file_preset.or(self.code_preset)
     }
@@ -77,6 +92,20 @@ impl StackHandle {
         &self.parts
     }
 
+    /// Returns the parts, each with its place among those of its kind.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = (Slot, &Part)> {
+        let mut next = Slot::numbering();
+        self.parts.iter().map(move |part| (next(part.kind()), part))
+    }
+
+    /// Returns the names of the tables that a file has for the parts.
+    pub(super) fn table_names(&self) -> Vec<(Slot, TableName)> {
+        let sources = self.sources.lock();
+        self.tables()
+            .map(|(slot, _)| (slot, sources.table_name(slot)))
+            .collect()
+    }
+
     /// Returns the stacks of the single keys. Empty, unless this is the handle of a
     /// [`PerKeyLayer`](super::PerKeyLayer).
     pub fn keys(&self) -> Vec<(Arc<str>, Self)> {
@@ -89,6 +118,9 @@ impl StackHandle {
     /// other parts. The keys of a [`PerKeyLayer`](super::PerKeyLayer) keep their own settings of
     /// all other parts.
     ///
+    /// If a stack has two parts of one kind, such as two rate limits, the first settings of that
+    /// kind are for the first part, and the second for the second.
+    ///
     /// # Errors
     /// If a part is missing in the stack, if a setting is out of range, or if two parts contradict
     /// each other. Then nothing has changed.
@@ -96,10 +128,10 @@ impl StackHandle {
         &self,
         configs: impl IntoIterator<Item = PartConfig>,
     ) -> Result<(), ConfigError> {
-        let configs: Vec<_> = configs.into_iter().collect();
+        let configs = self.assign(configs);
         let mut changes = self.keys.as_ref().map(|keys| keys.changes().lock());
         let sources = self.sources.lock();
-        self.check(&configs, &sources)?;
+        self.check(&configs, &sources).map_err(|(_, error)| error)?;
         self.store(self.resolve(&configs, &sources));
         drop(sources);
         if let Some(changes) = &mut changes {
@@ -112,24 +144,43 @@ impl StackHandle {
         Ok(())
     }
 
+    /// Finds the part for each of these settings. Of too many for one kind, the last one counts.
+    fn assign(&self, configs: impl IntoIterator<Item = PartConfig>) -> Configs {
+        let (mut assigned, mut next) = (Configs::new(), Slot::numbering());
+        let shares_tables = self.sources.lock().shares_tables;
+        for config in configs {
+            let wanted = next(config.kind());
+            let slots = self.tables().map(|(slot, _)| slot);
+            let slots: Vec<_> = slots.filter(|slot| slot.kind == wanted.kind).collect();
+            let own = slots.last().map_or(wanted, |last| wanted.min(*last));
+            let following = slots
+                .into_iter()
+                .filter(|slot| shares_tables && *slot > own);
+            assigned.extend(following.chain([own]).map(|slot| (slot, config.clone())));
+        }
+        assigned
+    }
+
     /// Checks new settings together with those that stay.
     pub(super) fn check(
         &self,
-        configs: &[PartConfig],
+        configs: &Configs,
         sources: &Sources,
-    ) -> Result<(), ConfigError> {
-        for config in configs {
-            defaults::alone(config.clone()).validate()?;
-            if !self.parts.iter().any(|part| part.kind() == config.kind()) {
-                return Err(missing(config.kind()));
-            }
-            self.parts.iter().try_for_each(|part| part.check(config))?;
+    ) -> Result<(), (Slot, ConfigError)> {
+        for (slot, config) in configs {
+            let check = || {
+                defaults::alone(config.clone()).validate()?;
+                let part = self.tables().find(|(each, _)| each == slot);
+                part.ok_or_else(|| missing(slot.kind))?.1.check(config)
+            };
+            check().map_err(|error| (*slot, error))?;
         }
-        defaults::check_together(&self.resolve(configs, sources))
+        let together = defaults::check_together(&self.resolve(configs, sources));
+        together.map_err(|error| (Slot::first(error.part().unwrap_or_default()), error))
     }
 
     /// Applies settings that are in range.
-    pub(super) fn apply(&self, configs: &[PartConfig]) {
+    pub(super) fn apply(&self, configs: &Configs) {
         if !configs.is_empty() {
             let sources = self.sources.lock();
             self.store(self.resolve(configs, &sources));
@@ -137,16 +188,21 @@ impl StackHandle {
     }
 
     /// Returns the settings that each part has after this change.
-    fn resolve(&self, configs: &[PartConfig], sources: &Sources) -> Vec<PartConfig> {
-        let config =
-            |part: &Part| of_kind(configs, part.kind()).map_or_else(|| part.config(), Clone::clone);
-        let mut all: Vec<_> = self.parts.iter().map(config).collect();
+    fn resolve(&self, configs: &Configs, sources: &Sources) -> Vec<PartConfig> {
+        let config = |(slot, part): (Slot, &Part)| {
+            configs.get(&slot).cloned().unwrap_or_else(|| part.config())
+        };
+        let mut all: Vec<_> = self.tables().map(config).collect();
         defaults::follow(&mut all, sources.preset(), sources.is_client);
         all
     }
 
     fn store(&self, all: Vec<PartConfig>) {
         for (part, new) in self.parts.iter().zip(all) {
+            if let Some(why) = defaults::without_effect(&new) {
+                let scope = Scope::new(part.kind(), self.name.clone());
+                warning(&scope, "a setting has no effect", format_args!("{why}"));
+            }
             if !new.is_same(&part.config()) {
                 let result = part.reconfigure(new);
                 debug_assert_eq!(result, Ok(()), "the settings were checked");

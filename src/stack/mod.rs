@@ -121,7 +121,9 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_keys_without_room_total` | calls whose key had no stack of its own, with `layer="per_key"` |
-//! | `mainstay_reloads_total` | changes of settings from a file, by `outcome`: `applied` or `rejected`. The label `name` is the path of the file |
+//! | `mainstay_reloads_total` | changes of settings, by `outcome`: `applied` or `rejected`. The label `name` is the source, such as the path of the file |
+//! | `mainstay_settings_rejected` | 1 while the last change of a source is rejected |
+//! | `mainstay_settings_unused_tables` | tables of a source that no stack has used so far |
 
 #[cfg(not(all(feature = "idempotency", feature = "coordination")))]
 mod absent;
@@ -141,6 +143,7 @@ mod preset;
 mod registry;
 mod rules;
 mod server;
+mod slot;
 
 use crate::value::Name;
 
@@ -158,6 +161,7 @@ pub use part::{Part, PartConfig};
 pub use per_key::{ByHost, KeyOf, PerKey, PerKeyLayer, ResponseFuture};
 pub use preset::Preset;
 pub use registry::Registry;
+pub(crate) use registry::SourceState;
 pub use server::{HttpServer, Server, ServerBuilder};
 
 /// Starts a stack.

@@ -184,7 +184,9 @@ impl<L> Family<L> {
         let stack = self.stacks.get(key, || {
             let name = Name::from(key).in_family(self.name.label());
             let layer = (self.make)(name).ok()?;
-            changes.insert(self.changes.lock()).replay(layer.handle());
+            changes
+                .insert(self.changes.lock())
+                .replay(key, layer.handle());
             layer.handle().share_settings(shared.layer.handle());
             Some(Instance::new(layer))
         });

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::sync::Lock;
+use crate::time::Instant;
 use crate::value::Name;
 
 use super::handle::WeakStack;
@@ -31,12 +32,23 @@ use super::{Part, StackHandle};
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     stacks: Arc<Lock<Vec<WeakStack>>>,
-    /// The last contents of the settings file.
-    pub(super) file: Arc<Lock<Option<Contents>>>,
+    /// Locked while settings are applied, and while a stack is added.
+    #[cfg(feature = "stack-file")]
+    pub(super) sources: Arc<Lock<super::file::SourceList>>,
 }
 
-/// The bytes of a settings file, or the reason why it cannot be read.
-pub(super) type Contents = Result<Vec<u8>, String>;
+/// The state of one source of settings.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceState {
+    /// The path of a file, or a name for another source.
+    pub(crate) name: String,
+    /// The time of the last load that was applied.
+    pub(crate) applied: Option<Instant>,
+    /// The error of the last load, and the time of the first of consecutive errors.
+    pub(crate) rejected: Option<(String, Instant)>,
+    /// The first tables that no stack has used so far.
+    pub(crate) unused: Vec<String>,
+}
 
 impl Registry {
     /// Creates an empty registry.
@@ -60,8 +72,9 @@ impl Registry {
     /// # }
     /// ```
     pub fn add(&self, name: impl Into<Name>, parts: impl IntoIterator<Item = Part>) {
-        let parts = parts.into_iter().collect();
-        self.join(&StackHandle::new(name.into(), parts));
+        let stack = StackHandle::new(name.into(), parts.into_iter().collect());
+        stack.sources.lock().shares_tables = true;
+        self.join(&stack);
     }
 
     /// Returns the stacks that still exist, in the order in which they were made.
@@ -80,8 +93,32 @@ impl Registry {
         stacks
     }
 
-    /// Lists a stack. Stacks of one name are listed side by side.
+    /// Returns the sources of settings, in their order.
+    #[cfg_attr(
+        not(feature = "stack-file"),
+        expect(clippy::unused_self, reason = "there are none")
+    )]
+    pub(crate) fn sources(&self) -> Vec<SourceState> {
+        #[cfg(feature = "stack-file")]
+        return self.sources.lock().states();
+        #[cfg(not(feature = "stack-file"))]
+        Vec::new()
+    }
+
+    /// Lists a stack, and applies the settings that were loaded for it.
     pub(super) fn join(&self, stack: &StackHandle) {
+        #[cfg(feature = "stack-file")]
+        let mut sources = self.sources.lock();
+        self.list(stack);
+        #[cfg(feature = "stack-file")]
+        if let Some(report) = sources.welcome(stack) {
+            drop(sources);
+            report();
+        }
+    }
+
+    /// Stacks of one name are listed side by side.
+    fn list(&self, stack: &StackHandle) {
         let mut stacks = self.stacks.lock();
         if stacks.len() == stacks.capacity() {
             stacks.retain(|listed| listed.upgrade().is_some());

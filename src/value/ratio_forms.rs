@@ -59,9 +59,10 @@ impl Visitor<'_> for Share {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Ratio, E> {
         let percent = text.trim().strip_suffix('%');
-        let percent = percent.and_then(|number| number.trim_end().parse::<f64>().ok());
-        percent
-            .and_then(|percent| Ratio::new(percent / 100.0).ok())
+        let (number, whole) = percent.map_or((text, 1.0), |percent| (percent, 100.0));
+        let number = number.trim().parse::<f64>().ok();
+        number
+            .and_then(|number| Ratio::new(number / whole).ok())
             .ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
     }
 }

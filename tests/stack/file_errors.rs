@@ -32,11 +32,8 @@ fn unknown_names_are_compared_with_known_ones() {
     for (text, message) in [
         (
             "[paymnts]",
-            ":1:2: paymnts: there is no stack with this name; did you mean `payments`?",
-        ),
-        (
-            "[search]",
-            ":1:2: search: there is no stack with this name; known: orders, payments",
+            ":1:2: paymnts: there is no stack with this name; did you mean `payments`? \
+             (if it is built later, add `optional = true`)",
         ),
         (
             "[payments]\nretries.attempts = 4",
@@ -73,11 +70,6 @@ fn unknown_names_are_compared_with_known_ones() {
     ] {
         assert_eq!(error(text), message);
     }
-    let early = Registry::new().apply(serde_json::json!({ "payments": {} }));
-    assert_eq!(
-        early.unwrap_err().to_string(),
-        "payments: there is no stack with this name; known: none"
-    );
 }
 
 #[test]
@@ -102,12 +94,12 @@ fn wrong_values_are_named_with_the_allowed_ones() {
             ":2:17: payments.timeout.limit is '0s', but must be above zero",
         ),
         (
-            "timeout = '5s'",
-            ":2:11: payments.timeout is '5s', but must be a table of settings",
+            "timeout = '5'",
+            &format!(":2:11: payments.timeout is '5', {duration}"),
         ),
         (
-            "retry.attempts = '4'",
-            ":2:18: payments.retry.attempts is '4', but must be a whole number from 0 to 4294967295",
+            "retry.attempts = 'IV'",
+            ":2:18: payments.retry.attempts is 'IV', but must be a whole number from 0 to 4294967295",
         ),
         (
             "retry.attempts = 0",
@@ -115,7 +107,8 @@ fn wrong_values_are_named_with_the_allowed_ones() {
         ),
         (
             "retry.jitter = 4",
-            ":2:16: payments.retry.jitter is 4, but must be a name or a table",
+            ":2:16: payments.retry.jitter is 4, but must be one of `full`, `equal`, \
+             `decorrelated`, `none`",
         ),
         (
             "retry = { base = '1s', base_delay = '2s' }",
@@ -138,8 +131,8 @@ fn wrong_values_are_named_with_the_allowed_ones() {
         ),
         (
             "breaker.window = 'time'",
-            ":2:18: payments.breaker.window is 'time', but must be a table with the settings of \
-             this choice",
+            ":2:18: payments.breaker.window is 'time', but must be a table such as \
+             { time = { length = .., buckets = .. } }",
         ),
         (
             "bulkhead.max_wait = '0s'",
@@ -247,10 +240,10 @@ fn error_has_its_parts_as_values() {
 fn errors_of_other_formats_have_no_line() {
     let (registry, _stacks) = registry();
     let error = |json: serde_json::Value| registry.apply(json).unwrap_err();
-    let attempts = error(serde_json::json!({ "payments": { "retry": { "attempts": "4" } } }));
+    let attempts = error(serde_json::json!({ "payments": { "retry": { "attempts": "IV" } } }));
     assert_eq!(
         attempts.to_string(),
-        "payments.retry.attempts is \"4\", but must be a whole number from 0 to 4294967295"
+        "payments.retry.attempts is \"IV\", but must be a whole number from 0 to 4294967295"
     );
     assert_eq!((attempts.path(), attempts.line()), (None, None));
     let null = error(serde_json::json!({ "payments": { "breaker": { "ramp": null } } }));

@@ -72,6 +72,8 @@ fn schema(tables: &[Table]) -> Value {
     let presets = names(&Preset::deserialize(json!("?")).unwrap_err());
     let mut parts = json!({
         "preset": { "description": "Replaces the settings of timeout, retry, breaker and deadline.", "enum": presets },
+        "optional": { "description": "The stack or its parts may be built later, or not at all.", "type": "boolean" },
+        "keys": { "description": "A table for each key of a `PerKeyLayer`.", "type": "object", "additionalProperties": refer("stack") },
     });
     for table in tables {
         let settings = table.settings.iter();

@@ -9,6 +9,8 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
 use tokio::time::sleep;
 
 use crate::file::{Folder, settings};
+use crate::file_late::warnings;
+use crate::support::{Events, Metrics};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -163,4 +165,64 @@ async fn missing_file_keeps_the_settings_and_is_reported_once() {
     sleep(10 * LOOK).await;
     assert!(limit_is(&stack, 2));
     assert_eq!(reloads(&recorder.snapshotter()), [1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_that_is_cut_within_a_line_changes_nothing() {
+    let old = "# Limits.\r\n[payments]\r\n  timeout.limit = '2s'\r\n  bulkhead = 250\r\n";
+    let other = "[payments]\nbulkhead = 350 # more\ntimeout.limit = '3s'\n";
+    for (whole, next) in [(old, old), (old, other), (old.trim_end(), old.trim_end())] {
+        let (folder, registry) = (Folder::new(), Registry::new());
+        let stack = payments(&registry);
+        let path = folder.write(whole);
+        registry.load(&path).unwrap();
+        let (_watch, bulkhead) = (registry.watch(&path), settings(&stack, "bulkhead"));
+        let cuts = (0..next.len()).map(|length| &next[..length]);
+        for cut in cuts.filter(|cut| !cut.ends_with('\n')) {
+            folder.write(cut);
+            sleep(LOOK).await;
+            assert!(limit_is(&stack, 2), "{cut:?}");
+            assert_eq!(settings(&stack, "bulkhead"), bulkhead, "{cut:?}");
+        }
+        folder.write(file(4));
+        sleep(LOOK).await;
+        assert!(limit_is(&stack, 4));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_that_never_has_a_final_line_break_is_applied() {
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let stack = payments(&registry);
+    let _watch = registry.watch(folder.write(file(2).trim_end()));
+    for seconds in [2, 3] {
+        folder.write(file(seconds).trim_end());
+        sleep(LOOK).await;
+        assert!(limit_is(&stack, seconds));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_is_logged_and_a_rejection_shows_until_mended() {
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let (_stack, path) = (payments(&registry), folder.write(file(2)));
+    let metrics = Metrics::of("registry", path.display().to_string().leak());
+    let is_rejected = || metrics.value("mainstay_settings_rejected", None) > 0.5;
+    metrics.record(|| registry.load(&path).unwrap());
+    let (_watch, events) = (registry.watch(&path), Events::capture());
+    assert!(!is_rejected());
+
+    folder.write("[payments]\ntimeout.limt = '3s'\n");
+    sleep(100 * LOOK).await;
+    let warnings = warnings(&events);
+    assert!(matches!(&warnings[..], [only] if only.contains(":2:9: payments.timeout.limt")));
+    assert!(is_rejected());
+
+    folder.write(file(3) + "retry = 'off'\n");
+    sleep(LOOK).await;
+    let logged = events.fields().pop().unwrap();
+    let changes =
+        "payments.retry.enabled: default -> false; payments.timeout.limit: \"2s\" -> \"3s\"";
+    assert!(logged.ends_with(changes), "{logged}");
+    assert!(!is_rejected());
 }

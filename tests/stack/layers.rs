@@ -11,7 +11,6 @@ use mainstay::idempotency::{
 };
 use mainstay::stack::{Part, PartConfig, Registry, Stack, StackHandle};
 use mainstay::trace::{NormalizeTraceLayer, TraceClientLayer, TraceConfig, TraceServerLayer};
-use serde_json::json;
 use tower::{Layer as _, service_fn};
 
 use crate::file::{Folder, settings};
@@ -101,7 +100,7 @@ fn settings_from_a_file_reach_layers_beside_a_stack() {
         assert_eq!(trace.config(), TraceConfig::default().enabled(false));
     }
 
-    registry.apply(json!({ "orders": {} })).unwrap();
+    registry.load(folder.write("[orders]")).unwrap();
     assert_eq!(once.handle().config(), IdempotencyConfig::default());
     assert_eq!(leader.handle().config(), LeaderConfig::default());
     assert!(

@@ -1,14 +1,20 @@
 //! Stacks from the builder, the registry and per-key stacks, and their settings from a file.
 
+#[path = "../support/mod.rs"]
+pub mod support;
+
 mod builder;
 mod defaults;
 #[path = "../support/events.rs"]
 pub mod events;
 mod file;
 mod file_errors;
+mod file_forms;
 mod file_generated;
+mod file_late;
 mod file_reloads;
 mod file_sample;
+mod file_sources;
 mod file_watch;
 mod jobs;
 mod layers;

@@ -129,3 +129,43 @@ async fn file_wins_over_a_part_of_a_key_that_contradicts_it() {
         assert_eq!(value(stack, "breaker.probe_successes"), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn table_of_one_key_overrides_that_of_all_keys() {
+    let registry = Registry::new();
+    let (others, stack_of) = partners(&registry);
+    let (old, plain) = (stack_of("slow.old").await, stack_of("plain").await);
+    let own = json!({ "retry": 9, "timeout": "20s" });
+    let keys = json!({ "slow.old": own, "slow.new": own });
+    let file = json!({ "partners": { "retry": 5, "keys": keys } });
+    registry.apply(file).unwrap();
+    let new = stack_of("slow.new").await;
+    for stack in [&old, &new] {
+        assert_eq!(summary(stack), json!(["20s", 9, 7]));
+    }
+    for stack in [&others, &plain] {
+        assert_eq!(summary(stack), json!(["1s", 5, 2]));
+    }
+    registry
+        .apply(json!({ "partners": { "retry": 5 } }))
+        .unwrap();
+    for stack in [&old, &new] {
+        assert_eq!(summary(stack), json!(["1m", 5, 7]));
+    }
+}
+
+#[test]
+fn table_of_a_key_is_checked_before_the_key_is_used() {
+    let registry = Registry::new();
+    let _partners = partners(&registry);
+    let error = |keys| {
+        let file = json!({ "partners": { "keys": keys } });
+        registry.apply(file).unwrap_err().to_string()
+    };
+    assert_eq!(
+        error(json!({ "a": { "breaker": { "probes": 65 } } })),
+        "partners.keys.a.breaker.probes is 65, but must be 1 ..= 64"
+    );
+    let dotted = error(json!({ "a": { "example": { "retry": 3 } } }));
+    assert!(dotted.ends_with("needs quotes: \"a.example\")"), "{dotted}");
+}

@@ -74,6 +74,8 @@ impl DeadlineServerConfig {
 
     /// The time of a request that carries no valid deadline. Default: [`Duration::MAX`], which is
     /// no limit except [`max`](Self::max). Range: above zero.
+    ///
+    /// A time above `max` is cut to `max`, and a stack logs a warning.
     pub const fn default_time(mut self, default_time: Duration) -> Self {
         self.default_time = default_time;
         self
@@ -110,6 +112,10 @@ impl DeadlineServerConfig {
     pub const fn enabled(mut self, enabled: bool) -> Self {
         self.enabled = enabled;
         self
+    }
+
+    pub(crate) fn is_default_time_above_max(&self) -> bool {
+        self.default_time != Duration::MAX && self.default_time > self.max
     }
 
     /// Checks the settings, as the layer does.

@@ -3,7 +3,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::names::nearest;
+/// The most characters of a name or a value that a message quotes.
+const QUOTED: usize = 100;
+
+/// The most known names that a message lists.
+const LISTED: usize = 24;
 
 /// Settings that were rejected, from a file or another source. Nothing has changed then.
 ///
@@ -22,7 +26,16 @@ use super::names::nearest;
 pub struct SettingsError {
     path: Option<PathBuf>,
     place: Option<Place>,
-    problem: Box<Problem>,
+    details: Box<Details>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Details {
+    /// The start of the message that names an environment variable, or empty.
+    variable: String,
+    problem: Problem,
+    /// The end of the message, or empty.
+    advice: String,
 }
 
 /// A line and a column, from 1.
@@ -51,38 +64,55 @@ enum Problem {
     },
 }
 
+/// Returns a name or a value of a source as a message may quote it.
+pub(super) fn short(text: &str) -> String {
+    printable(text, QUOTED)
+}
+
+/// Returns at most `most` characters. Line breaks and signs that steer a terminal are escaped.
+fn printable(text: &str, most: usize) -> String {
+    let mut shown = String::new();
+    for letter in text.chars().take(most) {
+        match letter {
+            '"' | '\'' | '\\' => shown.push(letter),
+            _ => shown.extend(letter.escape_debug()),
+        }
+    }
+    shown + text.chars().nth(most).map_or("", |_| "...")
+}
+
 impl SettingsError {
-    pub(super) fn unreadable(why: impl Into<String>) -> Self {
-        Self::new(Problem::Unreadable(why.into()))
+    pub(super) fn unreadable(why: impl AsRef<str>) -> Self {
+        Self::new(Problem::Unreadable(printable(why.as_ref(), 3 * QUOTED)))
     }
 
     /// Reports that `field` is `value`, but must be `allowed`.
-    pub(super) fn wrong_value(field: String, value: &str, allowed: impl Into<String>) -> Self {
+    pub(super) fn wrong_value(field: &str, value: &str, allowed: &str) -> Self {
         Self::new(Problem::Value {
-            field,
-            value: value.to_owned(),
-            allowed: allowed.into(),
+            field: short(field),
+            value: short(value.lines().next().unwrap_or_default()),
+            allowed: printable(allowed, 3 * QUOTED),
         })
     }
 
-    /// Reports that `name`, the end of `field`, is not one of the `known` names.
+    /// Reports that the end of `field` is not one of the `known` names.
     pub(super) fn name(
-        field: String,
+        field: &str,
         missing: &'static str,
-        name: &str,
+        nearest: Option<&str>,
         mut known: Vec<&str>,
     ) -> Self {
         known.sort_unstable();
         known.dedup();
-        let nearest = nearest(name, &known).map(str::to_owned);
-        if known.is_empty() {
-            known.push("none");
+        if known.len() > LISTED {
+            known.truncate(LISTED);
+            known.push("...");
         }
         Self::new(Problem::Name {
-            field,
+            field: short(field),
             missing,
-            nearest,
-            known: known.join(", "),
+            nearest: nearest.map(short),
+            known: known.into_iter().map(short).collect::<Vec<_>>().join(", "),
         })
     }
 
@@ -90,7 +120,11 @@ impl SettingsError {
         Self {
             path: None,
             place: None,
-            problem: Box::new(problem),
+            details: Box::new(Details {
+                variable: String::new(),
+                problem,
+                advice: String::new(),
+            }),
         }
     }
 
@@ -110,9 +144,14 @@ impl SettingsError {
         self
     }
 
-    /// Removes the line and the column, for a source without lines.
-    pub(super) fn without_place(mut self) -> Self {
-        self.place = None;
+    /// Names the environment variable.
+    pub(super) fn in_variable(mut self, name: &str) -> Self {
+        self.details.variable = format!("{}: ", short(name));
+        self
+    }
+
+    pub(super) fn with_advice(mut self, advice: &str) -> Self {
+        self.details.advice = format!(" ({})", short(advice));
         self
     }
 
@@ -133,15 +172,15 @@ impl SettingsError {
 
     /// Returns the stack, part or setting, such as `payments.retry.attempts`.
     pub fn field(&self) -> Option<&str> {
-        match &*self.problem {
+        match &self.details.problem {
             Problem::Unreadable(_) => None,
             Problem::Value { field, .. } | Problem::Name { field, .. } => Some(field),
         }
     }
 
-    /// Returns the rejected value, as it stands in the file.
+    /// Returns the rejected value, as it stands in the file: at most the start of its first line.
     pub fn value(&self) -> Option<&str> {
-        match &*self.problem {
+        match &self.details.problem {
             Problem::Value { value, .. } => Some(value),
             Problem::Unreadable(_) | Problem::Name { .. } => None,
         }
@@ -149,7 +188,7 @@ impl SettingsError {
 
     /// Returns the range or the condition that the value must meet, or the known names.
     pub fn allowed(&self) -> Option<&str> {
-        match &*self.problem {
+        match &self.details.problem {
             Problem::Value { allowed, .. } => Some(allowed),
             Problem::Name { known, .. } => Some(known),
             Problem::Unreadable(_) => None,
@@ -173,7 +212,8 @@ impl fmt::Display for SettingsError {
             }
             f.write_str(" ")?;
         }
-        match &*self.problem {
+        f.write_str(&self.details.variable)?;
+        match &self.details.problem {
             Problem::Unreadable(why) => f.write_str(why),
             Problem::Value {
                 field,
@@ -192,7 +232,8 @@ impl fmt::Display for SettingsError {
                 known,
                 ..
             } => write!(f, "{field}: {missing}; known: {known}"),
-        }
+        }?;
+        f.write_str(&self.details.advice)
     }
 }
 

@@ -1,35 +1,35 @@
-//! Applies settings to the stacks of a registry, and reports the result.
+//! The functions of a registry that read settings.
 
+use std::env;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::stack::registry::Contents;
-use crate::stack::{Registry, StackHandle};
-use crate::telemetry::{Scope, event};
-use crate::value::Name;
+use crate::stack::Registry;
 
-use super::document::Document;
-use super::plan::plan;
-use super::text;
-use super::{FileWatch, SettingsError};
+use super::document::{Document, Origin};
+use super::report::report;
+use super::text::{self, Contents};
+use super::{FileWatch, SettingsError, environment};
 
-/// Settings from a file; needs the feature `stack-file`.
+/// Settings from files and the environment; needs the feature `stack-file`.
 impl Registry {
-    /// Applies a TOML file to the listed stacks. Build the stacks first.
+    /// Applies a TOML file to the listed stacks, and to those that are built later.
     ///
     /// Each table has the name of a stack, and contains a table for each part. `docs/stacks.toml`
-    /// in the repository has every setting with its default. `docs/stacks.schema.json` describes
-    /// the file to editors.
+    /// in the repository has every setting with its default. `docs/operations.md` explains the
+    /// file.
     ///
     /// - **A setting that the file leaves out has its value from the code.** When a setting is
-    ///   removed from the file, that value returns. For a [`PerKeyLayer`](crate::stack::PerKeyLayer),
-    ///   each key has its own value. Settings that are set nowhere
+    ///   removed from the file, that value returns. Settings that are set nowhere
     ///   [follow](crate::stack#defaults) those of the file.
-    /// - `preset` replaces the settings of the parts that the [`Preset`](crate::stack::Preset)
-    ///   names. It skips parts that the stack does not have.
+    /// - **Files add up.** If two have the same setting, the file that was first loaded later wins.
+    ///   Another load of the same path replaces the settings of that file.
     /// - The whole file is checked before anything changes. Then the settings change in place:
     ///   calls in flight continue, and no state is reset.
+    /// - A table for a stack that does not exist is kept, with a warning. If its name is almost
+    ///   that of a listed stack, the file is rejected. `optional = true` in the table turns both
+    ///   off.
     ///
     /// ```
     /// use mainstay::stack::{Registry, Stack};
@@ -56,11 +56,28 @@ impl Registry {
     /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
     pub fn load(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         let path = path.as_ref();
-        self.change_to(path, text::read(path))
+        let contents = text::read(path);
+        let result = self
+            .sources
+            .lock()
+            .load_file(path, contents, false, &self.stacks());
+        report(&Origin::File(path.to_owned()), result)
+    }
+
+    /// Removes the settings of a file that was loaded. Drop its [`FileWatch`] first.
+    ///
+    /// # Errors
+    /// If the settings that remain contradict each other. Then nothing has changed.
+    pub fn unload(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
+        let origin = Origin::File(path.as_ref().to_owned());
+        let result = self.sources.lock().unload(&origin, &self.stacks());
+        report(&origin, result)
     }
 
     /// Applies settings from any source that serde can write, such as JSON or YAML. They have the
-    /// same structure as the file of [`load`](Self::load), and replace its settings.
+    /// same structure as the file of [`load`](Self::load).
+    ///
+    /// They override the same settings of files, and replace those of the last call.
     ///
     /// # Errors
     /// If a setting is wrong. Then nothing has changed.
@@ -69,21 +86,42 @@ impl Registry {
             let why = "these settings have no form in TOML; write \"off\" instead of null";
             SettingsError::unreadable(format!("{why}: {error}"))
         });
-        let applying = self.file.lock();
-        let result = self.change(text);
-        drop(applying);
-        let result = result.map_err(SettingsError::without_place);
-        report("settings", &result);
-        result
+        let origin = Origin::Applied;
+        self.load_document(
+            &origin,
+            text.and_then(|text| Document::parse(&origin, text, Vec::new())),
+        )
+    }
+
+    /// Applies the environment variables that start with `prefix` and two underscores. They
+    /// override the same settings of all other sources.
+    ///
+    /// Two underscores stand for each dot of the file. In the name of a stack or a key, one
+    /// underscore stands for all other signs. With the prefix `STACKS`:
+    ///
+    /// ```sh
+    /// STACKS__PAYMENTS__RETRY__ATTEMPTS=4
+    /// STACKS__SEARCH_API__TIMEOUT=800ms # for the stack "search-api"
+    /// ```
+    ///
+    /// # Errors
+    /// If a setting is wrong. The error names the variable, and nothing has changed.
+    pub fn load_env(&self, prefix: &str) -> Result<(), SettingsError> {
+        let prefix = prefix.trim_end_matches('_');
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let variables = env::vars_os().map(|(name, value)| (text(name), text(value)));
+        let document = environment::document(prefix, &variables.collect(), &self.stacks());
+        self.load_document(&Origin::Environment(prefix.to_owned()), document)
     }
 
     /// Applies the file whenever it changes. Reads it every 5 s, because file events miss some
     /// changes, such as those of mounted Kubernetes volumes.
     ///
-    /// A file that is rejected changes nothing. It is reported once, as an event and in
-    /// `mainstay_reloads_total`. The next change is tried again.
+    /// A file that is rejected changes nothing. It is logged once as a warning. The status page and
+    /// `mainstay_settings_rejected` show it until a change is applied.
     ///
-    /// Stacks that were built after the file was loaded get its settings too.
+    /// A file that has lost the line break at its end is rejected, because its writer may have
+    /// stopped. A cut between two lines cannot be seen, so write a new file and rename it.
     ///
     /// ```no_run
     /// # fn main() -> Result<(), mainstay::stack::SettingsError> {
@@ -98,64 +136,35 @@ impl Registry {
     /// # Panics
     /// Outside of a tokio runtime.
     pub fn watch(&self, path: impl Into<PathBuf>) -> FileWatch {
-        FileWatch::start(self.clone(), path.into())
+        let path = path.into();
+        self.sources.lock().reserve(&Origin::File(path.clone()));
+        FileWatch::start(self.clone(), path)
     }
 
-    /// Applies the contents of a file, and remembers them.
-    pub(super) fn change_to(&self, path: &Path, contents: Contents) -> Result<(), SettingsError> {
-        let mut last = self.file.lock();
-        let text = match &contents {
-            Ok(bytes) => text::decode(bytes),
-            Err(why) => Err(SettingsError::unreadable(why)),
-        };
-        let result = self.change(text);
-        *last = Some(contents);
-        drop(last);
-        let result = result.map_err(|error| error.in_file(path));
-        report(&path.display().to_string(), &result);
-        result
+    /// Applies the contents of a watched file. The same error of the same contents is reported once.
+    pub(super) fn reload(&self, path: &Path, contents: Contents) {
+        let (origin, mut sources) = (Origin::File(path.to_owned()), self.sources.lock());
+        sources.reserve(&origin);
+        let known = sources.known_error(&origin, &contents);
+        let result = sources.load_file(path, contents, true, &self.stacks());
+        drop(sources);
+        if known.is_none() || result.as_ref().err().map(ToString::to_string) != known {
+            drop(report(&origin, result));
+        }
     }
 
-    /// Returns true if these contents were the last ones, and no stack was built since.
-    pub(super) fn has_seen(&self, contents: &Contents) -> bool {
-        let is_new = |stack: &StackHandle| stack.sources.lock().before_file.is_none();
-        self.file.lock().as_ref() == Some(contents) && !self.stacks().iter().any(is_new)
+    pub(super) fn has_seen(&self, path: &Path, contents: &Contents) -> bool {
+        self.sources
+            .lock()
+            .has_seen(&Origin::File(path.to_owned()), contents)
     }
 
-    fn change(&self, text: Result<String, SettingsError>) -> Result<(), SettingsError> {
-        let stacks = self.stacks();
-        for stack in &stacks {
-            stack.sources.lock().before_file.get_or_insert_default();
-        }
-        let text = text?;
-        let document = Document::parse(&text)?;
-        for change in plan(&document, stacks)? {
-            change.apply(&document);
-        }
-        Ok(())
-    }
-}
-
-/// Counts and logs a change of the settings. `source` is the path of the file.
-fn report(source: &str, result: &Result<(), SettingsError>) {
-    let scope = Scope::new("registry", Name::from(source));
-    let count = |outcome| {
-        scope.counter_by(
-            "mainstay_reloads_total",
-            "Changes of settings from a file, by outcome.",
-            &[("outcome", outcome)],
-        )
-    };
-    // Both, so that each has a series from the start.
-    let (applied, rejected) = (count("applied"), count("rejected"));
-    match result {
-        Ok(()) => {
-            applied.increment(1);
-            event(&scope, "applied settings", format_args!("{source}"));
-        }
-        Err(error) => {
-            rejected.increment(1);
-            event(&scope, "rejected settings", format_args!("{error}"));
-        }
+    fn load_document(
+        &self,
+        origin: &Origin,
+        document: Result<Document, SettingsError>,
+    ) -> Result<(), SettingsError> {
+        let result = self.sources.lock().load(origin, document, &self.stacks());
+        report(origin, result)
     }
 }

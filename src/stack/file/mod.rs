@@ -1,20 +1,28 @@
-//! Settings of stacks from a file.
+//! Settings of stacks from files, from values and from environment variables.
 //!
 //! A change takes these steps, and the first error ends it before anything has changed:
 //!
-//! 1. `text` reads the file and decodes it.
-//! 2. `document` parses it, and finds the line and the field of an error.
-//! 3. `plan` puts the file's keys over the code's settings, and checks all stacks.
-//! 4. `load` applies the plan, and reports the result.
+//! 1. `text` reads a file and decodes it. `environment` writes variables as such a text.
+//! 2. `document` parses the text, and finds the line and the field of an error.
+//! 3. `tables` checks the names of stacks and parts.
+//! 4. `plan` puts the `section`s of all sources over the code's settings, and checks each stack.
+//!    `reader` reads the values as people type them.
+//! 5. `sources` applies the plan and keeps the document, and `report` logs the result.
 
 mod document;
+mod environment;
 mod error;
 mod load;
-mod messages;
 mod names;
 mod plan;
+mod reader;
+mod report;
+mod section;
+mod sources;
+mod tables;
 mod text;
 mod watch;
 
 pub use error::SettingsError;
+pub(super) use sources::SourceList;
 pub use watch::FileWatch;

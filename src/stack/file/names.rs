@@ -1,11 +1,33 @@
 //! Finds the setting that a wrong name was meant to be.
 
+/// The longest name, in bytes, that is compared with others.
+const LONGEST: usize = 128;
+
 /// Returns the known name that `wrong` is probably a slip of.
 pub(super) fn nearest<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
-    let wrong = wrong.to_lowercase();
-    let all = known.iter().map(|name| (distance(&wrong, name), *name));
-    let (slips, nearest) = all.min()?;
-    (slips <= wrong.chars().count().div_ceil(3)).then_some(nearest)
+    within(
+        wrong.chars().count().div_ceil(3),
+        wrong,
+        known.iter().copied(),
+    )
+}
+
+/// The same for the name of a stack, which may also be that of a stack that is built later. It
+/// must be closer, and `shard-2` is not a slip of `shard-1`.
+pub(super) fn misspelled<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
+    let digits = |name: &str| name.matches(char::is_numeric).collect::<String>();
+    let own = digits(wrong);
+    let known = known.iter().copied().filter(|name| digits(name) == own);
+    within((wrong.chars().count() / 3).min(2), wrong, known)
+}
+
+fn within<'a>(slips: usize, wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let wrong = (wrong.len() <= LONGEST).then(|| wrong.to_lowercase())?;
+    let length = wrong.chars().count();
+    let similar = known.filter(|name| name.chars().count().abs_diff(length) <= slips);
+    let all = similar.map(|name| (distance(&wrong, &name.to_lowercase()), name));
+    let (distance, nearest) = all.min()?;
+    (distance <= slips).then_some(nearest)
 }
 
 /// Returns how many letters must be added, removed or replaced to make `b` of `a` (Levenshtein).
@@ -53,5 +75,16 @@ mod tests {
         assert_eq!(nearest("timeout", &known), None);
         assert_eq!(nearest("", &known), None);
         assert_eq!(nearest("a", &[]), None);
+    }
+
+    #[test]
+    fn names_of_other_stacks_are_not_slips() {
+        let known = ["orders", "shard-1", "Mail-API", "db"];
+        for (slip, meant) in [("odrers", "orders"), ("mail_api", "Mail-API"), ("DB", "db")] {
+            assert_eq!(misspelled(slip, &known), Some(meant));
+        }
+        for other in ["shard-2", "orders2", "export", "offers-eu", "s3"] {
+            assert_eq!(misspelled(other, &known), None, "{other}");
+        }
     }
 }

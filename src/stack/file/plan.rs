@@ -1,182 +1,246 @@
 //! Decides which settings each stack gets, and changes none before all are checked.
 
-use crate::stack::changes::{ApplyFile, of_kind};
+use std::sync::Arc;
+
+use crate::error::ConfigError;
 use crate::stack::handle::Sources;
-use crate::stack::{Part, PartConfig, Preset, StackHandle, defaults};
+use crate::stack::slot::{Configs, Slot, TableName};
+use crate::stack::{PartConfig, Preset, StackHandle, defaults};
 use crate::value::Name;
 
 use super::SettingsError;
-use super::document::{Document, Value};
+use super::document::Document;
+use super::report::Differences;
+use super::section::{KEYS, PRESET, Section, written};
 
-/// The key that names a preset, beside the names of parts.
-const PRESET: &str = "preset";
-
-/// New settings for one stack.
-#[derive(Debug)]
-pub(super) struct Change {
+/// New settings for one stack, and for the stacks of its keys. They were checked.
+pub(super) struct Plan {
     stack: StackHandle,
-    configs: Vec<PartConfig>,
+    basis: Basis,
+}
+
+/// The input of a plan. It is kept for the keys that come later.
+struct Basis {
+    name: Name,
+    /// The documents that have a table with this name, in their order.
+    documents: Vec<Arc<Document>>,
+    code: Code,
+    /// The result for the stack itself. Most keys have the same.
+    change: Change,
+}
+
+/// The settings of a stack before any file.
+struct Code {
     sources: Sources,
-    /// The parts that the document's table was put over, each with the result.
-    merged: Vec<Merged>,
+    /// Each part with the name of its table.
+    parts: Vec<(Slot, TableName, PartConfig)>,
 }
 
-type Merged = (PartConfig, PartConfig);
-
-/// Plans the changes of all stacks.
-///
-/// # Errors
-/// If a name is unknown, or if a setting of any stack is not allowed.
-pub(super) fn plan(
-    document: &Document<'_>,
-    stacks: Vec<StackHandle>,
-) -> Result<Vec<Change>, SettingsError> {
-    check_names(document, &stacks)?;
-    let changes = stacks.into_iter().map(|stack| {
-        let change = Change::new(document, stack.name(), &stack, &[])?;
-        let checked = stack.check(&change.configs, &change.sources);
-        checked.map_err(|error| document.out_of_range(stack.name(), &error))?;
-        Ok(change)
-    });
-    changes.collect()
+#[derive(Clone, Default)]
+struct Change {
+    configs: Configs,
+    sources: Sources,
 }
 
-/// Checks that each part in the document exists in a stack of that name.
-fn check_names(document: &Document<'_>, stacks: &[StackHandle]) -> Result<(), SettingsError> {
-    for (name, section) in &document.stacks {
-        let same = stacks
-            .iter()
-            .filter(|stack| **stack.name() == **name.get_ref());
-        let mut parts: Vec<_> = same.flat_map(StackHandle::parts).map(Part::kind).collect();
-        if parts.is_empty() {
-            let known = stacks.iter().map(|stack| &**stack.name()).collect();
-            return Err(document.unknown(name, "there is no stack with this name", known));
-        }
-        parts.push(PRESET);
-        let mut keys = document.table(section)?.keys();
-        if let Some(part) = keys.find(|part| !parts.contains(&&**part.get_ref())) {
-            return Err(document.unknown(part, "this stack has no such part", parts));
-        }
-    }
-    Ok(())
-}
-
-impl Change {
-    /// Puts the table called `name` over the code's settings of `stack`. `known` has results of
-    /// the same table, so that most keys need no parsing.
-    fn new(
-        document: &Document<'_>,
-        name: &str,
+impl Plan {
+    /// Puts the documents over the code's settings of `stack`.
+    ///
+    /// # Errors
+    /// If a setting is not allowed.
+    pub(super) fn new(
+        documents: &[Arc<Document>],
         stack: &StackHandle,
-        known: &[Merged],
     ) -> Result<Self, SettingsError> {
-        let section = document.stacks.get(name);
-        let key = |name: &str| section.and_then(|section| section.get_ref().get(name));
-        let mut sources = stack.sources.lock().clone();
-        sources.file_preset = key(PRESET)
-            .map(|preset| document.preset(preset))
-            .transpose()?;
-        let preset = sources.file_preset.map_or_else(Vec::new, Preset::configs);
-        let old = sources.before_file.take().unwrap_or_default();
-
-        let (mut configs, mut before_file, mut merged) = (Vec::new(), Vec::new(), Vec::new());
-        for part in stack.parts() {
-            let keys: Option<&Value<'_>> = key(part.kind());
-            let preset = of_kind(&preset, part.kind());
-            let code = of_kind(&old, part.kind());
-            if keys.is_some() || preset.is_some() {
-                let code = code.cloned().unwrap_or_else(|| part.config());
-                let base = preset.map_or_else(|| code.clone(), PartConfig::cleared);
-                let config = match (keys, known.iter().find(|(each, _)| each.is_same(&base))) {
-                    (None, _) => base.clone(),
-                    (Some(_), Some((_, config))) => config.clone(),
-                    (Some(keys), None) => document.over(&base, keys)?,
-                };
-                configs.push(config.clone());
-                merged.push((base, config));
-                before_file.push(code);
-            } else {
-                // The document no longer mentions this part, or never did.
-                configs.extend(code.cloned());
+        let has_table =
+            |document: &&Arc<Document>| Section::root(document).get(stack.name()).is_some();
+        let mut basis = Basis {
+            name: stack.name().clone(),
+            documents: documents.iter().filter(has_table).cloned().collect(),
+            code: Code::of(stack),
+            change: Change::default(),
+        };
+        basis.change = basis.checked(stack, None)?;
+        // The settings of a key are not known before it is used, so those of "other keys" stand in.
+        for section in basis.sections(None).iter().filter(|_| stack.keys.is_some()) {
+            for (key, _) in section.get(KEYS).into_iter().flat_map(|keys| keys.entries) {
+                basis.checked(stack, Some(key))?;
             }
         }
-        sources.before_file = Some(before_file);
-        Ok(Self {
-            stack: stack.clone(),
-            configs,
-            sources,
-            merged,
-        })
+        let stack = stack.clone();
+        Ok(Self { stack, basis })
     }
 
     /// Changes the stack in place, and the stacks of its keys.
-    pub(super) fn apply(self, document: &Document<'_>) {
-        let Some(keys) = self.stack.keys.clone() else {
-            return self.store();
+    pub(super) fn apply(self, log: &mut Differences) {
+        let Self { stack, basis } = self;
+        log.overridden(&basis.sections(None), &stack);
+        let store = || basis.store(basis.change.clone(), &stack, None);
+        let Some(keys) = &stack.keys else {
+            return log.record(&basis.name, &stack, store);
         };
         let mut changes = keys.changes().lock();
-        let shared = self.stack.clone();
-        let for_keys = ForKeys {
-            name: shared.name().clone(),
-            shared: self.merged.clone(),
-        };
         // All are planned before any is stored, because keys can share a layer, such as a quota.
-        let stacks = shared.keys();
-        let planned = stacks
+        let own = stack.keys();
+        let planned: Vec<_> = own
             .iter()
-            .filter_map(|(_, key)| for_keys.plan(document, key));
-        planned
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(Self::store);
-        let last_file = shared.sources.lock().before_file.clone();
-        self.store();
-        for (_, key) in &stacks {
-            key.share_settings(&shared);
-        }
-        let is_named = document.stacks.contains_key(&*for_keys.name);
-        let file = is_named.then(|| for_keys.later(document.text.to_owned()));
-        changes.record_file(file, &last_file.unwrap_or_default());
-    }
-
-    fn store(self) {
-        *self.stack.sources.lock() = self.sources;
-        self.stack.apply(&self.configs);
-    }
-}
-
-/// Applies a file that was checked to the keys of a `PerKeyLayer`.
-///
-/// No key can reject the file, because the result would depend on which keys are in use.
-struct ForKeys {
-    name: Name,
-    /// The results for the keys without room. A key gets them for a part in which its own
-    /// settings and those of the file are out of range together.
-    shared: Vec<Merged>,
-}
-
-impl ForKeys {
-    fn plan(&self, document: &Document<'_>, key: &StackHandle) -> Option<Change> {
-        let mut change = Change::new(document, &self.name, key, &self.shared).ok()?;
-        let in_range = |config: PartConfig| {
-            if defaults::alone(config.clone()).validate().is_ok() {
-                return Some(config);
+            .map(|(key, own)| basis.for_key(key, own))
+            .collect();
+        log.record(&basis.name, &stack, store);
+        for ((key, own), change) in own.iter().zip(planned) {
+            let Some(change) = change else { continue };
+            let is_named = change.sources.has_key_table || own.sources.lock().has_key_table;
+            let store = || basis.store(change, own, Some(key));
+            if is_named {
+                log.record(&format!("{}.{KEYS}.{key}", basis.name), own, store);
+            } else {
+                store();
             }
-            let mut shared = self.shared.iter().map(|(_, shared)| shared);
-            shared
-                .find(|shared| shared.kind() == config.kind())
+            own.share_settings(&stack);
+        }
+        let last_file = basis.code.sources.before_file.clone();
+        let later = move |key: &str, own: &StackHandle| {
+            if let Some(change) = basis.for_key(key, own) {
+                basis.store(change, own, Some(key));
+            }
+        };
+        changes.record_file(Box::new(later), &last_file);
+    }
+}
+
+impl Basis {
+    fn sections(&self, key: Option<&str>) -> Vec<Section<'_>> {
+        Section::all(&self.documents, &self.name, key)
+    }
+
+    fn checked(&self, stack: &StackHandle, key: Option<&str>) -> Result<Change, SettingsError> {
+        let sections = self.sections(key);
+        let change = self.code.under(&sections, |_, _| None)?;
+        let Err((slot, error)) = stack.check(&change.configs, &change.sources) else {
+            return Ok(change);
+        };
+        let table = change.sources.table_name(slot);
+        let allowed = self.code.explain(&error, &sections);
+        let mut latest_first = sections.iter().rev();
+        let in_section = latest_first.find_map(|each| each.out_of_range(&table, &error, &allowed));
+        let from_code = || Some(sections.last()?.contradicts(&table, &error, &allowed));
+        // Without a section the code's settings return, which a handle has made contradictory.
+        let unnamed = || SettingsError::unreadable(format!("{}.{error}", self.name));
+        Err(in_section.or_else(from_code).unwrap_or_else(unnamed))
+    }
+
+    /// No key can reject a source, because the result would depend on which keys are in use. If a
+    /// part is out of range with the key's own settings, the key gets those that were checked.
+    fn for_key(&self, key: &str, stack: &StackHandle) -> Option<Change> {
+        let sections = self.sections(Some(key));
+        let has_key_table = sections.len() > self.documents.len();
+        let known = |slot: Slot, code: &PartConfig| {
+            let mut parts = self.code.parts.iter();
+            let is_same = parts.any(|(each, _, shared)| *each == slot && shared.is_same(code));
+            self.change
+                .configs
+                .get(&slot)
+                .filter(|_| is_same && !has_key_table)
                 .cloned()
+        };
+        let mut change = Code::of(stack).under(&sections, known).ok()?;
+        change.sources.has_key_table = has_key_table;
+        let is_valid = |config: &PartConfig| defaults::alone(config.clone()).validate().is_ok();
+        let in_range = |(slot, config)| {
+            let checked = || {
+                self.code
+                    .under(&sections, |_, _| None)
+                    .ok()?
+                    .configs
+                    .remove(&slot)
+                    .filter(is_valid)
+            };
+            Some((slot, Some(config).filter(is_valid).or_else(checked)?))
         };
         change.configs = change.configs.into_iter().filter_map(in_range).collect();
         Some(change)
     }
 
-    fn later(self, text: String) -> ApplyFile {
-        Box::new(move |key| {
-            let document = Document::parse(&text).ok();
-            if let Some(change) = document.and_then(|document| self.plan(&document, key)) {
-                change.store();
+    fn store(&self, change: Change, stack: &StackHandle, key: Option<&str>) {
+        let may_be_first_use = key.is_none() || change.sources.has_key_table;
+        *stack.sources.lock() = change.sources;
+        stack.apply(&change.configs);
+        if may_be_first_use {
+            let tables = stack.table_names().into_iter().map(|(_, table)| table);
+            let tables: Vec<_> = tables.chain([PRESET.into()]).collect();
+            for section in self.sections(key) {
+                section.mark_as_used(&tables);
             }
-        })
+        }
+    }
+}
+
+impl Code {
+    fn of(stack: &StackHandle) -> Self {
+        let sources = stack.sources.lock().clone();
+        let parts = stack.tables().map(|(slot, part)| {
+            let code = sources.before_file.get(&slot).cloned();
+            (
+                slot,
+                sources.table_name(slot),
+                code.unwrap_or_else(|| part.config()),
+            )
+        });
+        let parts = parts.collect();
+        Self { sources, parts }
+    }
+
+    /// Returns the change that puts these sections over the code's settings. `known` has the
+    /// results for parts that need not be read again.
+    fn under(
+        &self,
+        sections: &[Section<'_>],
+        known: impl Fn(Slot, &PartConfig) -> Option<PartConfig>,
+    ) -> Result<Change, SettingsError> {
+        let (mut sources, mut configs) = (self.sources.clone(), Configs::new());
+        let last_file = std::mem::take(&mut sources.before_file);
+        sources.file_preset = None;
+        for section in sections {
+            sources.file_preset = section.preset()?.or(sources.file_preset);
+        }
+        let preset = sources.file_preset.map_or_else(Vec::new, Preset::configs);
+        for (slot, table, code) in &self.parts {
+            let in_preset = preset.iter().any(|config| config.kind() == slot.kind);
+            let mut naming = sections
+                .iter()
+                .filter(|each| each.entries.contains_key(&**table));
+            if in_preset || naming.clone().next().is_some() {
+                let base = || {
+                    if in_preset {
+                        code.cleared()
+                    } else {
+                        code.clone()
+                    }
+                };
+                let read = || naming.try_fold(base(), |base, section| section.over(&base, table));
+                configs.insert(*slot, known(*slot, code).map_or_else(read, Ok)?);
+                sources.before_file.insert(*slot, code.clone());
+            } else if last_file.contains_key(slot) {
+                // No source names this part any more.
+                configs.insert(*slot, code.clone());
+            }
+        }
+        Ok(Change { configs, sources })
+    }
+
+    /// Returns the range of an error. If it names a setting from the code, the value is added.
+    fn explain(&self, error: &ConfigError, sections: &[Section<'_>]) -> String {
+        let other = error.allowed().split('`').nth(1).unwrap_or_default();
+        let value = other.split_once('.').and_then(|(kind, name)| {
+            let sets_it = |section: &Section<'_>| {
+                let keys = section.settings(kind, kind);
+                keys.is_ok_and(|keys| keys.contains_key(name))
+            };
+            let (.., config) = self.parts.iter().find(|(_, table, _)| table == kind)?;
+            written(config)
+                .remove(name)
+                .filter(|_| !sections.iter().any(sets_it))
+        });
+        let note = value.map(|value| format!("; the code sets `{other}` to {value}"));
+        error.allowed().to_owned() + &note.unwrap_or_default()
     }
 }

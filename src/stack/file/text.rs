@@ -4,12 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
-use crate::stack::registry::Contents;
-
 use super::SettingsError;
 
 /// The largest file, in bytes. A larger one is not a file of settings.
 const LIMIT: u64 = 1024 * 1024;
+
+/// The bytes of a settings file, or the reason why it cannot be read.
+pub(super) type Contents = Result<Vec<u8>, String>;
 
 /// Reads a file of up to 1 MiB.
 pub(super) fn read(path: &Path) -> Contents {
@@ -40,7 +41,8 @@ pub(super) fn read(path: &Path) -> Contents {
 ///
 /// # Errors
 /// If the encoding is not known, or if the file was probably not written completely.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, SettingsError> {
+pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
+    let bytes = contents.as_deref().map_err(SettingsError::unreadable)?;
     let text = match bytes {
         [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
@@ -57,7 +59,28 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, SettingsError> {
                    if it shall have no settings, write a comment";
         return Err(SettingsError::unreadable(why));
     }
-    Ok(text)
+    // Some editors end each line with CR alone.
+    let has_only_cr = !text.contains('\n') && text.trim_end().contains('\r');
+    Ok(if has_only_cr {
+        text.replace('\r', "\n")
+    } else {
+        text
+    })
+}
+
+/// Checks that a watched file was not cut within a line. `last` is its text that is in force.
+///
+/// A file that never had a line break at its end is only compared with that text.
+pub(super) fn check_end(text: &str, last: &str) -> Result<(), SettingsError> {
+    let has_end = |text: &str| text.trim_end_matches([' ', '\t']).ends_with('\n');
+    let is_start_of_last = last.strip_prefix(text).is_some_and(|rest| !rest.is_empty());
+    let is_cut = (has_end(last) && !has_end(text)) || (is_start_of_last && !text.ends_with('\n'));
+    if is_cut {
+        let why = "the file ends within a line, as after a write that stopped; \
+                   if it is complete, add a line break at its end";
+        return Err(SettingsError::unreadable(why).after(text));
+    }
+    Ok(())
 }
 
 fn utf8(bytes: &[u8]) -> Result<String, SettingsError> {
@@ -84,7 +107,9 @@ mod tests {
     use super::*;
 
     fn error(bytes: &[u8]) -> String {
-        let error = decode(bytes).unwrap_err().in_file(Path::new("f"));
+        let error = decode(&Ok(bytes.to_vec()))
+            .unwrap_err()
+            .in_file(Path::new("f"));
         error.to_string()
     }
 
@@ -102,7 +127,7 @@ mod tests {
             utf16_of(text, u16::to_le_bytes),
             utf16_of(text, u16::to_be_bytes),
         ] {
-            assert_eq!(decode(&bytes).as_deref(), Ok(text));
+            assert_eq!(decode(&Ok(bytes)).as_deref(), Ok(text));
         }
     }
 

@@ -7,10 +7,9 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::stack::Registry;
-use crate::stack::registry::Contents;
 use crate::time::runtime;
 
-use super::text;
+use super::text::{self, Contents};
 
 /// The time between two looks at the file.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -44,12 +43,11 @@ impl Drop for FileWatch {
 async fn watch(registry: Registry, path: PathBuf) {
     loop {
         let mut contents = read(&path).await;
-        while !registry.has_seen(&contents) {
+        while !registry.has_seen(&path, &contents) {
             sleep(SETTLED).await;
             let again = read(&path).await;
             if again == contents {
-                // The result is reported there.
-                drop(registry.change_to(&path, again));
+                registry.reload(&path, again);
                 break;
             }
             contents = again;

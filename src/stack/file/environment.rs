@@ -1,0 +1,76 @@
+//! Writes environment variables as a text of settings, with one line for each variable.
+
+use std::collections::BTreeMap;
+
+use toml::Value;
+
+use crate::stack::StackHandle;
+
+use super::SettingsError;
+use super::document::{Document, Origin};
+
+/// Stands between the prefix, the stack, the part and the setting.
+const SEPARATOR: &str = "__";
+
+/// Reads the variables that start with `prefix`.
+pub(super) fn document(
+    prefix: &str,
+    variables: &BTreeMap<String, String>,
+    stacks: &[StackHandle],
+) -> Result<Document, SettingsError> {
+    let (mut lines, mut names) = (Vec::new(), Vec::new());
+    for (name, value) in variables {
+        let rest = name.strip_prefix(prefix).unwrap_or_default();
+        if let Some(path) = rest.strip_prefix(SEPARATOR) {
+            let keys: Vec<_> = path
+                .split(SEPARATOR)
+                .map(|key| quoted(&spelling(key)))
+                .collect();
+            lines.push(format!("{} = {}\n", keys.join("."), written(value)));
+            names.push(name.clone());
+        } else if rest.starts_with('_') && names_a_part(&spelling(rest), stacks) {
+            let why = format!(
+                "write two underscores between the names, as in {prefix}__STACK__PART__SETTING"
+            );
+            return Err(SettingsError::unreadable(why).in_variable(name));
+        }
+    }
+    Document::parse(
+        &Origin::Environment(prefix.to_owned()),
+        lines.concat(),
+        names,
+    )
+}
+
+/// Returns a name in lower case, with one `_` for all signs between its words.
+pub(super) fn spelling(name: &str) -> String {
+    let words = name.split(|letter: char| !letter.is_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    words.join("_").to_lowercase()
+}
+
+fn names_a_part(name: &str, stacks: &[StackHandle]) -> bool {
+    stacks.iter().any(|stack| {
+        let rest = name.strip_prefix(&(spelling(stack.name()) + "_"));
+        rest.is_some_and(|rest| {
+            stack
+                .parts()
+                .iter()
+                .any(|part| rest.starts_with(part.kind()))
+        })
+    })
+}
+
+/// Returns a value in TOML, on one line. Text needs no quotes in a variable.
+fn written(value: &str) -> String {
+    let value = value.trim().replace(['\r', '\n'], " ");
+    if value.parse::<Value>().is_ok() {
+        value
+    } else {
+        quoted(&value)
+    }
+}
+
+fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
+}

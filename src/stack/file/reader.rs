@@ -1,0 +1,314 @@
+//! Reads values as people type them: `"250"` for a number, `"CRITICAL"` for a choice, and one item
+//! for a list.
+
+use std::fmt;
+
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{
+    DeserializeSeed, EnumAccess, Error, Expected, IntoDeserializer, Unexpected, VariantAccess,
+    Visitor,
+};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
+use toml::Value;
+
+/// A value that was rejected.
+#[derive(Debug)]
+pub(super) struct Misread {
+    /// The keys, and the positions in lists, that lead to the value.
+    pub(super) path: Vec<String>,
+    pub(super) why: Why,
+}
+
+#[derive(Debug)]
+pub(super) enum Why {
+    /// The value must have this form.
+    Form(String),
+    /// The value must be one of these choices.
+    Choice(&'static [&'static str]),
+    /// The last key of the path must be one of these.
+    Name(&'static [&'static str]),
+}
+
+pub(super) fn read<T: for<'de> Deserialize<'de>>(value: &Value) -> Result<T, Misread> {
+    let step = None;
+    T::deserialize(Reader { value, step })
+}
+
+/// Reads a switch: `true` or `false`, also as text, `"on"` or `"off"`.
+pub(super) fn switch(value: &Value) -> Option<bool> {
+    match value {
+        Value::Boolean(is_on) => Some(*is_on),
+        Value::String(text) => match &*text.trim().to_lowercase() {
+            "true" | "on" => Some(true),
+            "false" | "off" => Some(false),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    value: &'a Value,
+    /// The way from the enclosing value to this one.
+    step: Option<Step<'a>>,
+}
+
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    Key(&'a str),
+    Position(usize),
+}
+
+impl<'a> Reader<'a> {
+    const fn at(step: Step<'a>, value: &'a Value) -> Self {
+        let step = Some(step);
+        Self { value, step }
+    }
+
+    /// Adds this value's step to the path of an error.
+    fn place<T>(self, result: Result<T, Misread>) -> Result<T, Misread> {
+        result.map_err(|error| match self.step {
+            Some(Step::Key(key)) => error.within(key),
+            Some(Step::Position(position)) => error.within(&position.to_string()),
+            None => error,
+        })
+    }
+
+    fn list<'de, V: Visitor<'de>>(items: &[Value], visitor: V) -> Result<V::Value, Misread> {
+        let items = items.iter().enumerate();
+        let items = items.map(|(position, item)| Reader::at(Step::Position(position), item));
+        SeqDeserializer::new(items).deserialize_any(visitor)
+    }
+}
+
+impl IntoDeserializer<'_, Misread> for Reader<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+macro_rules! whole_numbers {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+            let text = self.value.as_str().map(|text| text.trim().replace('_', ""));
+            match text.and_then(|text| text.parse().ok()) {
+                Some(number) => self.place(visitor.visit_i64(number)),
+                None => self.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Reader<'_> {
+    type Error = Misread;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+        self.place(match self.value {
+            Value::String(text) => visitor.visit_str(text),
+            Value::Integer(number) => visitor.visit_i64(*number),
+            Value::Float(number) => visitor.visit_f64(*number),
+            Value::Boolean(is_on) => visitor.visit_bool(*is_on),
+            Value::Datetime(_) => Err(Error::invalid_type(Unexpected::Other("date"), &visitor)),
+            Value::Array(items) => Self::list(items, visitor),
+            Value::Table(keys) => {
+                let keys = keys.iter();
+                let keys = keys.map(|(key, value)| (&**key, Reader::at(Step::Key(key), value)));
+                visitor.visit_map(MapDeserializer::new(keys))
+            }
+        })
+    }
+
+    whole_numbers!(deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+        match switch(self.value) {
+            Some(is_on) => self.place(visitor.visit_bool(is_on)),
+            None => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+        let items = match self.value {
+            Value::Array(items) => items,
+            off if switch(off) == Some(false) => &[][..],
+            one => std::slice::from_ref(one),
+        };
+        self.place(Self::list(items, visitor))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        choices: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Misread> {
+        let typed = match self.value {
+            Value::String(name) => Some((name, None)),
+            Value::Table(keys) if keys.len() == 1 => {
+                let (name, value) = keys.iter().next().unzip();
+                name.map(|name| (name, value.map(|value| Reader::at(Step::Key(name), value))))
+            }
+            _ => None,
+        };
+        let choice = typed.and_then(|(typed, settings)| {
+            let name = choices
+                .iter()
+                .find(|name| letters(name).eq(letters(typed)))?;
+            Some(Choice { name, settings })
+        });
+        self.place(match choice {
+            Some(choice) => visitor.visit_enum(choice),
+            None => Err(Why::Choice(choices).into()),
+        })
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Misread> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    forward_to_deserialize_any! {
+        i8 i16 i32 i64 f32 f64 char str string bytes byte_buf unit unit_struct tuple tuple_struct
+        map struct identifier ignored_any
+    }
+}
+
+/// Returns a name without its case and its separators.
+fn letters(name: &str) -> impl Iterator<Item = char> {
+    let letters = name.chars().filter(|letter| !" _-".contains(*letter));
+    letters.map(|letter| letter.to_ascii_lowercase())
+}
+
+/// A variant of an enum, such as `"fifo"` or `{ lifo_under_backlog = 0.5 }`.
+struct Choice<'a> {
+    name: &'static str,
+    settings: Option<Reader<'a>>,
+}
+
+impl<'de> EnumAccess<'de> for Choice<'_> {
+    type Error = Misread;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Misread> {
+        let name = IntoDeserializer::<Misread>::into_deserializer(self.name);
+        Ok((seed.deserialize(name)?, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Choice<'_> {
+    type Error = Misread;
+
+    fn unit_variant(self) -> Result<(), Misread> {
+        match self.settings.map(|settings| settings.value) {
+            None => Ok(()),
+            Some(Value::Table(keys)) if keys.is_empty() => Ok(()),
+            Some(Value::Array(items)) if items.is_empty() => Ok(()),
+            Some(_) => Err(Why::Form(format!("\"{}\"", self.name)).into()),
+        }
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Misread> {
+        let form = || Why::Form(format!("a table such as {{ {} = .. }}", self.name));
+        seed.deserialize(self.settings.ok_or_else(form)?)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Misread> {
+        self.struct_variant(&[], visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        known: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Misread> {
+        let has_keys =
+            |settings: &Reader<'_>| settings.value.is_table() || settings.value.is_array();
+        let Some(settings) = self.settings.filter(has_keys) else {
+            let (name, keys) = (self.name, known.join(" = .., "));
+            let form = format!("a table such as {{ {name} = {{ {keys} = .. }} }}");
+            return Err(Why::Form(form).into());
+        };
+        let keys = settings.value.as_table().into_iter().flatten();
+        match keys
+            .map(|(key, _)| key)
+            .find(|key| !known.contains(&&***key))
+        {
+            Some(unknown) => settings.place(Err(Error::unknown_field(unknown, known))),
+            None => settings.deserialize_any(visitor),
+        }
+    }
+}
+
+impl Misread {
+    fn within(mut self, step: &str) -> Self {
+        self.path.insert(0, step.to_owned());
+        self
+    }
+
+    /// Puts the names that serde has for types into plain words.
+    fn expected(expected: &dyn Expected) -> Self {
+        let expected = expected.to_string();
+        let whole = |least, most: u64| format!("a whole number from {least} to {most}");
+        let form = match &*expected {
+            "u8" => whole(0, u8::MAX.into()),
+            "u16" => whole(0, u16::MAX.into()),
+            "u32" => whole(0, u32::MAX.into()),
+            "a nonzero u32" => whole(1, u32::MAX.into()),
+            "u64" | "usize" => "a whole number of at least 0".to_owned(),
+            "a boolean" => "true or false".to_owned(),
+            _ => expected,
+        };
+        Why::Form(form).into()
+    }
+}
+
+impl From<Why> for Misread {
+    fn from(why: Why) -> Self {
+        let path = Vec::new();
+        Self { path, why }
+    }
+}
+
+impl Error for Misread {
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Why::Form(format!("valid: {message}")).into()
+    }
+
+    fn invalid_type(_: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Self::expected(expected)
+    }
+
+    fn invalid_value(_: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Self::expected(expected)
+    }
+
+    fn invalid_length(_: usize, expected: &dyn Expected) -> Self {
+        Self::expected(expected)
+    }
+
+    fn unknown_field(name: &str, known: &'static [&'static str]) -> Self {
+        Self::from(Why::Name(known)).within(name)
+    }
+
+    fn missing_field(name: &'static str) -> Self {
+        Why::Form(format!("a table with `{name}`")).into()
+    }
+}
+
+impl fmt::Display for Misread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Misread {}

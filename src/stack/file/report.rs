@@ -1,0 +1,221 @@
+//! Reports the changes of settings, their errors, and the tables that no stack uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use toml::Value;
+
+use crate::stack::{Part, StackHandle};
+use crate::sync::Lock;
+use crate::telemetry::{Gauge, Scope, event, warning};
+
+use super::SettingsError;
+use super::document::Origin;
+use super::error::short;
+use super::section::{KEYS, Section, written};
+
+/// The most changes or tables that a report names.
+const NAMED: usize = 20;
+
+/// The keys that lead to a table, such as `payments` and `retry`.
+pub(super) type Path = Vec<String>;
+
+/// The result of a change that was applied.
+#[derive(Debug)]
+pub(super) struct Applied {
+    pub(super) differences: Differences,
+    /// The tables for stacks and parts that do not exist.
+    pub(super) unused: Vec<String>,
+}
+
+/// Counts and logs a change of one source.
+pub(super) fn report(
+    origin: &Origin,
+    result: Result<Applied, SettingsError>,
+) -> Result<(), SettingsError> {
+    let scope = scope(origin);
+    let count = |outcome| {
+        scope.counter_by(
+            "mainstay_reloads_total",
+            "Changes of settings from a file or another source, by outcome.",
+            &[("outcome", outcome)],
+        )
+    };
+    // Both, so that each has a series from the start.
+    let (applied, rejected) = (count("applied"), count("rejected"));
+    let Applied {
+        differences,
+        unused,
+    } = result.inspect_err(|error| {
+        rejected.increment(1);
+        warning(&scope, "rejected settings", format_args!("{error}"));
+    })?;
+    applied.increment(1);
+    let changes = match &differences.0[..] {
+        [] => "no setting changed".to_owned(),
+        lines => lines.join("; "),
+    };
+    event(
+        &scope,
+        "applied settings",
+        format_args!("{origin}: {changes}"),
+    );
+    if !unused.is_empty() {
+        let (tables, advice) = (
+            unused.join(", "),
+            "check the names, or add `optional = true`",
+        );
+        warning(
+            &scope,
+            "no stack uses these settings yet",
+            format_args!("{tables}; {advice}"),
+        );
+    }
+    Ok(())
+}
+
+fn scope(origin: &Origin) -> Scope {
+    Scope::new("registry", origin.to_string().into())
+}
+
+/// The settings that one load has changed, such as `payments.retry.attempts: 3 -> 4`.
+#[derive(Debug, Default)]
+pub(super) struct Differences(Vec<String>);
+
+impl Differences {
+    /// Runs `change`, and records its effect on `stack`.
+    pub(super) fn record(&mut self, name: &str, stack: &StackHandle, change: impl FnOnce()) {
+        if self.is_full() {
+            return change();
+        }
+        let before: Vec<_> = stack.parts().iter().map(Part::config).collect();
+        change();
+        for ((table, part), old) in stack.tables().zip(before) {
+            let new = part.config();
+            if new == old {
+                continue;
+            }
+            let (old, new) = (written(&old), written(&new));
+            for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+                let text =
+                    |value: Option<&Value>| value.map_or("default".to_owned(), Value::to_string);
+                let (old, new) = (text(old.get(key)), text(new.get(key)));
+                if old != new {
+                    self.push(format!("{}.{table}.{key}: {old} -> {new}", short(name)));
+                }
+            }
+        }
+    }
+
+    /// Records the settings that have no effect, because a later source has another value.
+    pub(super) fn overridden(&mut self, sections: &[Section<'_>], stack: &StackHandle) {
+        if sections.len() < 2 {
+            return;
+        }
+        for (slot, table) in stack.table_names() {
+            let mut earlier = BTreeMap::new();
+            for section in sections {
+                let origin = &section.document.origin;
+                for (key, value) in section.settings(&table, slot.kind).unwrap_or_default() {
+                    let loser = earlier.insert(key.clone(), (origin, value.clone()));
+                    if let Some((loser, _)) = loser.filter(|(_, lost)| *lost != value) {
+                        let name = short(stack.name());
+                        self.push(format!("{name}.{table}.{key}: {origin} overrides {loser}"));
+                    }
+                }
+            }
+        }
+    }
+
+    fn push(&mut self, line: String) {
+        if !self.is_full() {
+            let is_last = self.0.len() == NAMED;
+            self.0
+                .push(if is_last { "and more".to_owned() } else { line });
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.len() > NAMED
+    }
+}
+
+/// The tables of a source that no stack has used so far.
+#[derive(Debug)]
+pub(super) struct Unused(Lock<(BTreeSet<Path>, Level)>);
+
+impl Unused {
+    pub(super) fn new(origin: &Origin) -> Self {
+        let gauge = scope(origin).gauge(
+            "mainstay_settings_unused_tables",
+            "Tables of a source of settings that no stack has used.",
+        );
+        Self(Lock::new((BTreeSet::new(), Level::new(gauge))))
+    }
+
+    pub(super) fn fill(&self, tables: BTreeSet<Path>) {
+        self.change(|all| *all = tables);
+    }
+
+    pub(super) fn remove(&self, path: &[&str]) {
+        self.change(|all| _ = all.remove(&owned(path)));
+    }
+
+    pub(super) fn contains(&self, path: &[&str]) -> bool {
+        self.0.lock().0.contains(&owned(path))
+    }
+
+    /// Returns the first names. The table of a key is unused until the first call of that key.
+    pub(super) fn names(&self, with_keys: bool) -> Vec<String> {
+        let all = self.0.lock();
+        let is_key = |path: &Path| path.get(1).is_some_and(|name| name == KEYS);
+        let mut paths = all.0.iter().filter(|path| with_keys || !is_key(path));
+        let first = paths.by_ref().take(NAMED);
+        let mut names: Vec<_> = first.map(|path| short(&path.join("."))).collect();
+        let more = paths.count();
+        names.extend((more > 0).then(|| format!("and {more} more")));
+        names
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeSet<Path>)) {
+        let (tables, level) = &mut *self.0.lock();
+        change(tables);
+        level.set(tables.len());
+    }
+}
+
+fn owned(path: &[&str]) -> Path {
+    path.iter().copied().map(str::to_owned).collect()
+}
+
+/// A gauge that is set to a count. It returns to zero when it is dropped.
+#[derive(Debug)]
+pub(super) struct Level {
+    gauge: Gauge,
+    value: f64,
+}
+
+impl Level {
+    const fn new(gauge: Gauge) -> Self {
+        Self { gauge, value: 0.0 }
+    }
+
+    /// Returns the gauge that is 1 while the last change of a source is rejected.
+    pub(super) fn of_rejection(origin: &Origin) -> Self {
+        Self::new(scope(origin).gauge(
+            "mainstay_settings_rejected",
+            "1 while the last change of a source of settings is rejected.",
+        ))
+    }
+
+    pub(super) fn set(&mut self, count: usize) {
+        let value = u32::try_from(count).map_or(f64::from(u32::MAX), f64::from);
+        self.gauge.increment(value - self.value);
+        self.value = value;
+    }
+}
+
+impl Drop for Level {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}

@@ -1,0 +1,237 @@
+//! The table of one stack or of one key in one source.
+
+use std::sync::Arc;
+
+use toml::{Table, Value};
+
+use crate::error::ConfigError;
+use crate::stack::slot::TableName;
+use crate::stack::{PartConfig, Preset};
+use crate::value::Rate;
+use crate::value::present_name as present;
+
+use super::SettingsError;
+use super::document::Document;
+use super::names::nearest;
+use super::reader::{Misread, Why, read, switch};
+
+/// The keys that a section can have beside the names of parts.
+pub(super) const PRESET: &str = "preset";
+pub(super) const OPTIONAL: &str = "optional";
+pub(super) const KEYS: &str = "keys";
+
+/// The setting that a single value stands for, as in `timeout = "5s"`.
+const MAIN_SETTINGS: &[(&str, &str)] = &[
+    ("bulkhead", "concurrency"),
+    ("deadline", "total"),
+    ("hedge", "share"),
+    ("quota", "requests"),
+    ("rate", "limits"),
+    ("retry", "attempts"),
+    ("timeout", "limit"),
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Section<'a> {
+    pub(super) document: &'a Document,
+    path: Vec<&'a str>,
+    pub(super) entries: &'a Table,
+}
+
+impl<'a> Section<'a> {
+    /// Returns the table that contains all stacks.
+    pub(super) const fn root(document: &'a Document) -> Self {
+        Self {
+            document,
+            path: Vec::new(),
+            entries: &document.stacks,
+        }
+    }
+
+    /// Returns the sections of a stack, or of one key of it. Later sections override earlier ones.
+    pub(super) fn all(documents: &'a [Arc<Document>], stack: &str, key: Option<&str>) -> Vec<Self> {
+        let stacks = documents
+            .iter()
+            .filter_map(|each| Self::root(each).get(stack));
+        let with_key = stacks.flat_map(|stack| {
+            let key = key.and_then(|key| stack.get(KEYS)?.get(key));
+            [Some(stack), key]
+        });
+        with_key.flatten().collect()
+    }
+
+    /// Returns an inner table.
+    pub(super) fn get(&self, name: &str) -> Option<Self> {
+        let (name, value) = self.entries.get_key_value(&*self.document.spell(name))?;
+        Some(Self {
+            document: self.document,
+            path: self.path_to(&[name]),
+            entries: value.as_table()?,
+        })
+    }
+
+    /// The same for a key that must have a table.
+    pub(super) fn table(&self, name: &str) -> Result<Self, SettingsError> {
+        let allowed = format!(
+            "a table, such as [{}]",
+            self.path_to(&[name, "timeout"]).join(".")
+        );
+        self.get(name)
+            .ok_or_else(|| self.wrong_value(&[name], &allowed))
+    }
+
+    pub(super) fn path_to<'p>(&self, inner: &[&'p str]) -> Vec<&'p str>
+    where
+        'a: 'p,
+    {
+        [&self.path, inner].concat()
+    }
+
+    /// Records that a stack with these parts has got the settings of this section.
+    pub(super) fn mark_as_used(&self, tables: &[TableName]) {
+        for table in tables
+            .iter()
+            .filter(|table| self.entries.contains_key(&***table))
+        {
+            self.document.unused.remove(&self.path_to(&[table]));
+        }
+    }
+
+    pub(super) fn preset(&self) -> Result<Option<Preset>, SettingsError> {
+        let preset = self.entries.get(PRESET).map(read).transpose();
+        preset.map_err(|error| self.misread(PRESET, &error.path, &error.why))
+    }
+
+    pub(super) fn is_optional(&self) -> Result<bool, SettingsError> {
+        let is_optional = self.entries.get(OPTIONAL).map_or(Some(false), switch);
+        is_optional.ok_or_else(|| self.wrong_value(&[OPTIONAL], "true or false"))
+    }
+
+    /// Returns the settings in the table of a part, under their present names.
+    pub(super) fn settings(&self, table: &str, kind: &str) -> Result<Table, SettingsError> {
+        let main = MAIN_SETTINGS.iter().find(|(each, _)| *each == kind);
+        let one = |name: &str, value: Value| Ok(Table::from_iter([(name.to_owned(), value)]));
+        let keys = match self.entries.get(table) {
+            None => return Ok(Table::new()),
+            Some(Value::Table(keys)) => keys,
+            Some(value) => match (switch(value), main) {
+                (Some(is_on), _) => return one("enabled", is_on.into()),
+                (None, Some((_, name))) => return one(name, value.clone()),
+                (None, None) => {
+                    let header = self.path_to(&[table]).join(".");
+                    let allowed = format!("\"off\", or a table of settings: [{header}]");
+                    return Err(self.wrong_value(&[table], &allowed));
+                }
+            },
+        };
+        let is_twice = |name: &&String| present(name) != *name && keys.contains_key(present(name));
+        if let Some(name) = keys.keys().find(is_twice) {
+            let allowed = format!("left out, because `{}` is the same setting", present(name));
+            return Err(self.wrong_value(&[table, name], &allowed));
+        }
+        Ok(with_present_names(keys.clone()))
+    }
+
+    /// Returns the settings of a part: those of this section, over those of `base`.
+    pub(super) fn over(&self, base: &PartConfig, table: &str) -> Result<PartConfig, SettingsError> {
+        let mut keys = written(base);
+        // These stay unset, so that they follow the settings of the section.
+        let unset = base.unset();
+        keys.retain(|name, _| !unset.contains(&name));
+        keys.extend(self.settings(table, base.kind())?);
+        config(base.kind(), keys).map_err(|error| {
+            let within_part = error.path.get(1..).unwrap_or_default();
+            self.misread(table, within_part, &error.why)
+        })
+    }
+
+    /// Reports a setting that is out of range, if this section sets it.
+    pub(super) fn out_of_range(
+        &self,
+        table: &str,
+        error: &ConfigError,
+        allowed: &str,
+    ) -> Option<SettingsError> {
+        let settings = self.settings(table, error.part()?).ok()?;
+        let path = find(&settings.into(), error.field().rsplit('.').next()?)?;
+        let path: Vec<_> = [table]
+            .into_iter()
+            .chain(path.iter().map(String::as_str))
+            .collect();
+        Some(self.wrong_value(&path, allowed))
+    }
+
+    /// Reports a setting from the code that contradicts this section.
+    pub(super) fn contradicts(
+        &self,
+        table: &str,
+        error: &ConfigError,
+        allowed: &str,
+    ) -> SettingsError {
+        let field = self.path_to(&[table, present(error.field())]).join(".");
+        let error = SettingsError::wrong_value(&field, error.value(), allowed);
+        self.document
+            .at(self.document.find(&self.path).key_start, error)
+    }
+
+    fn misread(&self, key: &str, inner: &[String], why: &Why) -> SettingsError {
+        let path: Vec<_> = [key]
+            .into_iter()
+            .chain(inner.iter().map(String::as_str))
+            .collect();
+        match why {
+            Why::Form(form) => self.wrong_value(&path, form),
+            Why::Choice(all) => self.wrong_value(&path, &format!("one of `{}`", all.join("`, `"))),
+            Why::Name(known) => {
+                let known: Vec<_> = known.iter().map(|name| present(name)).collect();
+                let nearest = path.last().and_then(|name| nearest(name, &known));
+                let (path, missing) = (self.path_to(&path), "there is no such setting");
+                self.document.unknown(&path, missing, nearest, known)
+            }
+        }
+    }
+
+    fn wrong_value(&self, inner: &[&str], allowed: &str) -> SettingsError {
+        self.document.wrong_value(&self.path_to(inner), allowed)
+    }
+}
+
+/// Reads the settings of a part.
+pub(super) fn config(kind: &str, keys: Table) -> Result<PartConfig, Misread> {
+    read(&Table::from_iter([(kind.to_owned(), keys.into())]).into())
+}
+
+/// Returns the settings of a part under their present names. Some defaults are left out.
+pub(super) fn written(config: &PartConfig) -> Table {
+    match Table::try_from(config).map(|mut root| root.remove(config.kind())) {
+        Ok(Some(Value::Table(keys))) => with_present_names(keys),
+        other => unreachable!("settings were written as {other:?}"),
+    }
+}
+
+fn with_present_names(keys: Table) -> Table {
+    let keys = keys.into_iter();
+    keys.map(|(name, value)| (present(&name).to_owned(), value))
+        .collect()
+}
+
+/// Returns the path to a setting, which may be in an inner table or in a list of limits.
+fn find(value: &Value, name: &str) -> Option<Vec<String>> {
+    let name = present(name);
+    let within = |step: String, inner: &Value| Some([vec![step], find(inner, name)?].concat());
+    let is_wrong_limit = |limit: &Value| {
+        let checked = read::<Rate>(limit).map(|rate| rate.validate());
+        checked.is_ok_and(|checked| checked.is_err_and(|error| error.field() == name))
+    };
+    match value {
+        Value::Table(keys) if keys.contains_key(name) => Some(vec![name.to_owned()]),
+        Value::Table(keys) => keys
+            .iter()
+            .find_map(|(key, inner)| within(key.clone(), inner)),
+        Value::Array(limits) => {
+            let position = limits.iter().position(is_wrong_limit)?;
+            within(position.to_string(), limits.get(position)?)
+        }
+        limit => is_wrong_limit(limit).then(Vec::new),
+    }
+}

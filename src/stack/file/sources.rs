@@ -1,0 +1,276 @@
+//! The sources of a registry's settings, in their order.
+
+use std::path::{self, Path, PathBuf};
+use std::sync::Arc;
+
+use crate::stack::StackHandle;
+use crate::stack::registry::SourceState;
+use crate::time::{self, Instant};
+
+use super::document::{Document, Origin};
+use super::plan::Plan;
+use super::report::{Applied, Differences, Level, report};
+use super::section::Section;
+use super::text::{self, Contents};
+use super::{SettingsError, tables};
+
+/// Files in the order of their first load, then the applied value, then environment variables.
+#[derive(Debug, Default)]
+pub(in crate::stack) struct SourceList(Vec<Source>);
+
+#[derive(Debug)]
+struct Source {
+    origin: Origin,
+    id: Id,
+    /// The settings in force, and the time of their load.
+    good: Option<(Arc<Document>, Instant)>,
+    /// The error of the last change, and the time of the first of consecutive errors.
+    rejected: Option<(SettingsError, Instant)>,
+    gauge: Level,
+    /// The last contents of a file.
+    seen: Option<Contents>,
+    /// True if a stack was built that may end the reason for the rejection.
+    is_due: bool,
+}
+
+/// The rank of a source, and its name among those of that rank.
+type Id = (u8, PathBuf);
+
+impl Origin {
+    fn id(&self) -> Id {
+        match self {
+            // Links are not followed, because Kubernetes exchanges them.
+            Self::File(path) => (0, path::absolute(path).unwrap_or_else(|_| path.clone())),
+            Self::Applied => (1, PathBuf::new()),
+            Self::Environment(prefix) => (2, prefix.into()),
+        }
+    }
+}
+
+impl SourceList {
+    /// Replaces the settings of one source.
+    pub(super) fn load(
+        &mut self,
+        origin: &Origin,
+        document: Result<Document, SettingsError>,
+        stacks: &[StackHandle],
+    ) -> Result<Applied, SettingsError> {
+        let (id, is_new) = (origin.id(), self.get(origin).is_none());
+        self.entry(origin);
+        let result = document.and_then(|document| self.replace(&id, Some(document), stacks));
+        if is_new && result.is_err() {
+            // The caller gets the error, and may go on without this source.
+            self.0.retain(|source| source.id != id);
+        } else {
+            self.entry(origin).record(result.as_ref().err());
+        }
+        result
+    }
+
+    /// Replaces the settings of a file.
+    pub(super) fn load_file(
+        &mut self,
+        path: &Path,
+        contents: Contents,
+        is_watched: bool,
+        stacks: &[StackHandle],
+    ) -> Result<Applied, SettingsError> {
+        let origin = Origin::File(path.to_owned());
+        let source = self.get(&origin).filter(|_| is_watched);
+        let text = text::decode(&contents).and_then(|text| {
+            source.map_or(Ok(()), |source| source.check_end(&text, &contents))?;
+            Ok(text)
+        });
+        let text = text.map_err(|error| error.in_file(path));
+        let document = text.and_then(|text| Document::parse(&origin, text, Vec::new()));
+        let result = self.load(&origin, document, stacks);
+        if self.get(&origin).is_some() {
+            let source = self.entry(&origin);
+            (source.seen, source.is_due) = (Some(contents), false);
+        }
+        result
+    }
+
+    /// Removes a source and its settings.
+    pub(super) fn unload(
+        &mut self,
+        origin: &Origin,
+        stacks: &[StackHandle],
+    ) -> Result<Applied, SettingsError> {
+        let id = origin.id();
+        let applied = self.replace(&id, None, stacks)?;
+        self.0.retain(|source| source.id != id);
+        Ok(applied)
+    }
+
+    /// Gives a file its place in the order, before it is read.
+    pub(super) fn reserve(&mut self, origin: &Origin) {
+        self.entry(origin);
+    }
+
+    /// Returns true if a load of these contents would have the same result as the last one.
+    pub(super) fn has_seen(&self, origin: &Origin, contents: &Contents) -> bool {
+        let source = self.get(origin).filter(|source| !source.is_due);
+        source.is_some_and(|source| source.seen.as_ref() == Some(contents))
+    }
+
+    /// Returns the error that these contents had at the last load.
+    pub(super) fn known_error(&self, origin: &Origin, contents: &Contents) -> Option<String> {
+        let source = self
+            .get(origin)
+            .filter(|source| source.seen.as_ref() == Some(contents))?;
+        source.rejected.as_ref().map(|(error, _)| error.to_string())
+    }
+
+    /// Applies all sources to a new stack. If they contradict its code, it keeps the settings of
+    /// the code. Returns the report of that, to be run without the lock.
+    pub(in crate::stack) fn welcome(
+        &mut self,
+        stack: &StackHandle,
+    ) -> Option<impl FnOnce() + use<>> {
+        for source in &mut self.0 {
+            let error = source.rejected.as_ref();
+            source.is_due |= error.is_some_and(|(error, _)| error.field().is_some());
+        }
+        let documents = self.documents();
+        let named = Section::all(&documents, stack.name(), None);
+        let last = named.last()?.document.origin.clone();
+        let error =
+            Plan::new(&documents, stack).map(|plan| plan.apply(&mut Differences::default()));
+        let error = error.err()?;
+        let origin = error
+            .path()
+            .map_or(last, |path| Origin::File(path.to_owned()));
+        self.entry(&origin).record(Some(&error));
+        Some(move || drop(report(&origin, Err(error))))
+    }
+
+    pub(in crate::stack) fn states(&self) -> Vec<SourceState> {
+        let state = |source: &Source| SourceState {
+            name: source.origin.to_string(),
+            applied: source.good.as_ref().map(|(_, at)| *at),
+            rejected: (source.rejected.as_ref()).map(|(error, since)| (error.to_string(), *since)),
+            unused: source
+                .document()
+                .map_or_else(Vec::new, |good| good.unused.names(true)),
+        };
+        self.0.iter().map(state).collect()
+    }
+
+    /// Checks the new document of a source together with all others, and then applies it. Only the
+    /// stacks that it names, or that its last document named, are changed.
+    fn replace(
+        &mut self,
+        id: &Id,
+        new: Option<Document>,
+        stacks: &[StackHandle],
+    ) -> Result<Applied, SettingsError> {
+        let source = self.0.iter().find(|source| source.id == *id);
+        let (last, new) = (
+            source.and_then(Source::document).cloned(),
+            new.map(Arc::new),
+        );
+        let unused = new
+            .as_ref()
+            .map(|new| tables::check(new, last.as_deref(), stacks));
+        let unused = unused.transpose()?.unwrap_or_default();
+
+        let documents = self.0.iter().map(|source| {
+            if source.id == *id {
+                new.as_ref()
+            } else {
+                source.document()
+            }
+        });
+        let documents: Vec<_> = documents.flatten().cloned().collect();
+        let both: Vec<_> = last.iter().chain(&new).cloned().collect();
+        let named = stacks
+            .iter()
+            .filter(|stack| !Section::all(&both, stack.name(), None).is_empty());
+        let plans: Result<Vec<_>, _> = named.map(|stack| Plan::new(&documents, stack)).collect();
+        let plans = plans?;
+
+        if let Some(new) = &new {
+            new.unused.fill(unused);
+        }
+        let mut differences = Differences::default();
+        for plan in plans {
+            plan.apply(&mut differences);
+        }
+        let unused = new
+            .as_ref()
+            .map_or_else(Vec::new, |new| new.unused.names(false));
+        if let Some(source) = self.0.iter_mut().find(|source| source.id == *id) {
+            source.good = new.map(|new| (new, time::now()));
+        }
+        Ok(Applied {
+            differences,
+            unused,
+        })
+    }
+
+    fn documents(&self) -> Vec<Arc<Document>> {
+        self.0
+            .iter()
+            .filter_map(Source::document)
+            .cloned()
+            .collect()
+    }
+
+    fn get(&self, origin: &Origin) -> Option<&Source> {
+        let id = origin.id();
+        self.0.iter().find(|source| source.id == id)
+    }
+
+    /// Returns a source. A new one goes after the others of its rank.
+    fn entry(&mut self, origin: &Origin) -> &mut Source {
+        let id = origin.id();
+        let known = self.0.iter().position(|source| source.id == id);
+        let position = known.unwrap_or_else(|| {
+            let position = self.0.partition_point(|source| source.id.0 <= id.0);
+            self.0.insert(position, Source::new(origin, id));
+            position
+        });
+        self.0
+            .get_mut(position)
+            .unwrap_or_else(|| unreachable!("it was found or inserted"))
+    }
+}
+
+impl Source {
+    fn new(origin: &Origin, id: Id) -> Self {
+        Self {
+            gauge: Level::of_rejection(origin),
+            origin: origin.clone(),
+            id,
+            good: None,
+            rejected: None,
+            seen: None,
+            is_due: false,
+        }
+    }
+
+    fn document(&self) -> Option<&Arc<Document>> {
+        self.good.as_ref().map(|(document, _)| document)
+    }
+
+    fn record(&mut self, error: Option<&SettingsError>) {
+        let since = self
+            .rejected
+            .take()
+            .map_or_else(time::now, |(_, since)| since);
+        self.rejected = error.map(|error| (error.clone(), since));
+        self.gauge.set(error.is_some().into());
+    }
+
+    /// Rejects the text of a watched file if it was probably cut. The first text is read as `load`
+    /// reads it.
+    fn check_end(&self, text: &str, contents: &Contents) -> Result<(), SettingsError> {
+        let is_first = self.seen.as_ref().is_none_or(|seen| seen == contents);
+        match self.document() {
+            Some(last) => text::check_end(text, &last.text),
+            None if is_first => Ok(()),
+            None => text::check_end(text, "\n"),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Checks the names of stacks, keys and parts in a source.
+//!
+//! A table may be for a stack that does not exist now. Only a name that is new in its source can be
+//! rejected for that, so a stack that ends never blocks a later change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use toml::Table;
+
+use crate::stack::StackHandle;
+use crate::stack::slot::TableName;
+
+use super::SettingsError;
+use super::document::Document;
+use super::names::{misspelled, nearest};
+use super::reader::{Misread, Why};
+use super::report::Path;
+use super::section::{KEYS, OPTIONAL, PRESET, Section, config};
+
+/// The most names that are compared with those of all stacks. It keeps a load linear.
+const COMPARED: usize = 32;
+
+/// Checks a document, and returns the tables that no stack has used so far. `last` is the previous
+/// document of the same source.
+pub(super) fn check(
+    document: &Document,
+    last: Option<&Document>,
+    stacks: &[StackHandle],
+) -> Result<BTreeSet<Path>, SettingsError> {
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for stack in stacks {
+        by_name
+            .entry(document.spell(stack.name()))
+            .or_default()
+            .push(stack);
+    }
+    let known: Vec<_> = by_name.keys().map(|name| &**name).collect();
+    let (mut unused, mut compared) = (BTreeSet::new(), 0..COMPARED);
+    for name in document.stacks.keys() {
+        let section = Section::root(document).table(name)?;
+        let mut check = Check {
+            stacks: by_name.get(&**name).map_or(&[], Vec::as_slice),
+            is_optional: section.is_optional()?,
+            last,
+            unused: &mut unused,
+        };
+        if check.stacks.is_empty() && check.is_strict(&[name]) && compared.next().is_some() {
+            if let Some(meant) = misspelled(name, &known) {
+                let missing = "there is no stack with this name";
+                let error = document.unknown(&[name], missing, Some(meant), known);
+                return Err(error.with_advice("if it is built later, add `optional = true`"));
+            }
+        }
+        check.parts(&section, &[OPTIONAL, KEYS])?;
+        if section.entries.contains_key(KEYS) {
+            check.keys(&section)?;
+        }
+    }
+    Ok(unused)
+}
+
+/// The check of the table of one name.
+struct Check<'a> {
+    /// The stacks with this name.
+    stacks: &'a [&'a StackHandle],
+    is_optional: bool,
+    last: Option<&'a Document>,
+    unused: &'a mut BTreeSet<Path>,
+}
+
+impl Check<'_> {
+    fn keys(&mut self, stack: &Section<'_>) -> Result<(), SettingsError> {
+        let path = stack.path_to(&[KEYS]);
+        let has_no_keys = self.stacks.iter().all(|stack| stack.keys.is_none());
+        if has_no_keys && !self.stacks.is_empty() && self.is_strict(&path) {
+            let allowed = "left out, because this stack is not a `PerKeyLayer`";
+            return Err(stack.document.wrong_value(&path, allowed));
+        }
+        let keys = stack.table(KEYS)?;
+        let mut names = keys.entries.keys();
+        names.try_for_each(|key| self.parts(&keys.table(key)?, &[]))
+    }
+
+    /// Checks all entries of a section but the `others`.
+    fn parts(&mut self, section: &Section<'_>, others: &[&str]) -> Result<(), SettingsError> {
+        section.preset()?;
+        let own = self.stacks.iter().flat_map(|stack| stack.table_names());
+        let own: Vec<_> = own.map(|(_, name)| name).chain([PRESET.into()]).collect();
+        for table in section
+            .entries
+            .keys()
+            .filter(|key| !others.contains(&&***key))
+        {
+            let path = section.path_to(&[table]);
+            if !own.iter().any(|name| name == table) {
+                let may_come = self.stacks.is_empty() || !self.is_strict(&path);
+                match kind_of(table).filter(|_| may_come) {
+                    Some(kind) => check_alone(section, table, kind)?,
+                    None => return Err(self.no_such_part(section, table, &own)),
+                }
+            }
+            let was_unused = self.last.is_some_and(|last| last.unused.contains(&path));
+            if self.is_strict(&path) || (was_unused && !self.is_optional) {
+                self.unused
+                    .insert(path.into_iter().map(str::to_owned).collect());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if this name is new, and is not declared optional.
+    fn is_strict(&self, path: &[&str]) -> bool {
+        let was_there = self.last.is_some_and(|last| {
+            let (name, outer) = path.split_last().unwrap_or((&"", &[]));
+            let mut outer = outer.iter();
+            let outer = outer.try_fold(Section::root(last), |section, name| section.get(name));
+            outer.is_some_and(|section| section.entries.contains_key(*name))
+        });
+        !was_there && !self.is_optional
+    }
+
+    fn no_such_part(&self, section: &Section<'_>, table: &str, own: &[TableName]) -> SettingsError {
+        let all = [kinds(), &[PRESET]].concat();
+        let known = match self.stacks {
+            [] => all.clone(),
+            _ => own.iter().map(AsRef::as_ref).collect(),
+        };
+        // `trace` is not a slip of `rate`, even if the stack has only a rate limit.
+        let nearest = nearest(table, &[&all[..], &[KEYS, OPTIONAL]].concat());
+        let nearest = nearest.filter(|name| kind_of(table).is_none() && *name != table);
+        let nearest = nearest.filter(|name| known.contains(name) || !all.contains(name));
+        let (path, outer) = (section.path_to(&[table]), section.path_to(&[]));
+        let missing = "this stack has no such part";
+        let error = section.document.unknown(&path, missing, nearest, known);
+        let may_have_dot = self.stacks.is_empty() || outer.len() > 1;
+        if may_have_dot && nearest.is_none() && section.get(table).is_some() {
+            let name = outer.last().unwrap_or(&"");
+            return error.with_advice(&format!(
+                "a name with dots needs quotes: \"{name}.{table}\""
+            ));
+        }
+        error
+    }
+}
+
+/// Checks the table of a part that no stack has now. Most ranges depend on the code's settings, and
+/// are checked when the stack is built. A zero that is out of range is so in every stack.
+fn check_alone(section: &Section<'_>, table: &str, kind: &str) -> Result<(), SettingsError> {
+    let Ok(default) = config(kind, Table::new()) else {
+        let allowed = "left out, because the program was built without the feature of this part";
+        return Err(section
+            .document
+            .wrong_value(&section.path_to(&[table]), allowed));
+    };
+    let error = section.over(&default, table)?.validate().err();
+    let error = error.filter(|error| matches!(error.allowed(), "at least 1" | "above zero"));
+    let error = error.and_then(|error| section.out_of_range(table, &error, error.allowed()));
+    error.map_or(Ok(()), Err)
+}
+
+/// Returns the kind of the part that a table is for: `rate` for `rate` and `rate_2`.
+fn kind_of(table: &str) -> Option<&'static str> {
+    let numbered = table.rsplit_once('_');
+    let numbered = numbered.filter(|(_, number)| number.parse().is_ok_and(|number: u8| number > 1));
+    let name = numbered.map_or(table, |(kind, _)| kind);
+    kinds().iter().copied().find(|kind| *kind == name)
+}
+
+/// Returns the kinds of all parts. Serde names them when it meets another one.
+fn kinds() -> &'static [&'static str] {
+    match config("", Table::new()) {
+        Err(Misread {
+            why: Why::Choice(kinds),
+            ..
+        }) => kinds,
+        other => unreachable!("a part without a kind was read as {other:?}"),
+    }
+}

@@ -1,0 +1,47 @@
+//! The names by which settings address the parts of a stack.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::PartConfig;
+
+/// The place of a part among the parts of its kind. It prints as the name of the part's table:
+/// `rate` for the first rate limit, and `rate_2` for the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Slot {
+    pub(super) kind: &'static str,
+    /// From 1.
+    pub(super) number: usize,
+}
+
+pub(super) type TableName = Cow<'static, str>;
+
+/// New settings for some parts of a stack.
+pub(super) type Configs = BTreeMap<Slot, PartConfig>;
+
+impl Slot {
+    /// Returns a function that gives each kind its next slot.
+    pub(super) fn numbering() -> impl FnMut(&'static str) -> Self {
+        let mut counts = BTreeMap::<_, usize>::new();
+        move |kind| {
+            let count = counts.entry(kind).or_default();
+            *count = count.saturating_add(1);
+            let number = *count;
+            Self { kind, number }
+        }
+    }
+
+    pub(super) const fn first(kind: &'static str) -> Self {
+        Self { kind, number: 1 }
+    }
+}
+
+impl fmt::Display for Slot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.number {
+            1 => f.write_str(self.kind),
+            number => write!(f, "{}_{number}", self.kind),
+        }
+    }
+}
