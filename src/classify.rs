@@ -2,6 +2,7 @@
 //!
 //! Retry and breaker use the same classifier, so that they agree.
 
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use crate::error::{Class, Executed, Kind, StackError};
@@ -38,6 +39,8 @@ pub struct Failure {
     executed: Executed,
     pushback: Pushback,
     declined: Option<Declined>,
+    /// The HTTP status or the gRPC code, for the status page.
+    code: Option<NonZeroU16>,
 }
 
 /// The reason that a service gives for not starting a request.
@@ -76,6 +79,7 @@ impl Failure {
             executed: Executed::Unknown,
             pushback: Pushback::None,
             declined: None,
+            code: None,
         }
     }
 
@@ -126,6 +130,15 @@ impl Failure {
     /// claim with [`with_executed`](Self::with_executed).
     pub(crate) const fn declined(self) -> Option<Declined> {
         self.declined
+    }
+
+    pub(crate) const fn with_code(mut self, code: u16) -> Self {
+        self.code = NonZeroU16::new(code);
+        self
+    }
+
+    pub(crate) const fn code(self) -> Option<NonZeroU16> {
+        self.code
     }
 
     /// Returns true if a retry may cure the failure.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pin_project::pin_project;
 
+use crate::classify::Outcome;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
@@ -186,18 +187,20 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
         let rejection = match this.state.as_mut().project() {
-            StateProjection::Called(mut call) => match ready!(call.as_mut().poll_response(cx)) {
-                Ok(result) => {
-                    let deadline = call.deadline.body();
-                    let covered = |response| this.cover.cover(response, deadline);
-                    return Poll::Ready(result.map(covered));
+            StateProjection::Called(mut call) => {
+                match ready!(call.as_mut().poll_response(this.cover, cx)) {
+                    Ok(result) => {
+                        let deadline = call.deadline.body();
+                        let covered = |response| this.cover.cover(response, deadline);
+                        return Poll::Ready(result.map(covered));
+                    }
+                    Err(rejection) => {
+                        // Drop the inner future before the caller gets the error.
+                        this.state.set(State::Rejected(None));
+                        rejection
+                    }
                 }
-                Err(rejection) => {
-                    // Drop the inner future before the caller gets the error.
-                    this.state.set(State::Rejected(None));
-                    rejection
-                }
-            },
+            }
             StateProjection::Rejected(rejection) => rejection.take().expect("polled after ready"),
         };
         Poll::Ready(Err(rejection.into()))
@@ -207,10 +210,12 @@ where
 impl<F, T, E> Call<F>
 where
     F: Future<Output = Result<T, E>>,
+    E: StackError,
 {
     /// Returns the inner service's result, or a rejection if the deadline passed first.
     fn poll_response(
         self: Pin<&mut Self>,
+        cover: &impl Cover<T>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, Rejection>> {
         let mut this = self.project();
@@ -221,7 +226,7 @@ where
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            this.tally.answered(&result);
+            this.tally.judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
         if !this.timer.is_armed() {
@@ -245,6 +250,12 @@ pub trait Cover<Res> {
     /// `deadline` applies to the data that streams after the head. On a server it is
     /// [`Deadline::NEVER`] unless the caller sent a deadline.
     fn cover(&self, response: Res, deadline: Deadline) -> Self::Response;
+
+    /// Returns the outcome that the status page counts for this response.
+    #[doc(hidden)]
+    fn judge(&self, _response: &Res) -> Outcome {
+        Outcome::Success
+    }
 }
 
 /// Default: the deadline applies to the head of the response and not to its body.

@@ -102,7 +102,10 @@ impl ByCode {
     pub fn outcome(&self, code: Code) -> Outcome {
         let is_counted = self.uncounted & bit(code) == 0;
         match self.kind(code) {
-            Outcome::Failure(failure) => Outcome::Failure(failure.with_counted(is_counted)),
+            Outcome::Failure(failure) => {
+                let failure = failure.with_code(code.number().into());
+                Outcome::Failure(failure.with_counted(is_counted))
+            }
             other => other,
         }
     }

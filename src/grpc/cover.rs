@@ -8,11 +8,14 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::{Body, Frame, SizeHint};
 use pin_project::pin_project;
 
+use crate::classify::Outcome;
 use crate::context::Deadline;
 use crate::deadline::Cover;
 use crate::http::{Bodies, BodyLimits, Cut, Watched};
 use crate::telemetry::Tally;
 use crate::value::Name;
+
+use super::ByCode;
 
 /// Ends a response's body when its deadline passes, with the trailer `grpc-status: 4`
 /// (`DEADLINE_EXCEEDED`). The client then gets a status instead of a reset stream.
@@ -47,6 +50,11 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
         response.map(|body| CoveredStream {
             watched: Watched::counted(body, limits, tally),
         })
+    }
+
+    fn judge(&self, response: &http::Response<B>) -> Outcome {
+        let outcome = ByCode::default().of_head(response);
+        outcome.unwrap_or(Outcome::Success)
     }
 }
 

@@ -103,7 +103,7 @@ fn of_status(status: u16, advice: Advice) -> Outcome {
         Some(wait) if !wait.is_zero() => Pushback::After(wait),
         _ => Pushback::None,
     };
-    let failure = failure.with_pushback(pushback);
+    let failure = failure.with_pushback(pushback).with_code(status);
     Outcome::Failure(failure.with_declined(advice.declined))
 }
 

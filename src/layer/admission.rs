@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
+use crate::classify::Outcome;
 use crate::context::{CallerKey, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
@@ -133,6 +134,8 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
 
     /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
     /// is counted. Everything else is released before the caller sees the result.
+    ///
+    /// `judge` finds the responses that a status page counts as failures.
     #[expect(
         clippy::expect_used,
         reason = "a future is not polled after it was ready"
@@ -141,6 +144,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
     pub(crate) fn poll<T>(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
+        judge: impl FnOnce(&S::Response) -> Outcome,
         finish: impl FnOnce(Result<S::Response, S::Error>, C) -> Result<T, S::Error>,
     ) -> Poll<Result<T, S::Error>> {
         const AFTER_READY: &str = "polled after ready";
@@ -156,7 +160,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                 Projection::Running(inner, slot) => {
                     let result = ready!(inner.poll(cx));
                     let mut claim = slot.take().expect(AFTER_READY);
-                    claim.tally().answered(&result);
+                    claim.tally().judged(&result, judge);
                     self.set(Self::Ended(None));
                     return Poll::Ready(finish(result, claim));
                 }

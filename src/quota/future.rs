@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use pin_project::pin_project;
 use tower::Service;
 
+use crate::classify::Outcome;
 use crate::error::{Executed, Rejection, StackError};
 use crate::layer::{Admission, Claim as _};
 use crate::transport;
@@ -39,7 +40,7 @@ where
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        this.call.poll(cx, |result, mut reservation| {
+        this.call.poll(cx, |_| Outcome::Success, |result, mut reservation| {
             match &result {
                 Ok(response) => reservation.settle(|| read(response, this.usage, this.reports)),
                 Err(error) => reservation.set_sent(may_have_run(error)),

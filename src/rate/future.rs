@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use pin_project::pin_project;
 use tower::Service;
 
+use crate::classify::Outcome;
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::{Admission, Claim};
 use crate::sync::ShardedRef;
@@ -44,7 +45,7 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         this.call
-            .poll(cx, |mut result, Admitted { tally, bucket }| {
+            .poll(cx, |_| Outcome::Success, |mut result, Admitted { tally, bucket }| {
                 if let (Some(bucket), Ok(response)) = (&bucket, &mut result) {
                     this.report.report(&tally.remaining(bucket), response);
                 }

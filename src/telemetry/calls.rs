@@ -1,80 +1,79 @@
 //! Counts each call once, by outcome.
 
 use std::hint::black_box;
-use std::num::NonZeroU64;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::classify::Outcome;
-use crate::error::{Executed, Kind, Rejection};
-use crate::time::{self, Instant};
+use crate::classify::{Declined, Outcome};
+use crate::error::{Executed, Kind, Rejection, StackError};
 
 use super::events::rejected;
-use super::{Counter, Histogram, Scope};
+use super::timing::{Durations, Start, Timing};
+use super::{Counter, Histogram, Reason, Recent, Scope};
 
 /// The outcome of a call in one layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Ok,
     Error,
+    /// An error, with the reason that a status page shows. `None` if its classifier accepts it.
+    Failed(Option<Reason>),
     Rejected(Kind),
     Cancelled,
 }
 
 impl End {
-    /// Returns true if the caller has waited for this end. Immediate rejections would make a
-    /// service look fast while it is down.
-    const fn has_duration(self) -> bool {
-        use Kind::{DeadlineExceeded, QueueTimeout, Timeout};
+    const fn reason(self) -> Option<Reason> {
         match self {
-            Self::Ok | Self::Error => true,
-            Self::Rejected(kind) => matches!(kind, Timeout | QueueTimeout | DeadlineExceeded),
-            Self::Cancelled => false,
+            Self::Ok => None,
+            Self::Error => Some(Reason::Error),
+            Self::Failed(reason) => reason,
+            Self::Rejected(kind) => Some(Reason::Rejected(kind)),
+            Self::Cancelled => Some(Reason::Cancelled),
         }
     }
 
     /// Returns the outcome of a classified result. A response that is a failure counts as an error.
     #[inline]
-    pub(crate) const fn classified<T, E>(result: &Result<T, E>, outcome: Outcome) -> Self {
-        match outcome {
-            Outcome::Failure(_) => Self::Error,
-            Outcome::Success | Outcome::Ignored => Self::of(result),
+    pub(crate) fn classified<T, E: StackError>(result: &Result<T, E>, outcome: Outcome) -> Self {
+        match (result, outcome) {
+            (Ok(_), Outcome::Success | Outcome::Ignored) => Self::Ok,
+            (Ok(_), Outcome::Failure(failure)) => {
+                Self::Failed(Some(Reason::Response(failure.code())))
+            }
+            (Err(error), _) => Self::of_error(error.rejection(), outcome),
         }
     }
 
     /// Returns the outcome of a result of the inner service, without a classifier.
     #[inline]
-    pub(crate) const fn of<T, E>(result: &Result<T, E>) -> Self {
-        if result.is_ok() {
-            Self::Ok
-        } else {
-            Self::Error
-        }
+    pub(crate) fn of<T, E: StackError>(result: &Result<T, E>) -> Self {
+        Self::classified(result, Outcome::Ignored)
+    }
+
+    fn of_error(rejection: Option<&Rejection>, outcome: Outcome) -> Self {
+        Self::Failed(match (rejection, outcome) {
+            (Some(rejection), _) => Some(Reason::Rejected(rejection.kind())),
+            (None, Outcome::Success) => None,
+            (None, Outcome::Failure(failure))
+                if failure.declined() == Some(Declined::NoConnection) =>
+            {
+                Some(Reason::NoConnection)
+            }
+            (None, _) => Some(Reason::Error),
+        })
     }
 }
 
-/// The time at which a call started, if its layer measures durations. One word, because it is part
-/// of each call's future.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Start(NonZeroU64);
-
-impl Start {
-    /// The layer does not measure durations.
-    const UNMEASURED: Self = Self(NonZeroU64::MIN);
-}
-
-#[derive(Debug)]
-struct Durations {
-    histogram: Histogram,
-    origin: Instant,
-}
-
-impl Durations {
-    /// Returns the present in nanoseconds since one before the origin: at least 2.
-    fn now(&self) -> NonZeroU64 {
-        let nanos = time::nanos(time::now().saturating_duration_since(self.origin));
-        NonZeroU64::MIN.saturating_add(nanos.saturating_add(1))
+/// Returns true if the caller has waited for this end. Immediate rejections would make a service
+/// look fast while it is down.
+const fn has_duration(reason: Option<Reason>) -> bool {
+    use Kind::{DeadlineExceeded, QueueTimeout, Timeout};
+    match reason {
+        None | Some(Reason::Response(_) | Reason::NoConnection | Reason::Error) => true,
+        Some(Reason::Rejected(kind)) => matches!(kind, Timeout | QueueTimeout | DeadlineExceeded),
+        Some(Reason::Cancelled) => false,
     }
 }
 
@@ -82,8 +81,7 @@ impl Durations {
 #[derive(Debug)]
 pub(crate) struct Calls {
     ok: Counter,
-    /// Only if the layer's [name](crate::Name::timed) asks for it.
-    durations: Option<Box<Durations>>,
+    timing: OnceLock<Box<Timing>>,
     others: Box<OtherEnds>,
 }
 
@@ -100,33 +98,17 @@ struct OtherEnds {
 impl Calls {
     /// `kinds` are the rejections that this layer can make.
     pub(crate) fn new(scope: Scope, kinds: &[Kind]) -> Self {
-        let calls = |outcome| {
-            scope.counter_by(
-                "mainstay_calls_total",
-                "Calls that a layer has seen, by outcome.",
-                &[("outcome", outcome)],
-            )
-        };
+        let calls = |outcome| { scope.counter_by("mainstay_calls_total", "Calls that a layer has seen, by outcome.", &[("outcome", outcome)]) };
         let rejections = |kind: &Kind| {
             (
                 *kind,
-                scope.counter_by(
-                    "mainstay_rejections_total",
-                    "Calls that a layer rejected, by kind.",
-                    &[("kind", kind.label())],
-                ),
+                scope.counter_by("mainstay_rejections_total", "Calls that a layer rejected, by kind.", &[("kind", kind.label())]),
             )
         };
-        let durations = scope.name.is_timed().then(|| Durations {
-            histogram: scope.histogram(
-                "mainstay_call_duration_seconds",
-                "Time from a call's start to its response.",
-            ),
-            origin: time::now(),
-        });
-        Self {
+        let durations = scope.name.is_timed().then(|| histogram(&scope));
+        let calls = Self {
             ok: calls("ok"),
-            durations: durations.map(Box::new),
+            timing: OnceLock::new(),
             others: Box::new(OtherEnds {
                 error: calls("error"),
                 rejected: calls("rejected"),
@@ -134,7 +116,37 @@ impl Calls {
                 rejections: kinds.iter().map(rejections).collect(),
                 scope,
             }),
+        };
+        if let Some(histogram) = durations {
+            let durations = &calls.timing().durations;
+            durations.get_or_init(|| Durations::of_all(histogram));
         }
+        calls
+    }
+
+    fn timing(&self) -> &Timing {
+        self.timing.get_or_init(|| Box::new(Timing::new()))
+    }
+
+    /// Records the durations of a sample of the calls from now on, if a recorder is installed.
+    pub(crate) fn sample_durations(&self) {
+        let histogram = histogram(self.scope());
+        if histogram.is_recorded() {
+            let durations = &self.timing().durations;
+            durations.get_or_init(|| Durations::of_sample(histogram));
+        }
+    }
+
+    /// Returns the counters for a status page. They count the calls since the first use of this
+    /// method.
+    pub(crate) fn show(&self) -> &Arc<Recent> {
+        let recent = &self.timing().recent;
+        recent.get_or_init(|| Arc::new(Recent::new()))
+    }
+
+    /// Returns the counters for a status page, if a page shows this layer.
+    pub(crate) fn shown(&self) -> Option<&Arc<Recent>> {
+        self.timing.get()?.recent.get()
     }
 
     pub(crate) fn scope(&self) -> &Scope {
@@ -143,7 +155,7 @@ impl Calls {
 
     /// Loads the fields of a healthy call into the processor's cache.
     pub(crate) fn preload(&self) {
-        black_box(self.durations.is_some());
+        black_box(self.timing.get().is_some());
     }
 
     /// Makes a rejection with this layer's name.
@@ -154,36 +166,45 @@ impl Calls {
     /// Starts to measure a call, if the layer measures any.
     #[inline]
     pub(crate) fn start(&self) -> Start {
-        let durations = self.durations.as_ref();
-        durations.map_or(Start::UNMEASURED, |durations| Start(durations.now()))
+        let timing = self.timing.get();
+        timing.map_or(Start::UNMEASURED, |timing| timing.start())
     }
 
     /// Counts a call and records its duration.
     #[inline]
     pub(crate) fn finish(&self, start: Start, end: End) {
-        self.count(end);
-        if let Some(durations) = self.measured(end) {
-            let nanos = durations.now().get().saturating_sub(start.0.get());
-            durations.histogram.record(Duration::from_nanos(nanos));
+        self.increment(end);
+        if start != Start::UNMEASURED {
+            self.record(start, end.reason());
         }
     }
 
     /// The same for a layer that has measured the call itself.
     #[inline]
     pub(crate) fn finish_after(&self, end: End, duration: impl FnOnce() -> Duration) {
-        self.count(end);
-        if let Some(durations) = self.measured(end) {
-            durations.histogram.record(duration());
+        self.increment(end);
+        if let Some(timing) = self.timing.get().filter(|timing| timing.wants_call()) {
+            record(timing, end.reason(), duration);
         }
     }
 
+    /// Counts a call that has no duration.
     #[inline]
-    fn measured(&self, end: End) -> Option<&Durations> {
-        self.durations.as_deref().filter(|_| end.has_duration())
+    pub(crate) fn count(&self, end: End) {
+        self.increment(end);
+        if let Some(recent) = self.shown() {
+            recent.add(end.reason(), None);
+        }
+    }
+
+    #[inline(never)]
+    fn record(&self, start: Start, reason: Option<Reason>) {
+        let timing = self.timing();
+        record(timing, reason, || timing.since(start));
     }
 
     #[inline]
-    pub(crate) fn count(&self, end: End) {
+    fn increment(&self, end: End) {
         match end {
             End::Ok => self.ok.increment(1),
             end => self.count_other(end),
@@ -194,7 +215,7 @@ impl Calls {
     fn count_other(&self, end: End) {
         match end {
             End::Ok => self.ok.increment(1),
-            End::Error => self.others.error.increment(1),
+            End::Error | End::Failed(_) => self.others.error.increment(1),
             End::Cancelled => self.others.cancelled.increment(1),
             End::Rejected(kind) => {
                 rejected(&self.others.scope, kind);
@@ -205,6 +226,20 @@ impl Calls {
                 }
             }
         }
+    }
+}
+
+fn histogram(scope: &Scope) -> Histogram {
+    scope.histogram("mainstay_call_duration_seconds", "Time from a call's start to its response.")
+}
+
+fn record(timing: &Timing, reason: Option<Reason>, duration: impl FnOnce() -> Duration) {
+    let duration = has_duration(reason).then(duration);
+    if let Some(recent) = timing.recent.get() {
+        recent.add(reason, duration);
+    }
+    if let Some(duration) = duration {
+        timing.record(duration);
     }
 }
 
@@ -264,8 +299,27 @@ impl<T: Metered, R: Deref<Target = T>> Tally<T, R> {
 
     /// Counts the result of the inner service.
     #[inline]
-    pub(crate) fn answered<A, E>(&mut self, result: &Result<A, E>) {
+    pub(crate) fn answered<A, E: StackError>(&mut self, result: &Result<A, E>) {
         self.end(End::of(result));
+    }
+
+    /// The same, and a status page counts the response as `judge` finds it. The metrics count each
+    /// response as `ok`.
+    #[inline]
+    pub(crate) fn judged<A, E: StackError>(
+        &mut self,
+        result: &Result<A, E>,
+        judge: impl FnOnce(&A) -> Outcome,
+    ) {
+        match (result, self.open) {
+            (Ok(response), Some(start)) if start != Start::UNMEASURED => {
+                let reason = End::classified(result, judge(response)).reason();
+                self.open = None;
+                self.shared.calls().increment(End::Ok);
+                self.shared.calls().record(start, reason);
+            }
+            _ => self.answered(result),
+        }
     }
 
     /// Counts a rejection and returns it.

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `mainstay_calls_total` | counter | `outcome`: `ok`, `error`, `rejected`, `cancelled` |
 //! | `mainstay_rejections_total` | counter | `kind`: [`Kind::label`](crate::Kind::label) |
-//! | `mainstay_call_duration_seconds` | histogram | none; only for names that are [`timed`](crate::Name::timed) |
+//! | `mainstay_call_duration_seconds` | histogram | none; only for the outermost layer of a stack, and for names that are [`timed`](crate::Name::timed) |
 //! | `mainstay_keys_without_room_total` | counter | none; only for layers that keep state for each key |
 //!
 //! `layer` is the type of the layer (`retry`), `name` the name that you gave it (`payments`). Each
@@ -18,6 +18,11 @@
 //!   do not look into the response, so a 500 is `ok` to a timeout.
 //! - `rejected`: the layer ended the call itself.
 //! - `cancelled`: the caller dropped the call.
+//!
+//! A stack records durations on its outermost layer: `retry` in a client, `deadline_server` in a
+//! server. Above 100 calls a second it measures one call in 16, chosen at random. So take quantiles
+//! from the histogram, and counts from `mainstay_calls_total`. A timed name measures every call. A
+//! call that is cancelled or rejected at once has no duration.
 //!
 //! **Install the metrics recorder before you make layers.** A layer that was made earlier records
 //! nothing.
@@ -37,22 +42,26 @@ mod gauges;
 #[cfg(feature = "metrics")]
 mod newest;
 mod outage;
+mod recent;
 #[cfg(feature = "metrics")]
 mod recorded;
 #[cfg(feature = "metrics")]
 mod shared;
 #[cfg(not(feature = "metrics"))]
 mod silent;
+mod timing;
 
 use crate::value::Name;
 
-pub(crate) use calls::{Calls, End, Metered, Start, Tally};
+pub(crate) use calls::{Calls, End, Metered, Tally};
 pub(crate) use events::{CallSpan, decided, event, record, warning};
 pub(crate) use outage::{Causes, OutageLog};
+pub(crate) use recent::{Bucket, Reason, Recent};
 #[cfg(feature = "metrics")]
 pub(crate) use recorded::{Counter, Gauge, Histogram};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use silent::{Counter, Gauge, Histogram};
+pub(crate) use timing::Start;
 
 /// The keys and values of a series, beside those of its [`Scope`].
 type Labels<'a> = &'a [(&'static str, &'static str)];

@@ -132,6 +132,11 @@ impl Counter {
 pub(crate) struct Histogram(Arc<Series<metrics::Histogram>>);
 
 impl Histogram {
+    /// Returns true if a recorder was installed when the histogram was made.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.0.recorder.is_some()
+    }
+
     pub(crate) fn record(&self, value: Duration) {
         self.0.update(|histogram| histogram.record(value));
     }

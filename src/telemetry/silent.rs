@@ -22,8 +22,12 @@ impl Gauge {
 #[derive(Clone, Debug)]
 pub(crate) struct Histogram;
 
+#[expect(clippy::unused_self, reason = "the shape of the recorded histogram")]
 impl Histogram {
-    #[expect(clippy::unused_self, reason = "the shape of metrics::Histogram")]
+    pub(crate) const fn is_recorded(&self) -> bool {
+        false
+    }
+
     pub(crate) fn record(&self, _value: std::time::Duration) {}
 }
 

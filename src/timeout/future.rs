@@ -130,6 +130,7 @@ where
 impl<F, T, E> Call<F>
 where
     F: Future<Output = Result<T, E>>,
+    E: StackError,
 {
     /// Returns the result of the inner future, or a rejection if the call has expired.
     #[inline]

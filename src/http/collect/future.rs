@@ -120,8 +120,8 @@ where
         };
         // Drops the body before the caller gets the result.
         this.stage.set(Stage::Ended);
-        // Counts only results that are not rejections. A rejection was counted when it was created.
-        this.tally.answered(&result);
+        // Does nothing after a rejection, which was counted when it was created.
+        this.tally.end(End::Ok);
         Poll::Ready(result.map_err(E::from))
     }
 }

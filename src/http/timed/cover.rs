@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http_body::Body;
 
+use crate::classify::{Failure, Outcome};
 use crate::context::Deadline;
 use crate::deadline::Cover;
 use crate::telemetry::Tally;
@@ -52,6 +53,13 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
         let tally = Tally::new(&self.bodies);
         response.map(|body| TimedBody::counted(body, limits, tally))
     }
+
+    fn judge(&self, response: &http::Response<B>) -> Outcome {
+        match response.status().as_u16() {
+            status @ 500.. => Outcome::Failure(Failure::transient().with_code(status)),
+            _ => Outcome::Success,
+        }
+    }
 }
 
 /// Ends a response body at the deadline, like [`CoverBody`], and keeps the type of the body.
@@ -77,5 +85,9 @@ impl<B: Body> Cover<http::Response<B>> for CoverSameBody<B> {
             return response;
         }
         self.cover.cover(response, deadline).map(self.convert)
+    }
+
+    fn judge(&self, response: &http::Response<B>) -> Outcome {
+        self.cover.judge(response)
     }
 }

@@ -1,0 +1,192 @@
+//! Measures the calls of a layer, for its histogram and for a status page.
+
+use std::cell::Cell;
+use std::num::NonZeroU64;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use crate::sync::{Number, Switch};
+use crate::time::{self, Instant};
+
+use super::{Histogram, Recent};
+
+/// The time at which a call started, if it is measured. One word, because it is part of each call's
+/// future.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Start(NonZeroU64);
+
+impl Start {
+    pub(super) const UNMEASURED: Self = Self(NonZeroU64::MIN);
+}
+
+/// The readers of a layer's durations. A layer without readers has no `Timing`.
+#[derive(Debug)]
+pub(super) struct Timing {
+    origin: Instant,
+    pub(super) durations: OnceLock<Durations>,
+    pub(super) recent: OnceLock<Arc<Recent>>,
+}
+
+impl Timing {
+    pub(super) fn new() -> Self {
+        Self {
+            origin: time::now(),
+            durations: OnceLock::new(),
+            recent: OnceLock::new(),
+        }
+    }
+
+    /// Returns true if a reader needs this call. Ask once for each call.
+    #[inline]
+    pub(super) fn wants_call(&self) -> bool {
+        self.recent.get().is_some() || self.durations.get().is_some_and(Durations::draws)
+    }
+
+    #[inline]
+    pub(super) fn start(&self) -> Start {
+        if self.wants_call() {
+            Start(self.now())
+        } else {
+            Start::UNMEASURED
+        }
+    }
+
+    pub(super) fn since(&self, start: Start) -> Duration {
+        Duration::from_nanos(self.now().get().saturating_sub(start.0.get()))
+    }
+
+    /// Adds the duration of a measured call to the histogram.
+    pub(super) fn record(&self, duration: Duration) {
+        let Some(durations) = self.durations.get() else {
+            return;
+        };
+        // With a status page, all calls are measured, so the sample is drawn here.
+        if self.recent.get().is_none() || durations.draws() {
+            durations.histogram.record(duration);
+            if let Some(sample) = &durations.sample {
+                sample.count(time::recent_millis());
+            }
+        }
+    }
+
+    /// Returns the present in nanoseconds since one before the origin: at least 2.
+    fn now(&self) -> NonZeroU64 {
+        let nanos = time::nanos(time::now().saturating_duration_since(self.origin));
+        NonZeroU64::MIN.saturating_add(nanos.saturating_add(1))
+    }
+}
+
+/// The histogram of a layer's durations.
+#[derive(Debug)]
+pub(super) struct Durations {
+    histogram: Histogram,
+    sample: Option<Sample>,
+}
+
+impl Durations {
+    pub(super) const fn of_all(histogram: Histogram) -> Self {
+        Self {
+            histogram,
+            sample: None,
+        }
+    }
+
+    pub(super) fn of_sample(histogram: Histogram) -> Self {
+        Self {
+            histogram,
+            sample: Some(Sample::new(time::recent_millis())),
+        }
+    }
+
+    #[inline]
+    fn draws(&self) -> bool {
+        self.sample.as_ref().is_none_or(Sample::draws)
+    }
+}
+
+/// Chooses all calls of a quiet layer, and one in [`ONE_IN`] of a busy layer.
+#[derive(Debug)]
+struct Sample {
+    is_busy: Switch,
+    /// The start of the present second, and the estimated number of its calls.
+    began_millis: Number,
+    calls: Number,
+}
+
+const ONE_IN: u32 = 16;
+const BUSY_CALLS_A_SECOND: f64 = 100.0;
+
+thread_local! {
+    static DRAW: Cell<u32> = const { Cell::new(0) };
+}
+
+impl Sample {
+    fn new(now_millis: f64) -> Self {
+        Self {
+            is_busy: Switch::new(false),
+            began_millis: Number::new(now_millis),
+            calls: Number::default(),
+        }
+    }
+
+    /// Draws at random. A fixed step would always miss one of two stacks that take turns.
+    #[inline]
+    fn draws(&self) -> bool {
+        if !self.is_busy.is_on() {
+            return true;
+        }
+        // A linear congruential generator, whose high bits are the good ones.
+        let draw = DRAW.get().wrapping_mul(1_664_525);
+        let draw = draw.wrapping_add(1_013_904_223);
+        DRAW.set(draw);
+        draw <= u32::MAX / ONE_IN
+    }
+
+    /// Counts a call that was drawn. Threads may lose each other's counts, which only delays a
+    /// change.
+    fn count(&self, now_millis: f64) {
+        let was_busy = self.is_busy.is_on();
+        let calls = self.calls.get() + if was_busy { ONE_IN.into() } else { 1.0 };
+        let seconds = (now_millis - self.began_millis.get()).abs() / 1000.0;
+        let is_over = seconds >= 1.0;
+        let is_busy = calls >= BUSY_CALLS_A_SECOND * seconds.max(1.0) || (was_busy && !is_over);
+        self.calls.set(if is_over { 0.0 } else { calls });
+        if is_over {
+            self.began_millis.set(now_millis);
+        }
+        if is_busy != was_busy {
+            self.is_busy.turn(is_busy);
+        }
+    }
+}
+
+#[cfg(all(test, not(mainstay_loom)))]
+mod tests {
+    use super::*;
+
+    /// Returns the number of drawn calls of each of two layers that take turns.
+    fn drawn(samples: &[Sample; 2], from_second: u32, calls_a_second: u32, calls: u32) -> [u32; 2] {
+        let mut drawn = [0; 2];
+        for call in 0..calls {
+            let second = f64::from(from_second) + f64::from(call) / f64::from(calls_a_second);
+            for (sample, drawn) in samples.iter().zip(&mut drawn) {
+                if sample.draws() {
+                    sample.count(1000.0 * second);
+                    *drawn += 1;
+                }
+            }
+        }
+        drawn
+    }
+
+    #[test]
+    fn busy_layers_measure_a_sixteenth_and_quiet_ones_all() {
+        let samples = [Sample::new(0.0), Sample::new(0.0)];
+        assert_eq!(drawn(&samples, 0, 90, 900), [900; 2]);
+        for busy in drawn(&samples, 10, 10_000, 160_000) {
+            assert!((9_500..10_600).contains(&busy), "{busy}");
+        }
+        drawn(&samples, 30, 1, 200);
+        assert_eq!(drawn(&samples, 230, 1, 100), [100; 2]);
+    }
+}
