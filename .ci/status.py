@@ -130,14 +130,17 @@ def check(browser: Browser, address: str) -> None:
     browser.resize(1280)
     browser.open(f"{address}/status")
     browser.wait("document.getElementById('live').textContent", "Live")
-    browser.value("document.querySelector('details').open = true")
+    browser.wait("document.querySelector('svg .all')?.getBBox().height > 0", True)
     browser.screenshot("wide")
+    print("ok: the charts have bars")
+    browser.value("document.querySelector('[data-stack=orders]').open = true")
 
     toggle()
     problem = "document.querySelector('.problems')?.textContent.includes('payments: circuit open')"
     browser.wait(problem, True)
-    browser.wait("document.title", "Ready, with problems")
-    assert browser.value("document.querySelector('details').open"), "an update closed the settings"
+    browser.wait("document.title", "shop 1.4: Ready, with problems")
+    opened = browser.value("[...document.querySelectorAll('details[open]')].map(it => it.dataset.stack)")
+    assert opened == ["orders"], f"after an update, these settings are open: {opened}"
     print("ok: the page shows an open circuit without a reload")
 
     browser.resize(360)

@@ -17,6 +17,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::{get, post};
 use http::{Request, Response, StatusCode};
+use mainstay::Rng;
+use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::{PerKeyLayer, Registry, Stack};
 use mainstay::status::{Check, Health};
 use tokio::net::TcpListener;
@@ -37,9 +39,12 @@ async fn main() -> Result<(), BoxError> {
     let payments = payments.registry(&registry).build()?;
     let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
     let partners = partners.registry(&registry);
-    let orders = Stack::server("orders").registry(&registry).build()?;
+    let orders = Stack::server("orders").rate(RateLayer::http("orders", Rate::per_second(500))?);
+    let orders = orders.registry(&registry).build()?;
 
     let health = Health::new(&registry)
+        .service("shop 1.4")
+        .instance("shop-1")
         .check(
             "disk",
             Check::essential(async || tokio::fs::metadata(".").await),
@@ -61,18 +66,19 @@ async fn main() -> Result<(), BoxError> {
         format!("the payment service fails: {}\n", !failed)
     };
     let app = Router::new()
-        .route("/", get(async || "no orders\n"))
+        .route("/", get(async || answer(false).await))
         .layer(orders)
         // Outside of all layers that may reject requests.
         .route("/outage", post(toggle))
         .merge(health.probes())
         // In production, put authentication around this router.
         .nest("/status", health.router());
+    tokio::spawn(call_often(app.clone().map_request(with_body), ["shop"]));
 
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("listening on http://{}/status", listener.local_addr()?);
     let shutdown = async move {
-        let _ = tokio::signal::ctrl_c().await;
+        terminated().await;
         health.drain();
         // Until the load balancer has noticed.
         sleep(Duration::from_secs(5)).await;
@@ -83,8 +89,28 @@ async fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
+/// Waits for Ctrl-C, or for the SIGTERM of Kubernetes and systemd.
+#[cfg(unix)]
+async fn terminated() {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut terminate = signal(SignalKind::terminate()).expect("a handler for SIGTERM");
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = tokio::signal::ctrl_c() => {}
+    }
+}
+
+#[cfg(not(unix))]
+async fn terminated() {
+    let _ = tokio::signal::ctrl_c().await;
+}
+
+fn with_body(request: Request<()>) -> Request<String> {
+    request.map(|()| String::new())
+}
+
 async fn answer(fails: bool) -> Result<Response<String>, Infallible> {
-    sleep(Duration::from_millis(20)).await;
+    sleep(Rng::thread().duration(Duration::from_millis(10)..=Duration::from_millis(40))).await;
     let mut response = Response::new(String::new());
     if fails {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;

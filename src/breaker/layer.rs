@@ -9,7 +9,7 @@ use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::ShardedArc;
-use crate::telemetry::Scope;
+use crate::telemetry::{Calls, Scope};
 use crate::time::{self, Age, Instant};
 use crate::value::{Name, Rng};
 
@@ -214,6 +214,10 @@ impl Steer for BreakerHandle {
         self.shared.reports.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.reports.calls)
+    }
+
     fn current(&self) -> BreakerConfig {
         self.shared.config()
     }
@@ -247,7 +251,7 @@ impl Steer for BreakerHandle {
         let figures = Figures::new("circuit", text)
             .note(calls > 0, format!(", {failures} of {calls} calls failed"))
             .note(slow > 0, format!(", {slow} slow"))
-            .note(probes > 0, format!("; failed probes since: {probes}"))
+            .note(probes > 0, format!("; failed rounds of probes: {probes}"))
             .value("state", state.label())
             .value("turned_seconds_ago", turned.map(|age| age.0.as_secs()))
             .value("calls", calls)

@@ -209,6 +209,10 @@ impl Steer for BulkheadHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> BulkheadConfig {
         self.snapshot().config
     }

@@ -159,6 +159,10 @@ impl SettingsOnly for DeadlineHandle {
         &self.shared.scope
     }
 
+    fn calls(&self) -> Option<&telemetry::Calls> {
+        None
+    }
+
     fn settings(&self) -> &Settings<DeadlineConfig> {
         &self.shared.settings
     }

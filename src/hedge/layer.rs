@@ -194,6 +194,10 @@ impl Steer for HedgeHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> HedgeConfig {
         self.shared.policy.lock().config().clone()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::sync::Settings;
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Calls, Scope, event};
 use crate::time::Instant;
 
 use super::Figures;
@@ -24,6 +24,9 @@ pub(crate) trait Steer {
 
     /// Returns the labels of the layer's events.
     fn scope(&self) -> &Scope;
+
+    /// Returns the layer's counters, or `None` if it does not count calls.
+    fn calls(&self) -> Option<&Calls>;
 
     /// Returns the current settings.
     fn current(&self) -> Self::Config;
@@ -63,6 +66,8 @@ pub(crate) trait SettingsOnly {
 
     fn scope(&self) -> &Scope;
 
+    fn calls(&self) -> Option<&Calls>;
+
     fn settings(&self) -> &Settings<Self::Config>;
 
     fn preload(&self) {}
@@ -75,6 +80,10 @@ impl<T: SettingsOnly> Steer for T {
 
     fn scope(&self) -> &Scope {
         SettingsOnly::scope(self)
+    }
+
+    fn calls(&self) -> Option<&Calls> {
+        SettingsOnly::calls(self)
     }
 
     fn current(&self) -> T::Config {

@@ -40,13 +40,17 @@ where
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        this.call.poll(cx, |_| Outcome::Success, |result, mut reservation| {
-            match &result {
-                Ok(response) => reservation.settle(|| read(response, this.usage, this.reports)),
-                Err(error) => reservation.set_sent(may_have_run(error)),
-            }
-            result
-        })
+        this.call.poll(
+            cx,
+            |_| Outcome::Success,
+            |result, mut reservation| {
+                match &result {
+                    Ok(response) => reservation.settle(|| read(response, this.usage, this.reports)),
+                    Err(error) => reservation.set_sent(may_have_run(error)),
+                }
+                result
+            },
+        )
     }
 }
 

@@ -228,6 +228,10 @@ impl Steer for QuotaHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> QuotaConfig {
         self.shared.policy.lock().config().clone()
     }

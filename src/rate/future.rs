@@ -44,13 +44,16 @@ where
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        this.call
-            .poll(cx, |_| Outcome::Success, |mut result, Admitted { tally, bucket }| {
+        this.call.poll(
+            cx,
+            |_| Outcome::Success,
+            |mut result, Admitted { tally, bucket }| {
                 if let (Some(bucket), Ok(response)) = (&bucket, &mut result) {
                     this.report.report(&tally.remaining(bucket), response);
                 }
                 result
-            })
+            },
+        )
     }
 }
 

@@ -246,6 +246,10 @@ impl Steer for RateHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> RateConfig {
         self.shared.settings.get().config.clone()
     }

@@ -239,6 +239,10 @@ impl Steer for RetryHandle {
         self.shared.counters.calls().scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(self.shared.counters.calls())
+    }
+
     fn current(&self) -> RetryConfig {
         RetryConfig::clone(&self.shared.settings.get())
     }

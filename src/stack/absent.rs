@@ -2,7 +2,7 @@
 
 use crate::layer::{SettingsOnly, Validate};
 use crate::sync::Settings;
-use crate::telemetry::Scope;
+use crate::telemetry::{Calls, Scope};
 
 /// The type of a layer that this build does not have. It has no values.
 ///
@@ -31,6 +31,10 @@ impl<const LAYER: char> SettingsOnly for Absent<LAYER> {
     const VALIDATE: Validate<Self> = |config| match config.0 {};
 
     fn scope(&self) -> &Scope {
+        match self.0 {}
+    }
+
+    fn calls(&self) -> Option<&Calls> {
         match self.0 {}
     }
 

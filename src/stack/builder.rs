@@ -136,6 +136,7 @@ impl<L> StackBuilder<L> {
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
         handle.reconfigure([])?;
+        handle.sample_durations();
         if let Some(registry) = self.registry {
             registry.join(&handle);
         }

@@ -136,6 +136,7 @@ mod file;
 #[cfg(feature = "tonic")]
 mod grpc;
 mod handle;
+mod meters;
 mod part;
 mod per_key;
 mod places;
@@ -157,6 +158,7 @@ pub use file::{FileWatch, SettingsError};
 #[cfg(feature = "tonic")]
 pub use grpc::{GrpcServer, TonicClient};
 pub use handle::StackHandle;
+pub(crate) use meters::Meters;
 pub use part::{Part, PartConfig};
 pub use per_key::{ByHost, KeyOf, PerKey, PerKeyLayer, ResponseFuture};
 pub use preset::Preset;

@@ -20,6 +20,7 @@ use crate::layer::{self, Figures, Steer};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
+use crate::telemetry::Calls;
 use crate::throttle::{ThrottleConfig, ThrottleHandle};
 use crate::time::Instant;
 use crate::timeout::{TimeoutConfig, TimeoutHandle};
@@ -106,6 +107,12 @@ macro_rules! parts {
             pub(crate) fn figures(&self, now: Instant) -> Option<Figures> {
                 match self {
                     $(Self::$kind(handle) => handle.figures(now),)*
+                }
+            }
+
+            pub(super) fn calls(&self) -> Option<&Calls> {
+                match self {
+                    $(Self::$kind(handle) => Steer::calls(handle),)*
                 }
             }
 

@@ -188,6 +188,7 @@ impl<L> Family<L> {
                 .insert(self.changes.lock())
                 .replay(key, layer.handle());
             layer.handle().share_settings(shared.layer.handle());
+            layer.handle().show_with(shared.layer.handle());
             Some(Instance::new(layer))
         });
         drop(changes);

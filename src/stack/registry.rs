@@ -35,6 +35,8 @@ pub struct Registry {
     /// Locked while settings are applied, and while a stack is added.
     #[cfg(feature = "stack-file")]
     pub(super) sources: Arc<Lock<super::file::SourceList>>,
+    /// True once a status page shows the stacks.
+    pub(crate) is_shown: Arc<Lock<bool>>,
 }
 
 /// The state of one source of settings.
@@ -119,6 +121,9 @@ impl Registry {
 
     /// Stacks of one name are listed side by side.
     fn list(&self, stack: &StackHandle) {
+        if *self.is_shown.lock() {
+            stack.show();
+        }
         let mut stacks = self.stacks.lock();
         if stacks.len() == stacks.capacity() {
             stacks.retain(|listed| listed.upgrade().is_some());

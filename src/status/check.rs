@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
+use crate::error::ConfigError;
 use crate::sync::Lock;
 use crate::telemetry::{Scope, event};
 use crate::time;
@@ -20,20 +21,36 @@ use super::text::Text;
 
 /// A check of a dependency, for [`Health::check`](super::Health::check).
 ///
-/// It runs at once and then every 10 s, never for a request. It fails if it returns an error,
-/// panics or takes longer than 1 s. It changes the health only after two equal results of three.
+/// It runs at once and then in each [period](Self::period), never for a request. It fails if it
+/// returns an error, panics or passes its [time limit](Self::timeout).
 ///
-/// The status page shows the text of the error, but no user, password or query of a URL in it.
+/// The first pass counts at once. Until then, an essential check runs every second, so an instance
+/// is ready soon after it is warm. Later, only two equal results of three change the health.
+///
+/// The status page and the log show the text of the error, without passwords, tokens and queries.
+///
+/// ```
+/// use mainstay::status::Check;
+/// use std::time::Duration;
+///
+/// let disk = Check::essential(async || tokio::fs::metadata(".").await)
+///     .timeout(Duration::from_secs(3))?
+///     .period(Duration::from_secs(30))?;
+/// # Ok::<(), mainstay::ConfigError>(())
+/// ```
 pub struct Check {
-    pub(super) is_essential: bool,
+    is_essential: bool,
+    period: Duration,
+    timeout: Duration,
     run: Run,
 }
 
 type Run =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>> + Send + Sync>;
 
-const INTERVAL: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(1);
+const STARTING_PERIOD: Duration = Duration::from_secs(1);
 
 impl Check {
     /// The instance is not ready while the check fails.
@@ -57,6 +74,25 @@ impl Check {
         Self::new(false, check)
     }
 
+    /// Sets the time limit of one run. Default: 1 s. Range: 1 ms to 1 day.
+    ///
+    /// # Errors
+    /// If the limit is out of range.
+    pub fn timeout(mut self, limit: Duration) -> Result<Self, ConfigError> {
+        self.timeout = in_range("timeout", limit)?;
+        Ok(self)
+    }
+
+    /// Sets the pause between two runs. Each pause is up to a tenth shorter or longer, so that
+    /// instances do not run their checks together. Default: 10 s. Range: 1 ms to 1 day.
+    ///
+    /// # Errors
+    /// If the period is out of range.
+    pub fn period(mut self, period: Duration) -> Result<Self, ConfigError> {
+        self.period = in_range("period", period)?;
+        Ok(self)
+    }
+
     fn new<F, T, E>(is_essential: bool, check: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, E>> + Send + 'static,
@@ -68,15 +104,25 @@ impl Check {
         };
         Self {
             is_essential,
+            period: PERIOD,
+            timeout: TIMEOUT,
             run: Arc::new(run),
         }
     }
+}
+
+fn in_range(field: &'static str, value: Duration) -> Result<Duration, ConfigError> {
+    let range = Duration::from_millis(1)..=Duration::from_secs(24 * 3600);
+    let wrong = || ConfigError::duration(field, value, "from 1 ms to 1 day");
+    range.contains(&value).then_some(value).ok_or_else(wrong)
 }
 
 impl fmt::Debug for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Check")
             .field("is_essential", &self.is_essential)
+            .field("period", &self.period)
+            .field("timeout", &self.timeout)
             .finish_non_exhaustive()
     }
 }
@@ -89,12 +135,22 @@ pub(super) struct Watched {
     pub(super) results: Lock<Results>,
 }
 
+impl Watched {
+    pub(super) fn new(name: &str, check: &Check) -> Self {
+        Self {
+            name: Text::new(name),
+            is_essential: check.is_essential,
+            results: Lock::new(Results::new(check.period.saturating_add(check.timeout))),
+        }
+    }
+}
+
 /// Runs a check on a timer until the future is dropped.
 pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
     let scope = Scope::new("check", watched.name.as_str().into());
     let (rng, mut runs) = (Rng::thread(), JoinSet::new());
     loop {
-        let result = run(&check.run, &mut runs).await;
+        let result = run(&check, &mut runs).await;
         let error = result.as_ref().err().cloned();
         if watched.results.lock().add(result, time::now()) {
             match error {
@@ -102,34 +158,34 @@ pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
                 Some(error) => event(&scope, "check fails", format_args!("{}", error.as_str())),
             }
         }
-        sleep(rng.duration(INTERVAL.mul_f32(0.9)..=INTERVAL.mul_f32(1.1))).await;
+        let is_starting = check.is_essential && !watched.results.lock().has_passed();
+        let period = if is_starting {
+            check.period.min(STARTING_PERIOD)
+        } else {
+            check.period
+        };
+        sleep(rng.duration(period.mul_f32(0.9)..=period.mul_f32(1.1))).await;
     }
 }
 
 /// Runs a check once, in a task of its own: a panic ends only that task.
-async fn run(check: &Run, runs: &mut JoinSet<Result<(), BoxError>>) -> Result<(), Text> {
+async fn run(check: &Check, runs: &mut JoinSet<Result<(), BoxError>>) -> Result<(), Text> {
     while runs.try_join_next().is_some() {}
     // Each further run would block one more thread.
     if !runs.is_empty() {
         return Err(Text::new("an earlier run still blocks its thread"));
     }
-    let check = Arc::clone(check);
-    runs.spawn(async move { check().await });
-    match timeout(TIMEOUT, runs.join_next()).await {
-        Ok(Some(Ok(result))) => result.map_err(|error| Text::new(&with_causes(&*error))),
+    let run = Arc::clone(&check.run);
+    runs.spawn(async move { run().await });
+    match timeout(check.timeout, runs.join_next()).await {
+        Ok(Some(Ok(result))) => result.map_err(|error| Text::of_error(&*error)),
         Ok(_) => Err(Text::new("the check panicked")),
         Err(_) => {
             runs.abort_all();
-            Err(Text::new("no result within 1 s"))
+            let seconds = check.timeout.as_secs_f64();
+            Err(Text::new(&format!("no result within {seconds} s")))
         }
     }
-}
-
-/// The texts of an error and of its causes.
-fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    let texts: Vec<_> = causes.map(ToString::to_string).collect();
-    texts.join(": ")
 }
 
 #[cfg(test)]
@@ -142,32 +198,10 @@ mod tests {
     async fn check_does_not_run_while_an_earlier_run_blocks() {
         let check = Check::essential(|| ready(Ok::<_, BoxError>(())));
         let mut runs = JoinSet::new();
-        assert_eq!(run(&check.run, &mut runs).await, Ok(()));
+        assert_eq!(run(&check, &mut runs).await, Ok(()));
         runs.spawn(pending());
         let error = Text::new("an earlier run still blocks its thread");
-        assert_eq!(run(&check.run, &mut runs).await, Err(error));
+        assert_eq!(run(&check, &mut runs).await, Err(error));
         assert_eq!(runs.len(), 1);
-    }
-
-    #[derive(Debug)]
-    struct Unreachable(std::io::Error);
-
-    impl fmt::Display for Unreachable {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("cannot reach the database")
-        }
-    }
-
-    impl std::error::Error for Unreachable {
-        fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-            Some(&self.0)
-        }
-    }
-
-    #[test]
-    fn error_has_the_texts_of_its_causes() {
-        let error = Unreachable(std::io::Error::other("connection refused"));
-        let text = "cannot reach the database: connection refused";
-        assert_eq!(with_causes(&error), text);
     }
 }

@@ -14,15 +14,12 @@ use tokio::time::sleep;
 
 use crate::time::{self, Instant};
 
+use super::board::{Form, rendered};
 use super::health::Shared;
-use super::overview::Overview;
 use super::places::{Place, STREAM_MAX};
 
 /// The time between two events. A reader that is slower gets fewer of them.
 const PERIOD: Duration = Duration::from_secs(1);
-
-/// The longest time without an event. After twice that time, the page reports a lost connection.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The events for one reader. Dropping it releases everything.
 pub(super) struct Events {
@@ -32,10 +29,11 @@ pub(super) struct Events {
 /// An event, or `None` after the last one.
 type Next = Option<(Bytes, Reader)>;
 
+/// It keeps no copy of the page, so a reader that stops reading holds only a few words.
 struct Reader {
     shared: Arc<Shared>,
     ends: Option<Instant>,
-    last: String,
+    /// The time at which the last page that it got was rendered.
     sent: Option<Instant>,
     _place: Arc<Place>,
 }
@@ -45,7 +43,6 @@ impl Events {
         let reader = Reader {
             shared,
             ends: time::after(time::now(), STREAM_MAX),
-            last: String::new(),
             sent: None,
             _place: place,
         };
@@ -56,7 +53,7 @@ impl Events {
 }
 
 impl Reader {
-    /// Waits until the page changes, and returns it. The first event comes at once.
+    /// Waits for the next rendering of the page. The first event comes at once.
     async fn next(mut self) -> Next {
         loop {
             if self.sent.is_some() {
@@ -68,14 +65,10 @@ impl Reader {
                 }
                 sleep(PERIOD).await;
             }
-            let now = time::now();
-            let page = Overview::new(&self.shared, now).to_string();
-            let is_silent = |sent| now.saturating_duration_since(sent) >= SILENCE_MAX;
-            if page != self.last || self.sent.is_none_or(is_silent) {
-                let event = format!("retry: 1000\ndata: {page}\n\n");
-                self.last = page;
-                self.sent = Some(now);
-                return Some((event.into(), self));
+            let age_max = self.sent.map_or(Duration::ZERO, |_| PERIOD);
+            let page = rendered(&self.shared, Form::Page, age_max).await;
+            if self.sent.replace(page.at) != Some(page.at) {
+                return Some((page.text.clone(), self));
             }
         }
     }

@@ -14,10 +14,13 @@ use crate::stack::{Part, Registry, StackHandle};
 use crate::sync::Lock;
 use crate::telemetry::{Scope, event};
 use crate::time::{self, Instant, runtime};
+use crate::value::Ratio;
 
+use super::board::{Board, survey_often};
 use super::check::{Check, Watched, watch};
+use super::identity::Identity;
 use super::places::Places;
-use super::results::{Results, Verdict};
+use super::results::Verdict;
 use super::routes;
 use super::text::Text;
 
@@ -35,6 +38,9 @@ pub(super) struct Shared {
     pub(super) began: Instant,
     pub(super) checks: Lock<Vec<Arc<Watched>>>,
     pub(super) places: Places,
+    pub(super) identity: Lock<Identity>,
+    pub(super) degraded_at: Lock<Ratio>,
+    pub(super) board: Board,
     is_draining: Lock<bool>,
     ticked: Arc<Lock<Instant>>,
     runtime: Handle,
@@ -54,6 +60,7 @@ pub(super) enum Readiness {
     Draining,
 }
 
+const DEGRADED_AT: Ratio = Ratio::hundredths(10);
 const TICK: Duration = Duration::from_secs(1);
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
@@ -69,6 +76,9 @@ impl Health {
             began: now,
             checks: Lock::default(),
             places: Places::default(),
+            identity: Lock::new(Identity::of_process()),
+            degraded_at: Lock::new(DEGRADED_AT),
+            board: Board::new(now),
             is_draining: Lock::default(),
             ticked: Arc::new(Lock::new(now)),
             runtime: runtime::current("health"),
@@ -80,14 +90,34 @@ impl Health {
         }
     }
 
+    /// Sets the name of the service on the page, for example with its version. Default: the name of
+    /// the program's file.
+    #[must_use]
+    pub fn service(self, name: impl AsRef<str>) -> Self {
+        self.shared.identity.lock().service = Text::new(name.as_ref());
+        self
+    }
+
+    /// Sets the name of this instance on the page. Default: the name of the host and the id of the
+    /// process.
+    #[must_use]
+    pub fn instance(self, name: impl AsRef<str>) -> Self {
+        self.shared.identity.lock().instance = Text::new(name.as_ref());
+        self
+    }
+
+    /// The page shows a stack as degraded if at least this share of its calls in the last minute
+    /// failed or was rejected. Readiness does not depend on it. Default: 10 %.
+    #[must_use]
+    pub fn degraded_at(self, share: Ratio) -> Self {
+        *self.shared.degraded_at.lock() = share;
+        self
+    }
+
     /// Adds a check and starts it. Checks should have different names.
     #[must_use]
     pub fn check(self, name: impl AsRef<str>, check: Check) -> Self {
-        let watched = Arc::new(Watched {
-            name: Text::new(name.as_ref()),
-            is_essential: check.is_essential,
-            results: Lock::new(Results::default()),
-        });
+        let watched = Arc::new(Watched::new(name.as_ref(), &check));
         self.shared.checks.lock().push(Arc::clone(&watched));
         self.shared.spawn(watch(check, watched));
         self
@@ -123,7 +153,13 @@ impl Health {
 
     /// Returns all routes: the probes, the status page at `/`, and the same as `/state.json`. Nest
     /// the router under any path, behind authentication.
+    ///
+    /// From now on, the stacks of the registry count and time their calls for the page.
     pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
+        if self.shared.board.start(&self.shared.registry) {
+            self.shared
+                .spawn(survey_often(Arc::downgrade(&self.shared)));
+        }
         routes::all(self)
     }
 }

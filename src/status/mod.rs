@@ -1,7 +1,7 @@
 //! Health checks and a status page, as a router for axum.
 //!
 //! **Use it** in a server behind a load balancer, and to see at a glance which dependency fails.
-//! **Do not use it** instead of metrics: the page has no history, and shows one instance.
+//! **Do not use it** instead of metrics: the page shows five minutes of one instance.
 //!
 //! ```
 //! use axum::Router;
@@ -37,22 +37,33 @@
 //! | `/` | the status page, which updates itself |
 //! | `/state.json` | the same for programs |
 //!
-//! Checks run every 10 s, with a time limit of 1 s. An open circuit does not affect readiness,
-//! unless you name its stack in [`Health::essential_circuit`]. `docs/status.md` gives the reason,
-//! and shows how to keep the page private.
+//! The page shows which stack fails, since when and why. A degraded stack does not affect
+//! readiness, unless you name it in [`Health::essential_circuit`]. `docs/status.md` gives the
+//! reason, and shows how to keep the page private.
 //!
 //! **Place in a stack**: none. Add the router outside of all layers that may reject a request.
 
+mod board;
+mod card;
+mod chart;
 mod check;
+mod counts;
 mod events;
 mod health;
+mod history;
+mod identity;
 mod overview;
 mod page;
 mod part;
 mod places;
+mod problems;
 mod results;
 mod routes;
+mod secrets;
+mod survey;
 mod text;
+mod traffic;
+mod units;
 
 pub use check::Check;
 pub use health::Health;

@@ -5,22 +5,33 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::stack::{Part, StackHandle};
+use crate::stack::{Part, SourceState};
 use crate::time::{Age, Instant};
 
 use super::check::Watched;
 use super::health::{Readiness, Shared};
+use super::identity::Identity;
 use super::part::PartView;
 use super::results::Verdict;
+use super::survey::{Listed, Survey};
 use super::text::Text;
+use super::traffic::Traffic;
+use super::units::{Date, Since};
 
 /// Serialized for programs. Its `Display` is the content of the status page.
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
     pub(super) status: Readiness,
+    #[serde(flatten)]
+    pub(super) identity: Identity,
+    pub(super) time: Date,
     #[serde(rename = "uptime_seconds")]
     pub(super) uptime: Age,
     pub(super) checks: Vec<CheckView>,
+    pub(super) sources: Vec<SourceView>,
+    pub(super) stacks_total: usize,
+    pub(super) stacks_degraded: usize,
+    /// In the order of the registry. If there are too many, healthy ones are left out first.
     pub(super) stacks: Vec<StackView>,
     pub(super) changes: Vec<Change>,
 }
@@ -31,19 +42,47 @@ pub(super) struct CheckView {
     pub(super) essential: bool,
     pub(super) verdict: Verdict,
     #[serde(rename = "turned_seconds_ago")]
-    pub(super) turned: Option<Age>,
+    pub(super) turned: Option<Since>,
     #[serde(rename = "checked_seconds_ago")]
     pub(super) checked: Option<Age>,
     /// Only if the check fails.
     pub(super) error: Option<Text>,
 }
 
+/// A source of settings, such as a file.
+#[derive(Debug, Serialize)]
+pub(super) struct SourceView {
+    pub(super) name: Text,
+    #[serde(rename = "applied_seconds_ago")]
+    pub(super) applied: Option<Since>,
+    #[serde(rename = "rejected_seconds_ago")]
+    pub(super) rejected: Option<Since>,
+    pub(super) error: Option<Text>,
+    pub(super) unused_tables: Vec<Text>,
+}
+
 #[derive(Debug, Serialize)]
 pub(super) struct StackView {
     pub(super) name: Text,
+    pub(super) degraded: bool,
+    #[serde(skip)]
+    pub(super) state: State,
+    /// `server` or `client`, if the parts show it.
+    pub(super) role: Option<&'static str>,
+    pub(super) recent: Option<Traffic>,
     pub(super) parts: Vec<PartView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) keys: Option<Keys>,
+}
+
+/// The verdict on a stack, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    /// Too many calls fail, or the circuit is open.
+    Failing,
+    /// Calls are slow, a part is at its limit, or a key has a problem.
+    Degraded,
+    Healthy,
 }
 
 /// The stacks of single keys.
@@ -66,98 +105,140 @@ pub(super) struct Change {
     pub(super) event: &'static str,
 }
 
-type Key = (Arc<str>, StackHandle);
-
 const KEYS_MAX: usize = 20;
 const CHANGES_MAX: usize = 10;
 
 impl Overview {
-    pub(super) fn new(shared: &Shared, now: Instant) -> Self {
+    pub(super) fn new(shared: &Shared, survey: &Survey, all: &[Listed], stacks_max: usize) -> Self {
+        let (now, date) = (survey.now, Date::now());
+        let moment = Moment { survey, date };
         let checks = shared.checks.lock().clone();
-        let stacks = shared.registry.stacks().into_iter();
-        let stacks: Vec<_> = stacks.map(|stack| (stack.keys(), stack)).collect();
+        let states = all.iter().map(|stack| moment.state(stack));
+        let mut stacks: Vec<_> = states.zip(all.iter().enumerate()).collect();
+        let degraded = stacks.iter().filter(|(state, _)| *state != State::Healthy);
+        let stacks_degraded = degraded.count();
+        stacks.sort_by_key(|(state, _)| *state);
+        stacks.truncate(stacks_max);
+        stacks.sort_by_key(|(_, (place, _))| *place);
+        let stacks = stacks.into_iter();
+        let sources = shared.registry.sources().into_iter();
+        let identity = shared.identity.lock().clone();
         Self {
             status: shared.readiness(now),
+            identity,
+            time: date,
             uptime: Age::since(shared.began, now),
-            changes: changes(&checks, &stacks, now),
-            checks: checks
-                .iter()
-                .map(|check| CheckView::new(check, now))
-                .collect(),
+            changes: changes(&checks, all, now),
+            checks: checks.iter().map(|check| moment.check(check)).collect(),
+            sources: sources.map(|source| moment.source(source)).collect(),
+            stacks_total: all.len(),
+            stacks_degraded,
             stacks: stacks
-                .iter()
-                .map(|(keys, stack)| StackView::new(stack, keys, now))
+                .map(|(state, (_, stack))| moment.stack(stack, state).with_settings(stack))
                 .collect(),
         }
     }
 }
 
-impl CheckView {
-    fn new(check: &Watched, now: Instant) -> Self {
-        let results = check.results.lock();
+/// Makes the views of the last survey.
+struct Moment<'a> {
+    survey: &'a Survey,
+    date: Date,
+}
+
+impl Moment<'_> {
+    fn since(&self, then: Instant) -> Since {
+        let age = self.survey.now.saturating_duration_since(then);
+        self.date.before(age)
+    }
+
+    fn check(&self, check: &Watched) -> CheckView {
+        let (results, now) = (check.results.lock(), self.survey.now);
         let verdict = results.verdict(now);
-        let age = |then: Option<Instant>| then.map(|then| Age::since(then, now));
-        Self {
+        CheckView {
             name: check.name.clone(),
             essential: check.is_essential,
             verdict,
-            turned: age(results.turned()),
-            checked: age(results.checked()),
+            turned: results.turned().map(|then| self.since(then)),
+            checked: results.checked().map(|then| Age::since(then, now)),
             error: results
                 .error()
                 .filter(|_| verdict == Verdict::Fails)
                 .cloned(),
         }
     }
+
+    fn source(&self, source: SourceState) -> SourceView {
+        let (error, rejected) = source.rejected.unzip();
+        SourceView {
+            name: Text::new(&source.name),
+            applied: source.applied.map(|then| self.since(then)),
+            rejected: rejected.map(|then| self.since(then)),
+            error: error.as_deref().map(Text::of_message),
+            unused_tables: source.unused.iter().map(|name| Text::new(name)).collect(),
+        }
+    }
+
+    fn state(&self, stack: &Listed) -> State {
+        let history = self.survey.record(stack).map(|record| &record.history);
+        let parts = stack.stack.parts().iter();
+        let mut degraded = parts.filter(|part| part.is_degraded()).peekable();
+        let is_limited = degraded.peek().is_some();
+        let is_open = degraded.any(|part| matches!(part, Part::Breaker(_)));
+        let has_problem = |key| self.state(key) != State::Healthy;
+        if is_open || history.is_some_and(|history| history.failing_since().is_some()) {
+            State::Failing
+        } else if is_limited
+            || history.is_some_and(|history| history.slow().is_some())
+            || stack.keys.iter().any(has_problem)
+        {
+            State::Degraded
+        } else {
+            State::Healthy
+        }
+    }
+
+    fn stack(&self, stack: &Listed, state: State) -> StackView {
+        let (parts, record) = (stack.stack.parts(), self.survey.record(stack));
+        let role = parts.iter().find_map(|part| match part {
+            Part::DeadlineServer(_) => Some("server"),
+            Part::Retry(_) | Part::Breaker(_) => Some("client"),
+            _ => None,
+        });
+        let view = |part| PartView::new(part, self.survey.now);
+        StackView {
+            name: Text::new(&stack.name),
+            degraded: state != State::Healthy,
+            state,
+            role,
+            recent: record.map(|record| Traffic::new(record, self.survey, self.date)),
+            parts: parts.iter().map(view).collect(),
+            keys: (!stack.keys.is_empty()).then(|| self.keys(&stack.keys)),
+        }
+    }
+
+    fn keys(&self, keys: &[Listed]) -> Keys {
+        let mut keys: Vec<_> = keys.iter().map(|key| (self.state(key), key)).collect();
+        keys.sort_by_key(|&(state, key)| (state, &key.name));
+        let listed = keys.iter().take(KEYS_MAX);
+        Keys {
+            total: keys.len(),
+            degraded: keys.partition_point(|(state, _)| *state != State::Healthy),
+            listed: listed.map(|(state, key)| self.stack(key, *state)).collect(),
+        }
+    }
 }
 
 impl StackView {
-    fn new(stack: &StackHandle, keys: &[Key], now: Instant) -> Self {
-        let parts = stack.parts().iter();
-        Self {
-            name: Text::new(stack.name()),
-            parts: parts
-                .map(|part| PartView::new(part, now).with_settings(part))
-                .collect(),
-            keys: (!keys.is_empty()).then(|| Keys::new(keys, now)),
-        }
-    }
-
-    fn of_key((key, stack): &Key, now: Instant) -> Self {
-        let parts = stack.parts().iter();
-        Self {
-            name: Text::new(key),
-            parts: parts.map(|part| PartView::new(part, now)).collect(),
-            keys: None,
-        }
-    }
-
-    pub(super) fn is_degraded(&self) -> bool {
-        self.parts.iter().any(|part| part.degraded)
-            || self.keys.as_ref().is_some_and(|keys| keys.degraded > 0)
-    }
-}
-
-impl Keys {
-    fn new(keys: &[Key], now: Instant) -> Self {
-        let is_degraded = |(_, stack): &Key| stack.parts().iter().any(Part::is_degraded);
-        let mut keys: Vec<_> = keys.iter().map(|key| (!is_degraded(key), key)).collect();
-        keys.sort_by_key(|(is_healthy, (key, _))| (*is_healthy, Arc::clone(key)));
-        let listed = keys.iter().take(KEYS_MAX);
-        Self {
-            total: keys.len(),
-            degraded: keys.iter().filter(|(is_healthy, _)| !is_healthy).count(),
-            listed: listed.map(|(_, key)| StackView::of_key(key, now)).collect(),
-        }
+    fn with_settings(mut self, stack: &Listed) -> Self {
+        let parts = self.parts.into_iter().zip(stack.stack.parts());
+        self.parts = parts.map(|(view, part)| view.with_settings(part)).collect();
+        self
     }
 }
 
 /// Returns the last change of each check and circuit, the newest first.
-fn changes(
-    checks: &[Arc<Watched>],
-    stacks: &[(Vec<Key>, StackHandle)],
-    now: Instant,
-) -> Vec<Change> {
+fn changes(checks: &[Arc<Watched>], stacks: &[Listed], now: Instant) -> Vec<Change> {
     let mut changes = Vec::new();
     for check in checks {
         let results = check.results.lock();
@@ -168,11 +249,10 @@ fn changes(
         let turned = results.turned();
         changes.extend(turned.map(|turned| (turned, check.name.as_str(), None, event)));
     }
-    for (keys, stack) in stacks {
-        let own = (None, stack);
-        let keys = keys.iter().map(|(key, stack)| (Some(&**key), stack));
-        for (key, instance) in keys.chain([own]) {
-            let circuits = instance.parts().iter().filter_map(|part| match part {
+    for stack in stacks {
+        let keys = stack.keys.iter().map(|key| (Some(&*key.name), key));
+        for (key, instance) in keys.chain([(None, stack)]) {
+            let circuits = instance.stack.parts().iter().filter_map(|part| match part {
                 Part::Breaker(breaker) => Some((breaker.turned()?, breaker.state().admits())),
                 _ => None,
             });
@@ -182,7 +262,7 @@ fn changes(
                 } else {
                     "circuit opened"
                 };
-                (turned, &**stack.name(), key, event)
+                (turned, &*stack.name, key, event)
             }));
         }
     }

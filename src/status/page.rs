@@ -2,30 +2,38 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use serde_json::Value;
-
-use crate::layer::Figures;
-
+use super::board::Rendered;
 use super::health::Readiness;
-use super::overview::{Change, CheckView, Keys, Overview, StackView};
+use super::overview::{Change, CheckView, Overview, SourceView, StackView, State};
+use super::problems::Problems;
 use super::results::Verdict;
 use super::text::Escaped;
 
 const TEMPLATE: &str = include_str!("page.html");
+const EVENT_START: &str = "retry: 1000\ndata: ";
+
+/// Returns the title of the page, and its content as a server-sent event.
+pub(super) fn event(overview: &Overview) -> (String, String) {
+    let service = Escaped(overview.identity.service.as_str());
+    let title = format!("{service}: {}", Headline::of(overview).text);
+    (title, format!("{EVENT_START}{overview}\n\n"))
+}
 
 /// Returns the whole page. `base` is the path from the page to the other routes.
-pub(super) fn page(overview: &Overview, base: &str, nonce: &str) -> String {
-    let page = TEMPLATE
-        .replace("{nonce}", nonce)
-        .replace("{title}", Headline::of(overview).text)
-        .replace("{base}", &Escaped(base).to_string());
-    // Last, because names may contain the marks above.
-    page.replacen("{content}", &overview.to_string(), 1)
+pub(super) fn page(rendered: &Rendered, base: &str, nonce: &str) -> String {
+    let event = String::from_utf8_lossy(&rendered.text);
+    let content = event.trim_start_matches(EVENT_START).trim_end();
+    let frame = TEMPLATE.replace("{nonce}", nonce);
+    // Names may contain these marks. Each one is the first of its kind when it is replaced.
+    frame
+        .replacen("{base}", &Escaped(base).to_string(), 1)
+        .replacen("{content}", content, 1)
+        .replacen("{title}", &rendered.title, 1)
 }
 
 /// A state as a symbol and a word. The colour only repeats them.
-struct Headline {
-    class: &'static str,
+pub(super) struct Headline {
+    pub(super) class: &'static str,
     symbol: &'static str,
     text: &'static str,
 }
@@ -41,7 +49,7 @@ impl Headline {
 
     fn of(overview: &Overview) -> Self {
         match overview.status {
-            Readiness::Ready if overview.has_problems() => {
+            Readiness::Ready if Problems(overview).exist() => {
                 Self::new("warn", "!", "Ready, with problems")
             }
             Readiness::Ready => Self::new("good", "✓", "Ready"),
@@ -51,7 +59,7 @@ impl Headline {
         }
     }
 
-    const fn of_check(check: &CheckView) -> Self {
+    pub(super) const fn of_check(check: &CheckView) -> Self {
         match check.verdict {
             Verdict::Passes => Self::new("good", "✓", "Passes"),
             Verdict::Unknown => Self::new("", "…", "No result yet"),
@@ -60,11 +68,11 @@ impl Headline {
         }
     }
 
-    const fn of_stack(is_degraded: bool) -> Self {
-        if is_degraded {
-            Self::new("warn", "!", "Degraded")
-        } else {
-            Self::new("good", "✓", "OK")
+    pub(super) const fn of_stack(state: State) -> Self {
+        match state {
+            State::Failing => Self::new("bad", "✕", "Failing"),
+            State::Degraded => Self::new("warn", "!", "Degraded"),
+            State::Healthy => Self::new("good", "✓", "OK"),
         }
     }
 }
@@ -85,70 +93,61 @@ impl Display for Headline {
 
 impl Display for Overview {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let headline = Headline::of(self);
-        write!(f, r#"<header><div role="status"><h1>{headline}</h1></div>"#)?;
-        write!(f, "<p>Running for {}.</p>", self.uptime)?;
-        if self.has_problems() {
-            self.problems(f)?;
+        let (headline, problems) = (Headline::of(self), Problems(self));
+        let (service, instance) = (&self.identity.service, &self.identity.instance);
+        write!(f, r#"<header><div role="status"><h1>{service} {headline}"#)?;
+        write!(
+            f,
+            "</h1></div><p>{instance} · running for {} · ",
+            self.uptime
+        )?;
+        write!(f, "<time>{}</time></p>", self.time)?;
+        if problems.exist() {
+            problems.fmt(f)?;
         }
         f.write_str("</header>")?;
-        section(f, "Checks", "checks", &self.checks)?;
-        section(f, "Stacks", "stacks", &self.stacks)?;
-        section(f, "Last changes", "changes", &self.changes)
+        self.cards(f)?;
+        section(f, "Checks", &self.checks)?;
+        section(f, "Sources of settings", &self.sources)?;
+        section(f, "Last changes", &self.changes)
     }
 }
 
 impl Overview {
-    fn has_problems(&self) -> bool {
-        self.checks.iter().any(CheckView::fails) || self.stacks.iter().any(StackView::is_degraded)
+    pub(super) fn worst_first(&self) -> Vec<&StackView> {
+        let mut stacks: Vec<_> = self.stacks.iter().collect();
+        stacks.sort_by_key(|stack| stack.state);
+        stacks
     }
 
-    fn problems(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(r#"<ul class="problems">"#)?;
-        for check in self.checks.iter().filter(|check| check.fails()) {
-            write!(f, "<li>{check}</li>")?;
+    fn cards(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.stacks.is_empty() {
+            return Ok(());
         }
-        for stack in &self.stacks {
-            let degraded = stack.parts.iter().filter(|part| part.degraded);
-            for part in degraded.filter_map(|part| part.figures.as_ref()) {
-                write!(f, "<li><strong>{}</strong>: {part}</li>", stack.name)?;
-            }
-            if let Some(keys) = stack.keys.as_ref().filter(|keys| keys.degraded > 0) {
-                write!(f, "<li><strong>{}</strong>: ", stack.name)?;
-                write!(f, "{} of {} keys degraded", keys.degraded, keys.total)?;
-                for (at, key) in keys.listed.iter().take(keys.degraded.min(3)).enumerate() {
-                    write!(f, "{}{}", if at == 0 { ": " } else { ", " }, key.name)?;
-                }
-                f.write_str("</li>")?;
-            }
+        f.write_str("<section><h2>Stacks <small>Figures of the last minute, charts of the ")?;
+        f.write_str(r#"last five. Failed calls are red.</small></h2><ul class="stacks">"#)?;
+        for stack in self.worst_first() {
+            let width = if stack.keys.is_some() { "wide" } else { "" };
+            write!(f, r#"<li class="{width}">{stack}</li>"#)?;
         }
         f.write_str("</ul>")?;
-        if self.status == Readiness::Ready {
-            f.write_str(
-                "<p>This instance still gets requests. If it left service because of a shared \
-                 dependency, all others would leave with it.</p>",
-            )?;
+        if let more @ 1.. = self.stacks_total.saturating_sub(self.stacks.len()) {
+            write!(f, "<p>{more} more stacks</p>")?;
         }
-        Ok(())
+        f.write_str("</section>")
     }
 }
 
 /// Writes a list under a heading, or nothing if it is empty.
-fn section(f: &mut Formatter<'_>, title: &str, class: &str, items: &[impl Display]) -> fmt::Result {
+fn section(f: &mut Formatter<'_>, title: &str, items: &[impl Display]) -> fmt::Result {
     if items.is_empty() {
         return Ok(());
     }
-    write!(f, r#"<section><h2>{title}</h2><ul class="{class}">"#)?;
+    write!(f, "<section><h2>{title}</h2><ul>")?;
     for item in items {
         write!(f, "<li>{item}</li>")?;
     }
     f.write_str("</ul></section>")
-}
-
-impl CheckView {
-    fn fails(&self) -> bool {
-        self.verdict == Verdict::Fails
-    }
 }
 
 impl Display for CheckView {
@@ -158,14 +157,10 @@ impl Display for CheckView {
         } else {
             "informative"
         };
-        write!(
-            f,
-            "<strong>{}</strong> {}",
-            self.name,
-            Headline::of_check(self)
-        )?;
-        if let (true, Some(turned)) = (self.fails(), self.turned) {
-            write!(f, " for {turned}")?;
+        let headline = Headline::of_check(self);
+        write!(f, "<strong>{}</strong> {headline}", self.name)?;
+        if let (Verdict::Fails, Some(since)) = (self.verdict, self.turned) {
+            write!(f, " {since}")?;
         }
         if let Some(error) = &self.error {
             write!(f, ": {error}")?;
@@ -174,69 +169,25 @@ impl Display for CheckView {
     }
 }
 
-impl Display for StackView {
+impl Display for SourceView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let headline = Headline::of_stack(self.is_degraded());
-        write!(f, "<h3>{} {headline}</h3>", self.name)?;
-        match &self.keys {
-            None => self.figures(f)?,
-            Some(keys) => {
-                keys.fmt(f)?;
-                // These are the parts of the keys without room.
-                if self.shown().iter().any(|figures| figures.has_calls) {
-                    f.write_str("<h4>All other keys</h4>")?;
-                    self.figures(f)?;
-                }
-            }
+        write!(f, "<strong>{}</strong>:", self.name)?;
+        if let Some((since, error)) = self.rejected.zip(self.error.as_ref()) {
+            write!(f, " Settings rejected {since}: {error}.")?;
         }
-        f.write_str("<details><summary>Settings</summary>")?;
-        for part in &self.parts {
-            settings(f, part.kind, &part.settings)?;
+        match self.applied {
+            Some(since) => write!(f, " Its last good settings apply {since}.")?,
+            None => f.write_str(" None of its settings apply.")?,
         }
-        f.write_str("</details>")
-    }
-}
-
-impl StackView {
-    fn figures(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("<dl>")?;
-        for Figures { label, text, .. } in self.shown() {
-            write!(f, "<dt>{label}</dt><dd>{}</dd>", Escaped(text))?;
+        for (at, table) in self.unused_tables.iter().enumerate() {
+            let start = if at == 0 {
+                " Tables without a stack:"
+            } else {
+                ","
+            };
+            write!(f, "{start} {table}")?;
         }
-        f.write_str("</dl>")
-    }
-
-    /// Returns the figures of the parts, by name: the circuit is first.
-    fn shown(&self) -> Vec<&Figures> {
-        let parts = self.parts.iter();
-        let mut shown: Vec<_> = parts.filter_map(|part| part.figures.as_ref()).collect();
-        shown.sort_by_key(|figures| figures.label);
-        shown
-    }
-}
-
-impl Display for Keys {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(r#"<ul class="keys">"#)?;
-        for key in &self.listed {
-            let headline = Headline::of_stack(key.is_degraded());
-            write!(f, "<li><h4>{} {headline}</h4><p>", key.name)?;
-            for (at, part) in key.shown().into_iter().enumerate() {
-                write!(f, "{}{part}", if at == 0 { "" } else { "; " })?;
-            }
-            f.write_str("</p></li>")?;
-        }
-        f.write_str("</ul>")?;
-        match self.total.saturating_sub(self.listed.len()) {
-            0 => Ok(()),
-            more => write!(f, "<p>{more} more keys</p>"),
-        }
-    }
-}
-
-impl Display for Figures {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.label, Escaped(&self.text))
+        Ok(())
     }
 }
 
@@ -248,15 +199,4 @@ impl Display for Change {
         }
         write!(f, " {}", self.event)
     }
-}
-
-/// Writes settings with dotted names, as they may stand in a settings file.
-fn settings(f: &mut Formatter<'_>, name: &str, value: &Value) -> fmt::Result {
-    let Value::Object(fields) = value else {
-        return write!(f, "<code>{name} = {}</code>", Escaped(&value.to_string()));
-    };
-    for (field, value) in fields {
-        settings(f, &format!("{name}.{field}"), value)?;
-    }
-    Ok(())
 }

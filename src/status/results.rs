@@ -1,8 +1,8 @@
 //! Decides from its last results whether a check passes.
 //!
-//! 1. The first result decides.
+//! 1. The first result decides, and so does the first pass.
 //! 2. Later, the verdict changes after two equal results of three.
-//! 3. Without a result for [`STALE_AFTER`], a check fails.
+//! 3. Without a result for three runs and for [`STALE_AFTER`], a check fails.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::time::Instant;
 
 use super::text::Text;
 
-/// Three runs of a check.
-pub(super) const STALE_AFTER: Duration = Duration::from_secs(30);
+/// A runtime that is busy for a shorter time does not make a check fail.
+const STALE_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,6 +27,8 @@ pub(super) enum Verdict {
 /// The last results of one check.
 #[derive(Debug, Default)]
 pub(super) struct Results {
+    stale_after: Duration,
+    has_passed: bool,
     passes: Option<bool>,
     /// The two results before the next one. Empty after a change of the verdict.
     recent: [Option<bool>; 2],
@@ -36,6 +38,18 @@ pub(super) struct Results {
 }
 
 impl Results {
+    /// `run` is the longest time from one result to the next.
+    pub(super) fn new(run: Duration) -> Self {
+        Self {
+            stale_after: run.saturating_mul(3).max(STALE_AFTER),
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn has_passed(&self) -> bool {
+        self.has_passed
+    }
+
     /// Adds a result. Returns true if the verdict has changed.
     pub(super) fn add(&mut self, result: Result<(), Text>, now: Instant) -> bool {
         let passed = result.is_ok();
@@ -43,8 +57,10 @@ impl Results {
         self.error = result.err().or(self.error.take());
         let changes = match self.passes {
             None => true,
+            Some(_) if !self.has_passed => passed,
             Some(verdict) => verdict != passed && self.recent.contains(&Some(passed)),
         };
+        self.has_passed |= passed;
         if changes {
             let is_turn = self.passes.is_some() || !passed;
             self.turned = is_turn.then_some(now);
@@ -59,7 +75,7 @@ impl Results {
 
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
         match (self.passes, self.checked) {
-            (Some(_), Some(at)) if now.saturating_duration_since(at) > STALE_AFTER => {
+            (Some(_), Some(at)) if now.saturating_duration_since(at) > self.stale_after => {
                 Verdict::Fails
             }
             (Some(true), _) => Verdict::Passes,
@@ -91,7 +107,7 @@ mod tests {
 
     /// Adds results, `+` and `-`, and returns the verdict after each.
     fn verdicts(course: &str) -> String {
-        let (mut results, now) = (Results::default(), time::now());
+        let (mut results, now) = (Results::new(Duration::ZERO), time::now());
         let step = |result| {
             let error = || Text::new("down");
             results.add((result == '+').then_some(()).ok_or_else(error), now);
@@ -113,9 +129,10 @@ mod tests {
             ("+--", "++-"),
             ("+-+-", "+++-"),
             ("+-++-++", "+++++++"),
-            ("-+-+", "---+"),
-            ("-++-+", "--+++"),
-            ("-++--", "--++-"),
+            ("--+", "--+"),
+            ("-+-+", "-+++"),
+            ("+--+-+", "++---+"),
+            ("+--++--", "++--++-"),
         ] {
             assert_eq!(verdicts(course), expected, "{course}");
         }
@@ -123,7 +140,7 @@ mod tests {
 
     #[test]
     fn verdict_without_recent_result_is_a_failure() {
-        let (mut results, now) = (Results::default(), time::now());
+        let (mut results, now) = (Results::new(Duration::ZERO), time::now());
         assert_eq!(results.verdict(now), Verdict::Unknown);
         assert!(results.add(Ok(()), now));
         assert_eq!(results.verdict(now + STALE_AFTER), Verdict::Passes);

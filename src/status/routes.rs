@@ -1,6 +1,7 @@
 //! The routes of the health checks and of the status page.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -18,9 +19,9 @@ use crate::time;
 use crate::value::Rng;
 
 use super::Health;
+use super::board::{Form, rendered};
 use super::events::Events;
 use super::health::Readiness;
-use super::overview::Overview;
 use super::page;
 
 pub(super) fn probes<S: Clone + Send + Sync + 'static>(health: &Health) -> Router<S> {
@@ -71,21 +72,20 @@ fn probe(code: StatusCode, status: &str) -> Response {
     json(code, format!(r#"{{"status":"{status}"}}"#))
 }
 
-fn json(code: StatusCode, text: String) -> Response {
+fn json(code: StatusCode, text: impl IntoResponse) -> Response {
     (code, [(CONTENT_TYPE, "application/json")], text).into_response()
 }
 
 async fn state(State(Health { shared }): State<Health>) -> Response {
-    match serde_json::to_string(&Overview::new(&shared, time::now())) {
-        Ok(text) => json(StatusCode::OK, text),
-        Err(error) => unreachable!("the state has only strings as keys: {error}"),
-    }
+    let state = rendered(&shared, Form::Json, Duration::ZERO).await;
+    json(StatusCode::OK, state.text.clone())
 }
 
 async fn status(
     State(Health { shared }): State<Health>,
     OriginalUri(uri): OriginalUri,
 ) -> Response {
+    let content = rendered(&shared, Form::Page, Duration::ZERO).await;
     let rng = Rng::thread();
     let nonce = format!("{:016x}{:016x}", rng.bits(), rng.bits());
     let policy = format!(
@@ -93,7 +93,7 @@ async fn status(
          connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'"
     );
-    let page = page::page(&Overview::new(&shared, time::now()), &base(&uri), &nonce);
+    let page = page::page(&content, &base(&uri), &nonce);
     ([(CONTENT_SECURITY_POLICY, policy)], Html(page)).into_response()
 }
 

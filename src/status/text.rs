@@ -1,24 +1,44 @@
 //! Text from users and peers, as a page and JSON show it.
 
+use std::error::Error;
 use std::fmt::{self, Write as _};
 
 use serde::Serialize;
+
+use super::secrets::{without_secrets, without_url_secrets};
 
 /// Text from a user or a peer, without credentials and control characters. Its `Display` is HTML.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub(super) struct Text(String);
 
-const LETTERS_MAX: usize = 200;
+const NAME_LETTERS_MAX: usize = 200;
+const MESSAGE_LETTERS_MAX: usize = 500;
+const CAUSES_MAX: usize = 16;
 
 impl Text {
+    /// Takes a name. Secrets are removed first: a shortened URL may end before its `@`.
     pub(super) fn new(raw: &str) -> Self {
-        // Credentials first: a shortened URL may end before the `@`.
-        let public: Vec<_> = raw.split_whitespace().map(without_credentials).collect();
-        let public = public.join(" ");
+        Self::shortened(&without_url_secrets(raw), NAME_LETTERS_MAX)
+    }
+
+    /// Takes a message of this crate, which can quote a settings file.
+    pub(super) fn of_message(raw: &str) -> Self {
+        Self::shortened(&without_url_secrets(raw), MESSAGE_LETTERS_MAX)
+    }
+
+    /// Takes an error and its causes.
+    pub(super) fn of_error(error: &(dyn Error + 'static)) -> Self {
+        let causes = std::iter::successors(Some(error), |&error| error.source());
+        let public = |cause: &dyn Error| without_secrets(&cause.to_string());
+        let texts: Vec<_> = causes.take(CAUSES_MAX).map(public).collect();
+        Self::shortened(&texts.join(": "), MESSAGE_LETTERS_MAX)
+    }
+
+    fn shortened(public: &str, letters_max: usize) -> Self {
         let mut letters = public.chars();
         let mut text = String::new();
-        for letter in letters.by_ref().take(LETTERS_MAX) {
+        for letter in letters.by_ref().take(letters_max) {
             if letter.is_control() || turns_text(letter) {
                 text.extend(letter.escape_default());
             } else {
@@ -41,21 +61,6 @@ impl Text {
 /// Returns true for the characters that change the direction of the text after them.
 const fn turns_text(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Removes the user, the password and the query of a URL.
-fn without_credentials(word: &str) -> String {
-    let Some((scheme, rest)) = word.split_once("://") else {
-        return match word.rsplit_once('@') {
-            Some((user, host)) if user.contains(':') => host.to_owned(),
-            _ => word.to_owned(),
-        };
-    };
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
-    match rest.split_once('?') {
-        Some((path, _)) => format!("{scheme}://{path}?…"),
-        None => format!("{scheme}://{rest}"),
-    }
 }
 
 /// Isolated, so that the direction of its letters does not affect the text around it.
@@ -116,24 +121,25 @@ mod tests {
         assert_eq!(shown(&url), "https://db/");
     }
 
-    #[test]
-    fn credentials_and_queries_of_urls_are_removed() {
-        for (raw, public) in [
-            (
-                "postgres://app:secret@db:5432/orders",
-                "postgres://db:5432/orders",
-            ),
-            ("postgres://app:p@ss/w?rd@db/orders", "postgres://db/orders"),
-            (
-                "cannot reach (https://api/v1?key=secret) now",
-                "cannot reach (https://api/v1?… now",
-            ),
-            ("user:secret@host:80", "host:80"),
-            ("mongodb://a:secret@h1,b://c:secret@h2", "mongodb://h2"),
-            ("alice@example.com", "alice@example.com"),
-            ("[::1]:8080", "[::1]:8080"),
-        ] {
-            assert_eq!(shown(raw), public, "{raw}");
+    #[derive(Debug)]
+    struct Unreachable(std::io::Error);
+
+    impl fmt::Display for Unreachable {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("cannot reach host=db password=x")
         }
+    }
+
+    impl Error for Unreachable {
+        fn source(&self) -> Option<&(dyn Error + 'static)> {
+            Some(&self.0)
+        }
+    }
+
+    #[test]
+    fn error_has_the_texts_of_its_causes() {
+        let error = Unreachable(std::io::Error::other("connection refused"));
+        let text = "cannot reach host=db password …: connection refused";
+        assert_eq!(Text::of_error(&error).0, text);
     }
 }

@@ -98,11 +98,21 @@ struct OtherEnds {
 impl Calls {
     /// `kinds` are the rejections that this layer can make.
     pub(crate) fn new(scope: Scope, kinds: &[Kind]) -> Self {
-        let calls = |outcome| { scope.counter_by("mainstay_calls_total", "Calls that a layer has seen, by outcome.", &[("outcome", outcome)]) };
+        let calls = |outcome| {
+            scope.counter_by(
+                "mainstay_calls_total",
+                "Calls that a layer has seen, by outcome.",
+                &[("outcome", outcome)],
+            )
+        };
         let rejections = |kind: &Kind| {
             (
                 *kind,
-                scope.counter_by("mainstay_rejections_total", "Calls that a layer rejected, by kind.", &[("kind", kind.label())]),
+                scope.counter_by(
+                    "mainstay_rejections_total",
+                    "Calls that a layer rejected, by kind.",
+                    &[("kind", kind.label())],
+                ),
             )
         };
         let durations = scope.name.is_timed().then(|| histogram(&scope));
@@ -230,7 +240,10 @@ impl Calls {
 }
 
 fn histogram(scope: &Scope) -> Histogram {
-    scope.histogram("mainstay_call_duration_seconds", "Time from a call's start to its response.")
+    scope.histogram(
+        "mainstay_call_duration_seconds",
+        "Time from a call's start to its response.",
+    )
 }
 
 fn record(timing: &Timing, reason: Option<Reason>, duration: impl FnOnce() -> Duration) {

@@ -125,7 +125,7 @@ impl<const N: usize> Reasons<N> {
 #[derive(Debug, Default)]
 struct Count(AtomicU32);
 
-// Ordering: Relaxed suffices. A reader that sees half of a call sees the other half at a later read.
+// Ordering: Relaxed suffices. A reader that sees half of a call sees the rest later.
 impl Count {
     fn add(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);

@@ -178,6 +178,10 @@ impl Steer for ThrottleHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> ThrottleConfig {
         self.shared.policy.lock().config().clone()
     }

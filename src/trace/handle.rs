@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::Switch;
-use crate::telemetry::Scope;
+use crate::telemetry::{Calls, Scope};
 use crate::time::Instant;
 
 use super::TraceConfig;
@@ -54,6 +54,10 @@ impl Steer for TraceHandle {
 
     fn scope(&self) -> &Scope {
         &self.shared.scope
+    }
+
+    fn calls(&self) -> Option<&Calls> {
+        None
     }
 
     fn current(&self) -> TraceConfig {

@@ -1,16 +1,18 @@
 //! Checks, readiness and liveness.
 
 use std::future::{pending, ready};
-use std::sync::Arc;
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::stack::Registry;
 use mainstay::status::{Check, Health};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tower::BoxError;
 
+use crate::reader::Reader;
 use crate::server::Server;
 
 const LIVE: &str = "/status/health/live";
@@ -153,4 +155,97 @@ async fn open_circuit_affects_readiness_only_if_it_is_essential() {
     sleep(RUN).await;
     assert_eq!(server.read(READY).await, text(503, "failing"));
     drop(health);
+}
+
+#[tokio::test(start_paused = true)]
+async fn instance_is_ready_a_second_after_it_is_warm() {
+    for seconds in [1, 25, 600] {
+        let warm = Instant::now() + Duration::from_secs(seconds);
+        let check = move || ready((Instant::now() >= warm).then_some(()).ok_or("cold"));
+        let health = Health::new(&Registry::new()).check("cache", Check::essential(check));
+        let reader = Reader::of(&health);
+        sleep_until(warm - Duration::from_millis(1)).await;
+        assert_eq!(reader.get("/health/ready").await.status(), 503);
+        sleep_until(warm + Duration::from_millis(1200)).await;
+        assert_eq!(reader.get("/health/ready").await.status(), 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_and_period_of_a_check_can_be_set() -> Result<(), BoxError> {
+    let runs = Arc::new(AtomicU32::new(0));
+    let slow = || {
+        let runs = Arc::clone(&runs);
+        Check::essential(move || {
+            runs.fetch_add(1, Ordering::Relaxed);
+            async {
+                sleep(Duration::from_millis(1200)).await;
+                Ok::<_, BoxError>(())
+            }
+        })
+    };
+    let check = slow().timeout(Duration::from_secs(2))?;
+    let check = check.period(Duration::from_secs(100))?;
+    let reader = Reader::of(&Health::new(&Registry::new()).check("disk", check));
+    for _ in 0..100 {
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(reader.get("/health/ready").await.status(), 200);
+    }
+    assert!((9..=12).contains(&runs.load(Ordering::Relaxed)));
+
+    let day = Duration::from_secs(24 * 3600);
+    assert!(
+        slow()
+            .timeout(day)?
+            .period(Duration::from_millis(1))
+            .is_ok()
+    );
+    for wrong in [Duration::ZERO, day + Duration::from_nanos(1), Duration::MAX] {
+        assert_eq!(slow().timeout(wrong).unwrap_err().field(), "timeout");
+        assert_eq!(slow().period(wrong).unwrap_err().field(), "period");
+    }
+    Ok(())
+}
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn secrets_of_errors_reach_neither_page_nor_json_nor_log() {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());
+    // With only one subscriber, an event that another thread reaches first is disabled for good.
+    let _second = tracing::Dispatch::new(tracing_subscriber::fmt().finish());
+    let _current = tracing::subscriber::set_default(subscriber.finish());
+    let mut health = Health::new(&Registry::new());
+    for error in [
+        "one (https://api/v1?user=ops@example.com&token=hunter)",
+        "two redis://app:hunter hunter@cache",
+        "three host=db password=hunter",
+        "four Server=db;Password=hunter;",
+    ] {
+        health = health.check("db", Check::informative(move || ready(Err::<(), _>(error))));
+    }
+    let reader = Reader::of(&health);
+    sleep(RUN).await;
+    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    for text in [
+        reader.text("/").await,
+        reader.text("/state.json").await,
+        log,
+    ] {
+        let is_shown = text.contains("three host=db") && text.contains("four Server=db");
+        assert!(is_shown && !text.contains("hunter"), "{text}");
+    }
 }

@@ -213,6 +213,10 @@ impl Steer for LeaderHandle {
         self.shared.calls.scope()
     }
 
+    fn calls(&self) -> Option<&Calls> {
+        Some(&self.shared.calls)
+    }
+
     fn current(&self) -> LeaderConfig {
         // Calls follow the switch. After two concurrent changes, the settings may differ from it.
         let enabled = self.shared.switch.is_on();

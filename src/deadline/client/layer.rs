@@ -9,7 +9,7 @@ use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Metered, Scope};
+use crate::telemetry::{Calls, Metered, Scope};
 use crate::value::Name;
 
 use super::{DeadlineClient, DeadlineClientConfig};
@@ -111,6 +111,10 @@ impl SettingsOnly for DeadlineClientHandle {
 
     fn scope(&self) -> &Scope {
         self.shared.record.calls().scope()
+    }
+
+    fn calls(&self) -> Option<&Calls> {
+        Some(self.shared.record.calls())
     }
 
     fn settings(&self) -> &Settings<DeadlineClientConfig> {

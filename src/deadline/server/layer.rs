@@ -10,7 +10,7 @@ use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Counter, Metered, Scope};
+use crate::telemetry::{Calls, Counter, Metered, Scope};
 use crate::value::Name;
 
 use super::{DeadlineServer, DeadlineServerConfig, Nobody};
@@ -160,6 +160,10 @@ impl SettingsOnly for DeadlineServerHandle {
 
     fn scope(&self) -> &Scope {
         self.shared.record.calls().scope()
+    }
+
+    fn calls(&self) -> Option<&Calls> {
+        Some(self.shared.record.calls())
     }
 
     fn settings(&self) -> &Settings<DeadlineServerConfig> {

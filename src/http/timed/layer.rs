@@ -8,7 +8,7 @@ use crate::error::ConfigError;
 use crate::http::RequestContext;
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Metered, Scope};
+use crate::telemetry::{Calls, Metered, Scope};
 use crate::value::Name;
 
 use super::body_metrics::Bodies;
@@ -94,6 +94,10 @@ impl SettingsOnly for BodyTimeoutHandle {
 
     fn scope(&self) -> &Scope {
         self.shared.bodies.calls().scope()
+    }
+
+    fn calls(&self) -> Option<&Calls> {
+        Some(self.shared.bodies.calls())
     }
 
     fn settings(&self) -> &Settings<BodyTimeoutConfig> {

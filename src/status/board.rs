@@ -1,0 +1,158 @@
+//! Renders the page once for all readers.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep_until;
+
+use crate::stack::Registry;
+use crate::sync::Lock;
+use crate::time::{self, Instant};
+
+use super::health::Shared;
+use super::history::SLOT;
+use super::overview::Overview;
+use super::page;
+use super::survey::Survey;
+
+/// The histories of the stacks, and the last renderings. Calls take none of its locks.
+#[derive(Debug)]
+pub(super) struct Board {
+    survey: Lock<Survey>,
+    /// The number of stacks at the last survey. `None` before the first.
+    stacks: Lock<Option<usize>>,
+    page: Lock<Option<Arc<Rendered>>>,
+    json: Lock<Option<Arc<Rendered>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Form {
+    /// The content of the page, as one server-sent event.
+    Page,
+    Json,
+}
+
+#[derive(Debug)]
+pub(super) struct Rendered {
+    pub(super) at: Instant,
+    /// As HTML.
+    pub(super) title: String,
+    pub(super) text: Bytes,
+}
+
+const PAGE_STACKS_MAX: usize = 50;
+const JSON_STACKS_MAX: usize = 1_000;
+
+/// With more stacks, the work moves to a blocking thread, and requests share its result.
+const FEW_STACKS: usize = 100;
+const STACKS_A_SECOND: usize = 2_000;
+
+impl Board {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            survey: Lock::new(Survey::new(now)),
+            stacks: Lock::default(),
+            page: Lock::default(),
+            json: Lock::default(),
+        }
+    }
+
+    /// Makes the stacks count their calls. Returns false if that was done before.
+    pub(super) fn start(&self, registry: &Registry) -> bool {
+        let now = time::now();
+        let mut survey = self.survey.lock();
+        let is_first = self.stacks.lock().is_none();
+        if is_first {
+            survey.start(registry, now);
+            *self.stacks.lock() = Some(survey.len());
+        }
+        is_first
+    }
+
+    /// Returns the time for which all requests get the same rendering.
+    fn rendering_lasts(&self) -> Duration {
+        match self.stacks.lock().unwrap_or(0) {
+            0..=FEW_STACKS => Duration::ZERO,
+            many => Duration::from_secs(many.div_ceil(STACKS_A_SECOND) as u64).min(SLOT),
+        }
+    }
+
+    const fn last(&self, form: Form) -> &Lock<Option<Arc<Rendered>>> {
+        match form {
+            Form::Page => &self.page,
+            Form::Json => &self.json,
+        }
+    }
+
+    fn fresh(&self, form: Form, age_max: Duration, now: Instant) -> Option<Arc<Rendered>> {
+        let age_max = age_max.max(self.rendering_lasts());
+        let last = self.last(form).lock().clone();
+        last.filter(|last| now.saturating_duration_since(last.at) < age_max)
+    }
+}
+
+/// Returns a rendering that is younger than `age_max`, or as young as the number of stacks allows.
+pub(super) async fn rendered(shared: &Arc<Shared>, form: Form, age_max: Duration) -> Arc<Rendered> {
+    let now = time::now();
+    match shared.board.fresh(form, age_max, now) {
+        Some(fresh) => fresh,
+        None => compute(shared, move |shared| render(shared, form, age_max, now)).await,
+    }
+}
+
+fn render(shared: &Shared, form: Form, age_max: Duration, now: Instant) -> Arc<Rendered> {
+    let (board, degraded_at) = (&shared.board, *shared.degraded_at.lock());
+    let mut survey = board.survey.lock();
+    // Another reader may have rendered it in the meantime.
+    if let Some(fresh) = board.fresh(form, age_max, now) {
+        return fresh;
+    }
+    let stacks = survey.run(&shared.registry, degraded_at, now);
+    *board.stacks.lock() = Some(survey.len());
+    let overview = |stacks_max| Overview::new(shared, &survey, &stacks, stacks_max);
+    let (title, text) = match form {
+        Form::Page => page::event(&overview(PAGE_STACKS_MAX)),
+        Form::Json => match serde_json::to_string(&overview(JSON_STACKS_MAX)) {
+            Ok(text) => (String::new(), text),
+            Err(error) => unreachable!("the state has only strings as keys: {error}"),
+        },
+    };
+    let (at, text) = (survey.now, text.into());
+    let new = Arc::new(Rendered { at, title, text });
+    *board.last(form).lock() = Some(Arc::clone(&new));
+    new
+}
+
+/// Completes each slot of the histories, also while the page has no reader.
+pub(super) async fn survey_often(shared: Weak<Shared>) {
+    while let Some(shared) = shared.upgrade() {
+        let now = time::now();
+        let next = compute(&shared, move |shared| {
+            let degraded_at = *shared.degraded_at.lock();
+            let mut survey = shared.board.survey.lock();
+            survey.run(&shared.registry, degraded_at, now);
+            *shared.board.stacks.lock() = Some(survey.len());
+            survey.next_run()
+        });
+        let Some(next) = next.await else { return };
+        drop(shared);
+        sleep_until(next).await;
+    }
+}
+
+/// Runs work on all stacks. With many stacks, it would delay the other tasks of this thread.
+async fn compute<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    work: impl Fn(&Shared) -> T + Copy + Send + 'static,
+) -> T {
+    if !shared.board.rendering_lasts().is_zero() {
+        let shared = Arc::clone(shared);
+        // Fails if the runtime shuts down.
+        if let Ok(result) = spawn_blocking(move || work(&shared)).await {
+            return result;
+        }
+    }
+    work(shared)
+}

@@ -1,0 +1,184 @@
+//! The card of one stack on the page.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde_json::Value;
+
+use crate::layer::Figures;
+
+use super::chart::Charts;
+use super::overview::{Keys, StackView};
+use super::page::Headline;
+use super::part::PartView;
+use super::problems::Reasons;
+use super::text::Escaped;
+use super::traffic::Traffic;
+use super::units::{Amount, Latency, Share};
+
+impl Display for StackView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (name, headline) = (&self.name, Headline::of_stack(self.state));
+        let role = self.role.unwrap_or_default();
+        write!(
+            f,
+            "<h3><span>{name} <small>{role}</small></span> {headline}</h3>"
+        )?;
+        f.write_str("<div>")?;
+        if let Some(traffic) = &self.recent {
+            traffic.fmt(f)?;
+        }
+        self.rows(f)?;
+        let id = Escaped(name.as_str());
+        write!(
+            f,
+            r#"<details data-stack="{id}"><summary>Settings</summary>"#
+        )?;
+        for part in &self.parts {
+            settings(f, part.kind, &part.settings)?;
+        }
+        f.write_str("</details></div>")?;
+        self.keys.as_ref().map_or(Ok(()), |keys| keys.fmt(f))
+    }
+}
+
+impl StackView {
+    /// Writes a row for the reasons of failures, and one for each part.
+    fn rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("<dl>")?;
+        let traffic = self.recent.as_ref();
+        if let Some(traffic) = traffic.filter(|traffic| !traffic.reasons.is_empty()) {
+            write!(f, "<dt>reasons</dt><dd>{}</dd>", Reasons(traffic))?;
+        }
+        // The parts of a `PerKeyLayer` are those of the keys without room.
+        if self.keys.is_none() {
+            for Figures { label, text, .. } in self.figures() {
+                write!(f, "<dt>{label}</dt><dd>{}</dd>", Escaped(text))?;
+            }
+        } else if self.figures().iter().any(|figures| figures.has_calls) {
+            f.write_str("<dt>other keys</dt><dd>")?;
+            self.line(f)?;
+            f.write_str("</dd>")?;
+        }
+        for part in self.parts.iter().filter(|part| part.figures.is_none()) {
+            limits(f, part, traffic.and_then(|traffic| traffic.attempt_p99))?;
+        }
+        f.write_str("</dl>")
+    }
+
+    /// Writes the figures of all parts on one line.
+    fn line(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for (at, figures) in self.figures().into_iter().enumerate() {
+            write!(f, "{}{figures}", if at == 0 { "" } else { "; " })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the figures of the parts, by name: the circuit is first.
+    fn figures(&self) -> Vec<&Figures> {
+        let parts = self.parts.iter();
+        let mut all: Vec<_> = parts.filter_map(|part| part.figures.as_ref()).collect();
+        all.sort_by_key(|figures| figures.label);
+        all
+    }
+}
+
+/// Writes the row of a part that has only settings: its time limits.
+fn limits(f: &mut Formatter<'_>, part: &PartView, attempt_p99: Option<Latency>) -> fmt::Result {
+    let (label, names): (_, &[_]) = match part.kind {
+        "timeout" => ("timeout", &["limit"]),
+        "deadline" => ("deadline", &["total"]),
+        "deadline_server" => ("deadline", &["default_time", "max"]),
+        "body_timeout" => ("body", &["first", "idle"]),
+        "deadline_client" => ("time left", &[]),
+        kind => (kind, &[]),
+    };
+    write!(f, "<dt>{label}</dt><dd>")?;
+    if part.settings.get("enabled") == Some(&Value::Bool(false)) {
+        return f.write_str("off</dd>");
+    }
+    let value = |name: &str| part.settings.get(name)?.as_str();
+    let values = names.iter().filter_map(|name| Some((name, value(name)?)));
+    let values = values.map(|(name, value)| format!("{} {value}", name.replace('_', " ")));
+    match values.collect::<Vec<_>>().join(", ") {
+        text if text.is_empty() => f.write_str("on")?,
+        text => Escaped(&text).fmt(f)?,
+    }
+    if let Some(p99) = attempt_p99.filter(|_| part.kind == "timeout") {
+        write!(f, "; p99 of attempts {p99}")?;
+        let limit = value("limit").and_then(|limit| humantime::parse_duration(limit).ok());
+        if limit.is_some_and(|limit| p99.0 >= limit.mul_f32(NEAR_LIMIT)) {
+            f.write_str(r#", <b class="warn">near the limit</b>"#)?;
+        }
+    }
+    f.write_str("</dd>")
+}
+
+const NEAR_LIMIT: f32 = 0.75;
+
+impl Display for Traffic {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.calls == 0 && self.chart.is_empty() {
+            return f.write_str("<p>No call has ended in the last 5 minutes.</p>");
+        }
+        let latency = |of: Option<Latency>| of.map_or_else(|| "–".to_owned(), |it| it.to_string());
+        let class = |is_problem: bool, class| if is_problem { class } else { "" };
+        let (failed, slow) = (self.failing.is_some(), self.slow.is_some());
+        let share = Share(self.failed, self.calls);
+        f.write_str(r#"<ul class="figures">"#)?;
+        for (class, value, label) in [
+            ("", Amount(self.calls_per_second).to_string(), "calls/s"),
+            (class(failed, "bad"), share.to_string(), "failed"),
+            (class(slow, "warn"), latency(self.p50), "p50"),
+            (class(slow, "warn"), latency(self.p99), "p99"),
+        ] {
+            write!(
+                f,
+                r#"<li><b class="{class}">{value}</b> <small>{label}</small></li>"#
+            )?;
+        }
+        write!(f, "</ul>{}", Charts(&self.chart))
+    }
+}
+
+impl Display for Keys {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"<ul class="keys">"#)?;
+        for key in &self.listed {
+            let headline = Headline::of_stack(key.state);
+            write!(f, "<li><h4>{} {headline}</h4><p>", key.name)?;
+            if let Some(traffic) = &key.recent {
+                let rate = Amount(traffic.calls_per_second);
+                let failed = Share(traffic.failed, traffic.calls);
+                write!(f, "{rate} calls/s, {failed} failed")?;
+                if let Some(p99) = traffic.p99 {
+                    write!(f, ", p99 {p99}")?;
+                }
+                f.write_str("; ")?;
+            }
+            key.line(f)?;
+            f.write_str("</p></li>")?;
+        }
+        if let more @ 1.. = self.total.saturating_sub(self.listed.len()) {
+            write!(f, "<li><p>{more} more keys</p></li>")?;
+        }
+        f.write_str("</ul>")
+    }
+}
+
+impl Display for Figures {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.label, Escaped(&self.text))
+    }
+}
+
+/// Writes settings with dotted names, as they may stand in a settings file.
+fn settings(f: &mut Formatter<'_>, name: &str, value: &Value) -> fmt::Result {
+    let Value::Object(fields) = value else {
+        let line = format!("{name} = {value}");
+        return write!(f, "<code>{}</code>", Escaped(&line));
+    };
+    for (field, value) in fields {
+        settings(f, &format!("{name}.{field}"), value)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Two small charts of a stack's last five minutes, as inline SVG.
+
+use std::fmt::{self, Display, Formatter};
+
+use super::history::{CHART_SLOTS, Point, SLOT};
+use super::units::{Amount, Latency};
+
+pub(super) struct Charts<'a>(pub(super) &'a [Point]);
+
+const HEIGHT: f64 = 30.0;
+
+/// The class of a row of bars, and its value in a slot.
+type Bars = (&'static str, fn(&Point) -> f64);
+
+impl Display for Charts<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let calls = self.0.iter().map(|point| point.calls).max().unwrap_or(0);
+        let p99 = self.0.iter().filter_map(|point| point.p99).max();
+        let (calls, p99) = (f64::from(calls), p99.unwrap_or_default());
+        f.write_str(r#"<div class="charts">"#)?;
+        let bars: [Bars; 2] = [
+            ("all", |point| point.calls.into()),
+            ("failed", |point| point.failed.into()),
+        ];
+        self.chart(f, bars, calls)?;
+        let rate = Amount(calls / SLOT.as_secs_f64());
+        write!(f, "<figcaption>calls, top {rate}/s</figcaption></figure>")?;
+        let bars: [Bars; 2] = [
+            ("all", |point| point.p99.unwrap_or_default().as_secs_f64()),
+            ("p50", |point| point.p50.unwrap_or_default().as_secs_f64()),
+        ];
+        self.chart(f, bars, p99.as_secs_f64())?;
+        let p99 = Latency(p99);
+        write!(f, "<figcaption>p50 and p99, top {p99}</figcaption>")?;
+        f.write_str("</figure></div>")
+    }
+}
+
+impl Charts<'_> {
+    /// Starts a figure. The second row of bars is in front of the first.
+    fn chart(&self, f: &mut Formatter<'_>, rows: [Bars; 2], top: f64) -> fmt::Result {
+        write!(f, r#"<figure><svg viewBox="0 0 {CHART_SLOTS} {HEIGHT}" "#)?;
+        f.write_str(r#"preserveAspectRatio="none" aria-hidden="true">"#)?;
+        for (class, value) in rows {
+            write!(f, r#"<path class="{class}" d=""#)?;
+            for point in self.0.iter().filter(|point| value(point) > 0.0) {
+                let height = (HEIGHT * value(point) / top).ceil();
+                write!(f, "M{} {HEIGHT}v-{height}h1v{height}z", point.slot)?;
+            }
+            f.write_str(r#""/>"#)?;
+        }
+        f.write_str("</svg>")
+    }
+}

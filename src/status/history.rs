@@ -1,0 +1,195 @@
+//! The last minutes of one stack. Decides whether the stack fails or is slow.
+//!
+//! Time is counted in slots of [`SLOT`]. Slots without calls take no memory.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::error::Kind;
+use crate::telemetry::Reason;
+use crate::value::Ratio;
+
+use super::counts::StackCounts;
+
+pub(super) const SLOT: Duration = Duration::from_secs(5);
+/// The figures and the verdict are those of the last minute.
+pub(super) const WINDOW_SLOTS: u32 = 12;
+pub(super) const CHART_SLOTS: u32 = 60;
+
+/// Fewer failures in the time of the chart are not a problem.
+const FAILURES_MIN: u64 = 3;
+const SLOW_CALLS_MIN: u32 = 10;
+/// A median that is less than this above the usual p99 is not slow.
+const SLOWER_MIN: Duration = Duration::from_millis(100);
+/// After 15 minutes, slow calls become the usual ones.
+const SLOW_SLOTS_MAX: u32 = 180;
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    window: VecDeque<(u32, StackCounts)>,
+    points: VecDeque<Point>,
+    /// The first slot that was not compared with the usual durations yet.
+    compared_until: u32,
+    /// The p99 of healthy slots, smoothed.
+    usual: Option<Duration>,
+    slow: Option<Slow>,
+    failing_since: Option<u32>,
+    last_attempt_failure: Option<Reason>,
+}
+
+/// The summary of a slot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Point {
+    pub(super) slot: u32,
+    pub(super) calls: u32,
+    pub(super) failed: u32,
+    pub(super) cancelled: u32,
+    pub(super) p50: Option<Duration>,
+    pub(super) p99: Option<Duration>,
+}
+
+/// Consecutive slots with a median above twice the usual p99.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slow {
+    pub(super) since: u32,
+    calls: u32,
+    pub(super) median: Duration,
+    pub(super) usual_p99: Duration,
+}
+
+impl History {
+    /// Adds calls to `slot`, which must not be before the slot of earlier calls.
+    pub(super) fn add(&mut self, slot: u32, new: &StackCounts) {
+        if new.calls.calls == 0 && new.attempts.calls == 0 && new.calls.reasons().is_empty() {
+            return;
+        }
+        let reasons = new.attempts.reasons().into_iter();
+        let mut reasons = reasons.map(|(reason, _)| reason);
+        let not_sent = [Reason::Cancelled, Reason::Rejected(Kind::CircuitOpen)];
+        let failure = reasons.find(|reason| !not_sent.contains(reason));
+        self.last_attempt_failure = failure.or(self.last_attempt_failure);
+        if self.window.back().is_some_and(|(last, _)| *last == slot) {
+            self.points.pop_back();
+        } else {
+            self.window.push_back((slot, StackCounts::default()));
+        }
+        if let Some((_, counts)) = self.window.back_mut() {
+            counts.add(new);
+            self.points.push_back(Point {
+                slot,
+                calls: counts.calls.calls,
+                failed: counts.calls.failed(),
+                cancelled: counts.calls.cancelled(),
+                p50: counts.calls.percentile(50),
+                p99: counts.calls.percentile(99),
+            });
+        }
+    }
+
+    /// Forgets old slots, and renews the verdicts. `now` is the slot that is not complete yet.
+    pub(super) fn advance(&mut self, now: u32, degraded_at: Ratio) {
+        let age = |slot: u32| now.saturating_sub(slot);
+        self.window.retain(|(slot, _)| age(*slot) <= WINDOW_SLOTS);
+        self.points.retain(|point| age(point.slot) <= CHART_SLOTS);
+        let complete = self.points.iter().copied();
+        let complete = complete.filter(|point| (self.compared_until..now).contains(&point.slot));
+        for point in complete.collect::<Vec<_>>() {
+            self.compare(point);
+        }
+        self.compared_until = now;
+        if self.window.is_empty() {
+            self.slow = None;
+        }
+        let since = self.failures_since(degraded_at);
+        self.failing_since = since.map(|since| self.failing_since.unwrap_or(since));
+    }
+
+    /// Returns the first slot of the failures, if too many calls of the window failed.
+    fn failures_since(&self, share: Ratio) -> Option<u32> {
+        let is_bad = |(bad, calls)| bad > 0 && share.is_reached(bad, calls);
+        let start = self.window.front()?.0;
+        let window = self.points.iter().filter(|point| point.slot >= start);
+        let (bad, _) = unanswered(self.points.iter());
+        if bad < FAILURES_MIN || !is_bad(unanswered(window.clone())) {
+            return None;
+        }
+        let is_bad = |point: &&Point| is_bad(unanswered([*point].into_iter()));
+        let first = window.clone().find(is_bad).map_or(start, |it| it.slot);
+        // With few calls, the failures can have started before the window.
+        let earlier = self.points.iter().rev().filter(|point| point.slot < first);
+        Some(
+            earlier
+                .take_while(is_bad)
+                .last()
+                .map_or(first, |it| it.slot),
+        )
+    }
+
+    /// Compares a complete slot with the usual durations.
+    fn compare(&mut self, point: Point) {
+        let (Some(median), Some(p99)) = (point.p50, point.p99) else {
+            return;
+        };
+        let since = self.slow.map_or(point.slot, |slow| slow.since);
+        if point.slot.saturating_sub(since) >= SLOW_SLOTS_MAX {
+            self.usual = None;
+        }
+        let limit = |usual: Duration| usual.saturating_add(usual.max(SLOWER_MIN));
+        let calls = self.slow.map_or(0, |slow| slow.calls);
+        let exceeded = self.usual.filter(|usual| median > limit(*usual));
+        self.slow = exceeded.map(|usual_p99| Slow {
+            since,
+            calls: calls.saturating_add(point.calls),
+            median,
+            usual_p99,
+        });
+        // Failures are often fast. Healthy calls would then seem slow.
+        if self.slow.is_none() && point.failed <= point.calls / 10 {
+            let usual = self.usual.unwrap_or(p99);
+            // The slot in which calls become slow must not raise it much.
+            let new = p99.min(usual.saturating_mul(2));
+            self.usual = usual.saturating_mul(7).saturating_add(new).checked_div(8);
+        }
+    }
+
+    pub(super) const fn failing_since(&self) -> Option<u32> {
+        self.failing_since
+    }
+
+    pub(super) fn slow(&self) -> Option<Slow> {
+        self.slow.filter(|slow| slow.calls >= SLOW_CALLS_MIN)
+    }
+
+    /// Returns the most frequent failure of the last attempts that failed.
+    pub(super) const fn last_attempt_failure(&self) -> Option<Reason> {
+        self.last_attempt_failure
+    }
+
+    pub(super) fn window(&self) -> StackCounts {
+        let mut sum = StackCounts::default();
+        self.window.iter().for_each(|(_, counts)| sum.add(counts));
+        sum
+    }
+
+    pub(super) fn points(&self) -> impl DoubleEndedIterator<Item = &Point> {
+        self.points.iter()
+    }
+}
+
+/// Returns the number of calls without a good result, and the number of all calls.
+///
+/// Some callers always leave early. If most do, they have waited in vain.
+fn unanswered<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
+    let (mut calls, mut failed, mut cancelled) = (0_u64, 0_u64, 0_u64);
+    for point in points {
+        calls = calls.saturating_add(point.calls.into());
+        failed = failed.saturating_add(point.failed.into());
+        cancelled = cancelled.saturating_add(point.cancelled.into());
+    }
+    let given_up = if cancelled > calls / 2 { cancelled } else { 0 };
+    (failed.saturating_add(given_up), calls)
+}
+
+#[cfg(test)]
+#[path = "history_tests.rs"]
+mod tests;

@@ -1,0 +1,141 @@
+//! Reads the counters of all stacks into their histories.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::stack::{Registry, StackHandle};
+use crate::time::{self, Instant};
+use crate::value::Ratio;
+
+use super::counts::{StackCounts, StackReader};
+use super::history::{History, SLOT};
+
+/// The histories of all stacks. It keeps no stack alive.
+#[derive(Debug)]
+pub(super) struct Survey {
+    began: Instant,
+    /// The time of the last run.
+    pub(super) now: Instant,
+    records: HashMap<Id, Record>,
+}
+
+/// The address of a stack's counters. Its record keeps the address from being used again.
+type Id = usize;
+
+/// The history of a stack. That of a `PerKeyLayer` has the calls of all its keys.
+#[derive(Debug)]
+pub(super) struct Record {
+    reader: StackReader,
+    pub(super) history: History,
+    /// The stack was made after this time, or its counting started then.
+    pub(super) began: Instant,
+    is_listed: bool,
+}
+
+/// A stack of the registry, or of one of its keys.
+#[derive(Debug)]
+pub(super) struct Listed {
+    pub(super) name: Arc<str>,
+    pub(super) stack: StackHandle,
+    pub(super) keys: Vec<Self>,
+    /// `None` if no part sees calls.
+    id: Option<Id>,
+}
+
+impl Survey {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            began: now,
+            now,
+            records: HashMap::new(),
+        }
+    }
+
+    /// Starts to count. Calls that the stacks have counted for another page are left out.
+    pub(super) fn start(&mut self, registry: &Registry, now: Instant) {
+        *registry.is_shown.lock() = true;
+        *self = Self::new(now);
+        self.run(registry, Ratio::ONE, now);
+        for record in self.records.values_mut() {
+            record.history = History::default();
+        }
+    }
+
+    /// Adds the calls since the last run to the slot of that run, and returns all stacks.
+    pub(super) fn run(
+        &mut self,
+        registry: &Registry,
+        degraded_at: Ratio,
+        now: Instant,
+    ) -> Vec<Listed> {
+        let stacks = registry.stacks().into_iter();
+        let stacks = stacks.map(|stack| self.read(stack.name().clone().into(), stack).0);
+        let stacks = stacks.collect();
+        self.now = self.now.max(now);
+        let slot = self.slot();
+        self.records.retain(|_, record| {
+            record.history.advance(slot, degraded_at);
+            std::mem::take(&mut record.is_listed)
+        });
+        stacks
+    }
+
+    /// Returns a stack, and its new calls with those of its keys.
+    fn read(&mut self, name: Arc<str>, stack: StackHandle) -> (Listed, StackCounts) {
+        let (mut new, mut keys) = (StackCounts::default(), Vec::new());
+        for (key, stack) in stack.keys() {
+            let (key, counts) = self.read(key, stack);
+            new.add(&counts);
+            keys.push(key);
+        }
+        let (slot, began) = (self.slot(), self.now);
+        let id = stack.show().map(|meters| {
+            let id = Arc::as_ptr(&meters.calls).addr();
+            let record = self.records.entry(id).or_insert_with(|| Record {
+                reader: StackReader::new(meters),
+                history: History::default(),
+                began,
+                is_listed: true,
+            });
+            record.is_listed = true;
+            new.add(&record.reader.read());
+            record.history.add(slot, &new);
+            id
+        });
+        let listed = Listed {
+            name,
+            stack,
+            keys,
+            id,
+        };
+        (listed, new)
+    }
+
+    pub(super) fn record(&self, stack: &Listed) -> Option<&Record> {
+        self.records.get(&stack.id?)
+    }
+
+    /// Returns the number of stacks with a history, including those of keys.
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Returns the slot of the last run.
+    pub(super) fn slot(&self) -> u32 {
+        let seconds = self.now.saturating_duration_since(self.began).as_secs();
+        let slot = seconds.checked_div(SLOT.as_secs()).unwrap_or(0);
+        u32::try_from(slot).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the time from the start of `slot` to the last run.
+    pub(super) fn since(&self, slot: u32) -> Duration {
+        let all = self.now.saturating_duration_since(self.began);
+        all.saturating_sub(SLOT.saturating_mul(slot))
+    }
+
+    /// Returns the start of the next slot.
+    pub(super) fn next_run(&self) -> Option<Instant> {
+        time::after(self.now, SLOT.saturating_sub(self.since(self.slot())))
+    }
+}

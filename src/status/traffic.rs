@@ -1,0 +1,91 @@
+//! The recent calls of a stack, for the page and its JSON.
+
+use serde::{Serialize, Serializer};
+
+use crate::telemetry::Reason;
+use crate::time::Age;
+
+use super::history::{CHART_SLOTS, Point, WINDOW_SLOTS};
+use super::survey::{Record, Survey};
+use super::units::{Date, Latency, Since, Why};
+
+/// The calls that ended in the last minute, as their callers saw them.
+#[derive(Debug, Serialize)]
+pub(super) struct Traffic {
+    pub(super) calls: u32,
+    pub(super) calls_per_second: f64,
+    /// The calls that failed or were rejected.
+    pub(super) failed: u32,
+    /// The most frequent first.
+    #[serde(serialize_with = "as_map")]
+    pub(super) reasons: Vec<(Why, u32)>,
+    #[serde(rename = "p50_seconds")]
+    pub(super) p50: Option<Latency>,
+    #[serde(rename = "p99_seconds")]
+    pub(super) p99: Option<Latency>,
+    #[serde(rename = "attempt_p99_seconds")]
+    pub(super) attempt_p99: Option<Latency>,
+    pub(super) last_attempt_failure: Option<Why>,
+    #[serde(rename = "failing_for_seconds")]
+    pub(super) failing: Option<Since>,
+    pub(super) slow: Option<Slowdown>,
+    /// The time without a failure, if there were calls in it.
+    #[serde(skip)]
+    pub(super) recovered: Option<Age>,
+    /// The complete slots. The oldest slot of the chart has the number 0.
+    #[serde(skip)]
+    pub(super) chart: Vec<Point>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Slowdown {
+    #[serde(rename = "for_seconds")]
+    pub(super) since: Since,
+    #[serde(rename = "p50_seconds")]
+    pub(super) median: Latency,
+    #[serde(rename = "usual_p99_seconds")]
+    pub(super) usual_p99: Latency,
+}
+
+fn as_map<S: Serializer>(reasons: &[(Why, u32)], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_map(reasons.iter().copied())
+}
+
+impl Traffic {
+    pub(super) fn new(record: &Record, survey: &Survey, date: Date) -> Self {
+        let (history, now) = (&record.history, survey.slot());
+        let window = history.window();
+        let lifetime = survey.now.saturating_duration_since(record.began);
+        let span = survey.since(now.saturating_sub(WINDOW_SLOTS)).min(lifetime);
+        let since = |slot| date.before(survey.since(slot).min(lifetime));
+        let reasons = window.calls.reasons().into_iter();
+        let good = history.points().rev().take_while(|point| point.failed == 0);
+        let good = good.last().filter(|point| point.slot < now);
+        let is_given_up = matches!(reasons.as_slice(), [(Reason::Cancelled, _), ..]);
+        let in_chart = |point: &Point| Point {
+            slot: CHART_SLOTS.saturating_sub(now.saturating_sub(point.slot)),
+            ..*point
+        };
+        let complete = history.points().filter(|point| point.slot < now);
+        Self {
+            calls: window.calls.calls,
+            calls_per_second: f64::from(window.calls.calls) / span.as_secs_f64().max(1.0),
+            failed: window.calls.failed(),
+            reasons: reasons.map(|(why, calls)| (Why(why), calls)).collect(),
+            p50: window.calls.percentile(50).map(Latency),
+            p99: window.calls.percentile(99).map(Latency),
+            attempt_p99: window.attempts.percentile(99).map(Latency),
+            last_attempt_failure: history.last_attempt_failure().map(Why),
+            failing: history.failing_since().map(since),
+            slow: history.slow().map(|slow| Slowdown {
+                since: since(slow.since),
+                median: Latency(slow.median),
+                usual_p99: Latency(slow.usual_p99),
+            }),
+            recovered: good
+                .filter(|_| !is_given_up)
+                .map(|point| since(point.slot).1),
+            chart: complete.map(in_chart).collect(),
+        }
+    }
+}
