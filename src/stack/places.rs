@@ -82,22 +82,23 @@ pub trait Innermost<N> {
     fn below(self, layer: N) -> Self::Layers;
 }
 
-macro_rules! innermost {
-    ($layer:ty) => {
-        impl<N> Innermost<N> for $layer {
-            type Layers = (N, Self);
+/// A layer that adapts the transport's error.
+pub trait Adapter {}
 
-            fn below(self, layer: N) -> Self::Layers {
-                (layer, self)
-            }
-        }
-    };
-}
+impl Adapter for ErrorLayer {}
 
-innermost!(ErrorLayer);
-innermost!(Identity);
+impl Adapter for Identity {}
+
 #[cfg(feature = "tonic")]
-innermost!(crate::grpc::ChannelLayer);
+impl Adapter for crate::grpc::ChannelLayer {}
+
+impl<N, E: Adapter> Innermost<N> for E {
+    type Layers = (N, E);
+
+    fn below(self, layer: N) -> Self::Layers {
+        (layer, self)
+    }
+}
 
 impl<N, F, E: Innermost<N>> Innermost<N> for (F, E) {
     type Layers = (F, E::Layers);
