@@ -1,8 +1,15 @@
 //! Rules that copy a request for a retry or a hedge, and decide whether it may be sent again.
 
+use std::any::type_name;
+
 /// Copies requests for retries and hedges, and decides whether they are safe.
 ///
 /// No copy is made for the last attempt. With a maximum of one attempt, no copy is made at all.
+#[diagnostic::on_unimplemented(
+    message = "a retry cannot copy this request; add `.replay_bodies()` or `.copy_body(..)` to the stack, or make the request `Clone`",
+    label = "`{Self}` cannot copy `{Req}`",
+    note = "for a request of reqwest, use `request.send_with(&stack)`"
+)]
 pub trait Replay<Req> {
     /// Returns a copy to send again, or `None` if the request cannot be copied.
     fn copy(&self, request: &Req) -> Option<Req>;
@@ -31,15 +38,26 @@ pub trait Replay<Req> {
 /// The default rule: clones every request and treats every retry as safe.
 ///
 /// If some requests must not run twice, write your own rule. For HTTP, use `http::SafeMethods`.
+///
+/// **A clone must be a whole request,** not a second reader of one stream. The requests of octocrab
+/// are the latter, so this rule never copies them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ByClone;
 
+#[diagnostic::do_not_recommend]
 impl<Req: Clone> Replay<Req> for ByClone {
     fn copy(&self, request: &Req) -> Option<Req> {
-        Some(request.clone())
+        (!clones_share_a_stream::<Req>()).then(|| request.clone())
     }
 
     fn is_safe(&self, _request: &Req) -> bool {
         true
     }
+}
+
+/// Returns true for a request type whose clones are known to read from one body, so that a retry
+/// would send an empty one. `Clone` is the only bound on requests, so only the name shows this.
+#[inline]
+pub(crate) fn clones_share_a_stream<Req>() -> bool {
+    type_name::<Req>().starts_with("http::request::Request<octocrab::")
 }

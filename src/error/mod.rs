@@ -47,4 +47,5 @@ pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};
 pub use rejection::{Executed, Rejection};
+pub(crate) use stack::Cause;
 pub use stack::{Error, StackError};

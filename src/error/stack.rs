@@ -38,8 +38,8 @@ use super::Rejection;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot hold the rejections of mainstay's layers",
     label = "the service below fails with `{Self}`, which cannot hold a `mainstay::Rejection`",
-    note = "add `.layer(mainstay::error::layer())` as the innermost layer, directly above the service: it makes the error `mainstay::Error<{Self}>`",
-    note = "around axum's handlers, also add `.layer(mainstay::http::RespondLayer::new())` as the outermost layer: it turns rejections into responses",
+    note = "around axum's handlers, write `.layer(mainstay::http::route(layer))`: it turns rejections into responses",
+    note = "elsewhere, add `.layer(mainstay::error::layer())` as the innermost layer, directly above the service: it makes the error `mainstay::Error<{Self}>`",
     note = "`tower::BoxError` can hold rejections; for your own error type, implement `From<mainstay::Rejection>` and `mainstay::StackError`"
 )]
 pub trait StackError: From<Rejection> {
@@ -135,6 +135,18 @@ impl<E> Error<E> {
             Self::Inner(error) => Some(error),
         }
     }
+
+    /// Returns the service's error, or the rejection as an error of the same type. Use it before
+    /// `?` if `E` is [`BoxError`] or `anyhow::Error`: `.map_err(Error::merge)?`.
+    pub fn merge(self) -> E
+    where
+        E: From<Rejection>,
+    {
+        match self {
+            Self::Rejected(rejection) => rejection.into(),
+            Self::Inner(error) => error,
+        }
+    }
 }
 
 /// Prints the rejection or the inner error, without a text of its own.
@@ -147,7 +159,18 @@ impl<E: fmt::Display> fmt::Display for Error<E> {
     }
 }
 
-impl<E: StdError> StdError for Error<E> {
+/// The same as [`std::error::Error`], with a compiler message that names the remedy.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no `std::error::Error`; add `.map_err(|error| error.merge())` to the call, or `.own_error()` to the stack",
+    label = "add `.map_err(|error| error.merge())` before this",
+    note = "a tower service that fails with `BoxError` needs `.own_error()` on its stack, and no `error::layer()`"
+)]
+pub trait Cause: StdError {}
+
+#[diagnostic::do_not_recommend]
+impl<E: StdError> Cause for E {}
+
+impl<E: Cause> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
             Self::Rejected(rejection) => rejection.source(),

@@ -27,7 +27,7 @@ impl Advice {
         (status >= 400).then(|| Self::read(status, response.headers()))
     }
 
-    fn read(status: u16, headers: &HeaderMap) -> Self {
+    pub(super) fn read(status: u16, headers: &HeaderMap) -> Self {
         let wait = millis(headers).or_else(|| retry_after(headers));
         let wait = wait.or_else(|| implied_wait(status, headers));
         let declined = match status {

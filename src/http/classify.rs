@@ -77,6 +77,26 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
     }
 }
 
+/// For SDKs whose transport returns reqwest's response. Other errors than reqwest's own are
+/// transient failures.
+#[cfg(feature = "reqwest")]
+impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
+    fn classify(&self, result: Result<&reqwest::Response, &E>) -> Outcome {
+        let response = match result {
+            Ok(response) => response,
+            Err(error) => return transport::stack::of_error(error),
+        };
+        match response.status().as_u16() {
+            ..400 => Outcome::Success,
+            status => of_status(status, Advice::read(status, response.headers())),
+        }
+    }
+
+    fn note<T: Clone + Send + Sync + 'static>(&self, response: &mut reqwest::Response, note: T) {
+        response.extensions_mut().insert(note);
+    }
+}
+
 fn of_response<B>(response: &http::Response<B>) -> Outcome {
     match Advice::of(response) {
         None => Outcome::Success,

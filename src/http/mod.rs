@@ -352,9 +352,11 @@ pub use replay::SafeMethods;
 pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
 #[cfg(feature = "reqwest")]
+pub(crate) use reqwest::with_url;
+#[cfg(feature = "reqwest")]
 pub use reqwest::{ReqwestFuture, ReqwestService};
 pub(crate) use respond::{Answer, Answers, hint};
-pub use respond::{Respond, RespondLayer, ResponseFuture};
+pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
 #[cfg(all(feature = "breaker", feature = "grpc"))]
 pub(crate) use settle::JudgeEnd;

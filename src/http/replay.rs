@@ -1,8 +1,9 @@
 //! Decides which HTTP requests can be retried.
 
+use http::Method;
 use http::header::HeaderName;
 
-use crate::replay::Replay;
+use crate::replay::{Replay, clones_share_a_stream};
 
 use super::body::RecordingRef;
 
@@ -25,6 +26,10 @@ use super::body::RecordingRef;
 /// A request is copied by cloning it. This works as is for a body that is `Clone`, such as
 /// `Full<Bytes>`. [`ReplayBody`](super::ReplayBody) records a streamed body. A request with a body
 /// that could not be recorded is not retried.
+///
+/// **Each clone must return the whole body.** If the clones of a body type share one stream, a
+/// retry sends only the rest. Give such a type to `copy_body` or `replay_bodies` of the stack.
+/// octocrab's body is one; this rule recognises it, and retries only GET and HEAD.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SafeMethods {
     idempotent: bool,
@@ -39,14 +44,9 @@ impl SafeMethods {
         self.idempotent = true;
         self
     }
-}
 
-impl<B: Clone> Replay<http::Request<B>> for SafeMethods {
-    fn copy(&self, request: &http::Request<B>) -> Option<http::Request<B>> {
-        RecordingRef::is_intact(request.extensions()).then(|| request.clone())
-    }
-
-    fn is_safe(&self, request: &http::Request<B>) -> bool {
+    /// Returns true if `request` is safe to run twice.
+    pub(crate) fn allows<B>(self, request: &http::Request<B>) -> bool {
         let method = request.method();
         method.is_safe()
             || (self.idempotent && method.is_idempotent())
@@ -54,6 +54,21 @@ impl<B: Clone> Replay<http::Request<B>> for SafeMethods {
                 .headers()
                 .get(IDEMPOTENCY_KEY)
                 .is_some_and(|key| !key.is_empty())
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<B: Clone> Replay<http::Request<B>> for SafeMethods {
+    fn copy(&self, request: &http::Request<B>) -> Option<http::Request<B>> {
+        let may_have_body = || !matches!(*request.method(), Method::GET | Method::HEAD);
+        if clones_share_a_stream::<http::Request<B>>() && may_have_body() {
+            return None;
+        }
+        RecordingRef::is_intact(request.extensions()).then(|| request.clone())
+    }
+
+    fn is_safe(&self, request: &http::Request<B>) -> bool {
+        self.allows(request)
     }
 
     fn is_safe_in_parallel(&self, request: &http::Request<B>) -> bool {
@@ -68,7 +83,7 @@ impl<B: Clone> Replay<http::Request<B>> for SafeMethods {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http::{Method, Request};
+    use http::Request;
 
     fn request(method: &str) -> Request<()> {
         Request::builder().method(method).body(()).unwrap()

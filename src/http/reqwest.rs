@@ -119,7 +119,7 @@ impl Future for ReqwestFuture {
 }
 
 /// Converts a response. reqwest's own conversion drops the URL.
-fn with_url(response: ::reqwest::Response) -> Response<Body> {
+pub(crate) fn with_url(response: ::reqwest::Response) -> Response<Body> {
     let url = response.url().clone();
     let mut response = Response::from(response);
     // Only a builder can store a URL. It borrows the response's map, to allocate no second one.

@@ -163,6 +163,10 @@ pub struct StackLayer<L> {
 }
 
 impl<L> StackLayer<L> {
+    pub(super) const fn layers(&self) -> &L {
+        &self.layers
+    }
+
     /// Returns a handle that reads and changes the settings of all parts.
     pub const fn handle(&self) -> &StackHandle {
         &self.handle

@@ -65,8 +65,8 @@ pub type HttpClient<O = Outer, M = Middle> = Client<
 >;
 
 /// The layers of a client whose requests are of any type.
-pub type PlainClient =
-    Client<Outer, RetryLayer, Middle, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
+pub type PlainClient<O = Outer, M = Middle> =
+    Client<O, RetryLayer, M, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
 
 /// The layers outside of the retry: the form of errors with the layers of `around_call`, the
 /// deadline, and recorded request bodies.

@@ -128,8 +128,10 @@
 #[cfg(not(all(feature = "idempotency", feature = "coordination")))]
 mod absent;
 mod builder;
+mod call_error;
 mod changes;
 mod client;
+mod copy_body;
 mod defaults;
 #[cfg(feature = "stack-file")]
 mod file;
@@ -137,12 +139,16 @@ mod file;
 mod grpc;
 mod handle;
 mod meters;
+mod outage;
 mod part;
 mod per_key;
 mod places;
 mod preset;
 mod registry;
+#[cfg(feature = "reqwest")]
+mod reqwest;
 mod rules;
+mod run;
 mod server;
 mod slot;
 
@@ -152,18 +158,23 @@ pub(crate) use builder::valid;
 pub(crate) use rules::WithRulesOf;
 
 pub use builder::{StackBuilder, StackLayer};
+pub use call_error::CallError;
 pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainClient};
+pub use copy_body::CopyBody;
 #[cfg(feature = "stack-file")]
 pub use file::{FileWatch, SettingsError};
 #[cfg(feature = "tonic")]
 pub use grpc::{GrpcServer, TonicClient};
 pub use handle::StackHandle;
 pub(crate) use meters::Meters;
+pub use outage::Outage;
 pub use part::{Part, PartConfig};
 pub use per_key::{ByHost, KeyOf, PerKey, PerKeyLayer, ResponseFuture};
 pub use preset::Preset;
 pub use registry::Registry;
 pub(crate) use registry::SourceState;
+#[cfg(feature = "reqwest")]
+pub use reqwest::{HttpStack, SendWith};
 pub use server::{HttpServer, Server, ServerBuilder};
 
 /// Starts a stack.

@@ -176,6 +176,23 @@ impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
     }
 }
 
+#[cfg(feature = "reqwest")]
+impl<K, L> PerKeyLayer<K, L> {
+    /// Returns the stack of the request's key. The key keeps it while the result is held.
+    pub(super) fn stack_of<R>(&self, request: &R) -> Arc<impl AsRef<StackLayer<L>> + use<K, L, R>>
+    where
+        K: KeyOf<R>,
+    {
+        self.family.stack(&self.key.key(request))
+    }
+}
+
+impl<L> AsRef<StackLayer<L>> for Instance<L> {
+    fn as_ref(&self) -> &StackLayer<L> {
+        &self.layer
+    }
+}
+
 impl<L> Family<L> {
     fn stack(&self, key: &str) -> Arc<Instance<L>> {
         let shared = self.stacks.shared();

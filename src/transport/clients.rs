@@ -186,12 +186,13 @@ mod reqwest {
     use ::reqwest::Error;
 
     use crate::classify::{Failure, Outcome};
-    use crate::transport::stack;
+    use crate::transport::{Unsent, stack};
 
     use super::hyper_util;
 
     pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
-        error.downcast_ref().map(of_client)
+        let unsent = error.downcast_ref().map(|Unsent(error)| error);
+        unsent.or_else(|| error.downcast_ref()).map(of_client)
     }
 
     pub(super) fn inner(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {

@@ -81,12 +81,17 @@
 
 mod clients;
 pub(crate) mod stack;
+#[cfg(feature = "reqwest")]
+mod unsent;
 
 use std::error::Error as StdError;
 use std::io;
 
 use crate::classify::{Failure, Outcome};
 use crate::error::Executed;
+
+#[cfg(feature = "reqwest")]
+pub(crate) use unsent::Unsent;
 
 /// Classifies the error of a client. The [module page](self) lists the errors.
 ///

@@ -39,6 +39,10 @@ pub struct ReplayBody<B> {
 #[derive(Debug)]
 enum Source<B> {
     Empty,
+    /// All clones share these bytes.
+    InMemory(Bytes),
+    /// The same, after this clone has returned them.
+    Read(Bytes),
     Recorded(Reader<B>),
     /// Only this clone reads the live body.
     Direct(B),
@@ -75,6 +79,23 @@ where
     }
 }
 
+#[cfg(feature = "reqwest")]
+impl<B> ReplayBody<B> {
+    /// Creates a body that needs no recording, and so has no limit.
+    pub(crate) const fn in_memory(bytes: Bytes) -> Self {
+        let source = Source::InMemory(bytes);
+        Self { source }
+    }
+
+    /// Returns the unread bytes of a body in memory.
+    pub(crate) const fn bytes(&self) -> Option<&Bytes> {
+        match &self.source {
+            Source::InMemory(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+}
+
 fn declared_length(headers: &http::HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
@@ -84,6 +105,7 @@ impl<B> Clone for ReplayBody<B> {
     fn clone(&self) -> Self {
         let source = match &self.source {
             Source::Empty => Source::Empty,
+            Source::InMemory(bytes) | Source::Read(bytes) => Source::InMemory(bytes.clone()),
             Source::Recorded(reader) => reader.rewound().map_or(Source::Lost, Source::Recorded),
             Source::Direct(_) | Source::Lost => Source::Lost,
         };
@@ -105,7 +127,12 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         loop {
             let read = match &mut self.source {
-                Source::Empty => return Poll::Ready(None),
+                Source::Empty | Source::Read(_) => return Poll::Ready(None),
+                Source::InMemory(bytes) => {
+                    let bytes = bytes.clone();
+                    self.source = Source::Read(bytes.clone());
+                    return Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(bytes))));
+                }
                 Source::Lost => return Poll::Ready(Some(Err(lost()))),
                 Source::Direct(live) => return poll_direct(live, cx),
                 Source::Recorded(reader) => std::task::ready!(reader.poll(cx)),
@@ -131,7 +158,8 @@ where
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Empty => true,
+            Source::Empty | Source::Read(_) => true,
+            Source::InMemory(bytes) => bytes.is_empty(),
             Source::Recorded(reader) => reader.is_end_stream(),
             Source::Direct(live) => live.is_end_stream(),
             Source::Lost => false,
@@ -140,7 +168,8 @@ where
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
-            Source::Empty => SizeHint::with_exact(0),
+            Source::Empty | Source::Read(_) => SizeHint::with_exact(0),
+            Source::InMemory(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Source::Recorded(reader) => reader.size_hint(),
             Source::Direct(live) => live.size_hint(),
             Source::Lost => SizeHint::default(),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use tower::Layer;
 
-use crate::error::{ConfigError, Kind, Rejection};
+use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
 use super::{Answer, Answers, Respond};
@@ -109,6 +109,21 @@ impl RespondLayer {
         Arc::make_mut(&mut self.answers).set_type_base(base.into());
         self
     }
+}
+
+/// Prepares `layer` for a route or a router of axum: its rejections become responses. A tuple holds
+/// several layers, the outermost first.
+///
+/// ```
+/// use axum::{Router, routing::get};
+/// use mainstay::{Rate, http::route, rate::RateLayer};
+///
+/// let limit = RateLayer::http("search", Rate::per_minute(60))?;
+/// let app: Router = Router::new().route("/search", get(async || "found").layer(route(limit)));
+/// # Ok::<(), mainstay::ConfigError>(())
+/// ```
+pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
+    (RespondLayer::new(), layer, ErrorLayer::new())
 }
 
 impl<B: From<Bytes>> Answer<B> for StatusCode {

@@ -1,0 +1,83 @@
+//! The error of a call that a stack makes itself.
+
+use std::error::Error as StdError;
+use std::fmt;
+
+use crate::error::{Cause, Error, Executed, Rejection};
+
+/// The error of [`run`](super::StackLayer::run), [`run_if`](super::StackLayer::run_if) and
+/// `send_with`: a rejection, or the error `E` of the last attempt.
+///
+/// It prints like that error, and has it as its [`source`](StdError::source). So the chain of an
+/// `anyhow::Error` contains the [`Rejection`] or the `E`.
+///
+/// | Your function returns | Write |
+/// |---|---|
+/// | `anyhow::Error` or a boxed error | `?` |
+/// | your own enum | `?`, with a variant from `CallError<E>` |
+/// | `E`, which can hold a [`Rejection`], as `anyhow::Error` and `BoxError` can | [`.map_err(CallError::merge)`](Self::merge) |
+#[derive(Clone, Debug)]
+pub struct CallError<E> {
+    pub(super) error: Error<E>,
+    pub(super) executed: Executed,
+    pub(super) is_outage: bool,
+}
+
+impl<E> CallError<E> {
+    /// Returns whether the request can have run, in any attempt of the call.
+    pub const fn executed(&self) -> Executed {
+        self.executed
+    }
+
+    /// Returns the rejection if a layer ended the call.
+    pub const fn rejection(&self) -> Option<&Rejection> {
+        match &self.error {
+            Error::Rejected(rejection) => Some(rejection),
+            Error::Inner(_) => None,
+        }
+    }
+
+    /// Returns the error of the last attempt, or `None` if a layer ended the call.
+    pub const fn inner(&self) -> Option<&E> {
+        match &self.error {
+            Error::Rejected(_) => None,
+            Error::Inner(error) => Some(error),
+        }
+    }
+
+    /// Returns the rejection or the error of the last attempt, for a `match`.
+    pub fn into_error(self) -> Error<E> {
+        self.error
+    }
+
+    /// Returns the error of the last attempt, or the rejection as an error of the same type.
+    pub fn merge(self) -> E
+    where
+        E: From<Rejection>,
+    {
+        self.error.merge()
+    }
+}
+
+impl<E: fmt::Display> fmt::Display for CallError<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.error.fmt(f)
+    }
+}
+
+impl<E: Cause + 'static> StdError for CallError<E> {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(match &self.error {
+            Error::Rejected(rejection) => rejection,
+            Error::Inner(error) => error,
+        })
+    }
+}
+
+/// Responds as [`RespondLayer`](crate::http::RespondLayer) does.
+#[cfg(feature = "axum")]
+impl<E: fmt::Display> axum::response::IntoResponse for CallError<E> {
+    fn into_response(self) -> axum::response::Response {
+        self.error.into_response()
+    }
+}

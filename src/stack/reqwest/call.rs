@@ -1,0 +1,202 @@
+//! Converts between reqwest's types and those of the layers, and sends the attempts of one call.
+
+use std::any::Any;
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
+use http_body::{Body as _, Frame};
+use reqwest::{Body, Response};
+use tower::{BoxError, Service};
+
+use crate::error::Executed;
+use crate::http::{ReplayBody, with_url};
+use crate::sync::Lock;
+use crate::transport::Unsent;
+
+use super::witness::Witness;
+
+pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The request that the layers get.
+pub(super) type Request = http::Request<ReplayBody<Body>>;
+
+/// Sends one request, with a client or with the rest of a middleware chain.
+type Sender<'a> = dyn Fn(reqwest::Request) -> BoxFuture<'a, Result<Response, BoxError>> + Sync + 'a;
+
+/// The longest recording of a stream, in bytes.
+const STREAM_MAX: usize = 64 << 10;
+
+/// The same for a multipart body of a known length. reqwest streams it even if it is in memory.
+const MULTIPART_MAX: usize = 64 << 20;
+
+/// Converts the caller's request, so that the layers can copy it.
+pub(super) fn to_http(request: reqwest::Request) -> reqwest::Result<Request> {
+    let request = http::Request::<Body>::try_from(request)?;
+    if request.body().as_bytes().is_some() {
+        return Ok(request.map(|body| ReplayBody::in_memory(into_bytes(body))));
+    }
+    let cap = recording_max(request.headers());
+    Ok(ReplayBody::record(request, cap))
+}
+
+fn recording_max(headers: &HeaderMap) -> usize {
+    let kind = headers.get(CONTENT_TYPE);
+    let is_multipart = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/"));
+    if is_multipart && headers.contains_key(CONTENT_LENGTH) {
+        MULTIPART_MAX
+    } else {
+        STREAM_MAX
+    }
+}
+
+/// Returns the bytes of a body in memory. They are its only frame, so this needs no copy.
+fn into_bytes(mut body: Body) -> Bytes {
+    let length = body.as_bytes().map_or(0, <[u8]>::len);
+    match poll_now(&mut body).and_then(|frame| frame.ok()?.into_data().ok()) {
+        Some(bytes) if bytes.len() == length => bytes,
+        first => {
+            let rest = body.as_bytes().unwrap_or_default();
+            [&first.unwrap_or_default(), rest].concat().into()
+        }
+    }
+}
+
+fn poll_now(body: &mut Body) -> Option<reqwest::Result<Frame<Bytes>>> {
+    match Pin::new(body).poll_frame(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(frame) => frame,
+        Poll::Pending => None,
+    }
+}
+
+/// Converts the request of one attempt. A body in memory stays one: reqwest follows a 307 only with
+/// such a body, and a middleware that signs requests reads it.
+fn to_reqwest<B>(
+    request: http::Request<B>,
+    witness: &mut Witness,
+) -> reqwest::Result<reqwest::Request>
+where
+    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+{
+    let (head, body) = request.into_parts();
+    let replayed = (&body as &dyn Any).downcast_ref::<ReplayBody<Body>>();
+    let body = match replayed.and_then(ReplayBody::bytes) {
+        Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
+        Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
+        None => Some(Body::wrap(witness.mark(body))),
+    };
+    let mut request = reqwest::Request::try_from(http::Request::from_parts(head, Bytes::new()))?;
+    *request.body_mut() = body;
+    Ok(request)
+}
+
+/// Returns reqwest's own error, or else the error as it is.
+fn downcast(error: BoxError) -> Result<reqwest::Error, BoxError> {
+    let unsent = error.downcast::<Unsent>().map(|unsent| unsent.0);
+    unsent.or_else(|error| error.downcast().map(|error| *error))
+}
+
+/// Returns reqwest's own error. The error of a user's layer becomes the source of a new one.
+pub(super) fn to_reqwest_error(error: BoxError) -> reqwest::Error {
+    // reqwest has no constructor for errors, but it wraps the error of a body.
+    downcast(error).unwrap_or_else(
+        |other| match poll_now(&mut Body::wrap(Fails(Some(other)))) {
+            Some(Err(error)) => error,
+            _ => unreachable!("the first frame of `Fails` is an error"),
+        },
+    )
+}
+
+/// A body whose only frame is an error.
+struct Fails(Option<BoxError>);
+
+impl http_body::Body for Fails {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        Poll::Ready(self.0.take().map(Err))
+    }
+}
+
+/// The attempts of one call.
+pub(super) struct Attempts<'a> {
+    send: &'a Sender<'a>,
+    /// The attempts that have started, without those that are known to have stayed here.
+    sent: Lock<u32>,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn new(send: &'a Sender<'a>) -> Self {
+        Self {
+            send,
+            sent: Lock::new(0),
+        }
+    }
+
+    pub(super) const fn transport(&'a self) -> Transport<'a> {
+        Transport(self)
+    }
+
+    /// Returns whether any attempt so far can have run.
+    pub(super) fn executed(&self) -> Executed {
+        match *self.sent.lock() {
+            0 => Executed::No,
+            _ => Executed::Unknown,
+        }
+    }
+
+    fn count(&self, change: i32) {
+        let mut sent = self.sent.lock();
+        *sent = sent.saturating_add_signed(change);
+    }
+
+    async fn attempt(
+        &self,
+        request: reqwest::Result<reqwest::Request>,
+        witness: Witness,
+    ) -> Result<http::Response<Body>, BoxError> {
+        let request = request?;
+        self.count(1);
+        let result = witness.watch((self.send)(request)).await;
+        if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
+            self.count(-1);
+        }
+        result.map(with_url)
+    }
+}
+
+/// The innermost service of one call.
+#[derive(Clone)]
+pub struct Transport<'a>(&'a Attempts<'a>);
+
+impl fmt::Debug for Transport<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
+
+/// Takes any body, because layers such as `while_uploading` wrap it.
+impl<'a, B> Service<http::Request<B>> for Transport<'a>
+where
+    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = BoxError;
+    type Future = BoxFuture<'a, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let mut witness = Witness::default();
+        let request = to_reqwest(request, &mut witness);
+        Box::pin(self.0.attempt(request, witness))
+    }
+}

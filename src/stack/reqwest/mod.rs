@@ -1,0 +1,159 @@
+//! Sends reqwest's own requests through a stack.
+
+mod call;
+#[cfg(feature = "reqwest-middleware")]
+mod middleware;
+mod witness;
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+use reqwest::{Body, RequestBuilder, Response};
+use tower::{BoxError, Layer, Service, ServiceExt};
+
+use crate::error::{Error, Executed, Kind};
+use crate::transport;
+
+use super::outage::of_last_attempt;
+use super::{CallError, KeyOf, PerKeyLayer, StackLayer};
+use call::{Attempts, BoxFuture, Request, Transport};
+
+/// Adds [`send_with`](Self::send_with) to reqwest's `RequestBuilder`.
+pub trait SendWith {
+    /// Sends the request through `stack`, in place of `send`.
+    ///
+    /// ```no_run
+    /// use mainstay::stack::{SendWith, Stack};
+    ///
+    /// # async fn call() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (client, stack) = (reqwest::Client::new(), Stack::client("payments").build()?);
+    /// let response = client.get("http://127.0.0.1:8080/payments/7").send_with(&stack).await?;
+    /// println!("{}", response.error_for_status()?.text().await?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// | Body | Can be sent again |
+    /// |---|---|
+    /// | in memory: JSON, a form, bytes, text | at any size, without a copy |
+    /// | multipart of a known length | up to 64 MiB and 1024 pieces: about 250 parts, or 4 MiB of a file |
+    /// | any other stream | up to 64 KiB |
+    ///
+    /// A longer body is sent once. A POST without an `Idempotency-Key` is sent again only if it
+    /// [did not run](crate::http::SafeMethods), as after a refused connection.
+    ///
+    /// # Errors
+    /// If the request is invalid, a layer rejects the call, or the last attempt gets no response.
+    fn send_with(
+        self,
+        stack: &dyn HttpStack,
+    ) -> impl Future<Output = Result<Response, CallError<reqwest::Error>>> + Send;
+}
+
+impl SendWith for RequestBuilder {
+    async fn send_with(self, stack: &dyn HttpStack) -> Result<Response, CallError<reqwest::Error>> {
+        let (client, request) = self.build_split();
+        let request = request.and_then(call::to_http).map_err(|error| CallError {
+            error: Error::Inner(error),
+            executed: Executed::No,
+            is_outage: false,
+        })?;
+        let send = |request| -> BoxFuture<'_, _> {
+            let response = client.execute(request);
+            Box::pin(async { Ok(response.await?) })
+        };
+        let attempts = Attempts::new(&send);
+        let error = match stack.send(attempts.transport(), request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let is_outage = match &error {
+            Error::Rejected(_) => true,
+            Error::Inner(error) => of_last_attempt(transport::outcome(&**error)).is_some(),
+        };
+        Err(CallError {
+            error: match error {
+                Error::Rejected(rejection) => Error::Rejected(rejection),
+                Error::Inner(error) => Error::Inner(call::to_reqwest_error(error)),
+            },
+            executed: attempts.executed(),
+            is_outage,
+        })
+    }
+}
+
+/// The questions that callers ask of reqwest's own error. [`inner`](Self::inner) has the others.
+impl CallError<reqwest::Error> {
+    /// Returns true if the last attempt failed to connect.
+    pub fn is_connect(&self) -> bool {
+        self.inner().is_some_and(reqwest::Error::is_connect)
+    }
+
+    /// Returns true if a time limit of the stack or of the client ended the call.
+    pub fn is_timeout(&self) -> bool {
+        match &self.error {
+            Error::Rejected(it) => matches!(it.kind(), Kind::Timeout | Kind::DeadlineExceeded),
+            Error::Inner(error) => error.is_timeout(),
+        }
+    }
+}
+
+/// A stack that can send reqwest's requests: that of [`Stack::client`](super::Stack::client), a
+/// [`PerKeyLayer`] of such stacks, or a pointer to either.
+///
+/// `Arc<dyn HttpStack>` is a short type for a struct field, whichever parts the stack has.
+///
+/// The layers get an `http::Request<ReplayBody<reqwest::Body>>`, and the error is
+/// `Error<BoxError>`. The services are made for each call. So a layer of your own must keep its
+/// state in the layer value, as tower's `GlobalConcurrencyLimitLayer` does.
+#[diagnostic::on_unimplemented(
+    message = "this is no stack for reqwest; pass the result of `Stack::client(..).build()?`",
+    label = "needs the stack of an HTTP client",
+    note = "leave out `own_error` and `copy_body`",
+    note = "a layer or a classifier of your own must accept `http::Request<ReplayBody<reqwest::Body>>` and `mainstay::Error<BoxError>`, and a layer must not need `'static`"
+)]
+pub trait HttpStack: Send + Sync {
+    #[doc(hidden)]
+    fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a>;
+}
+
+type Sending<'a> = BoxFuture<'a, Result<Response, Error<BoxError>>>;
+
+#[diagnostic::do_not_recommend]
+impl<L, B> HttpStack for StackLayer<L>
+where
+    L: Send + Sync + for<'a> Layer<Transport<'a>, Service: Send + 'a>,
+    for<'a> <L as Layer<Transport<'a>>>::Service:
+        Service<Request, Response = http::Response<B>, Error = Error<BoxError>, Future: Send>,
+    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+{
+    fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a> {
+        let convert = |response: http::Response<B>| response.map(Body::wrap).into();
+        Box::pin(
+            self.service(transport)
+                .map_response(convert)
+                .oneshot(request),
+        )
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<K, L> HttpStack for PerKeyLayer<K, L>
+where
+    K: KeyOf<Request> + Send + Sync + 'static,
+    L: Send + Sync + 'static,
+    StackLayer<L>: HttpStack,
+{
+    fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a> {
+        let stack = self.stack_of(&request);
+        // The key keeps its stack while this future holds it.
+        Box::pin(async move { (*stack).as_ref().send(transport, request).await })
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<P: Deref<Target: HttpStack> + Send + Sync> HttpStack for P {
+    fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a> {
+        (**self).send(transport, request)
+    }
+}

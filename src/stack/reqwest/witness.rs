@@ -1,0 +1,122 @@
+//! Finds out whether the request of an attempt never left.
+//!
+//! reqwest follows redirects, and its error has the first URL, whichever request failed. So a POST
+//! may have run before a connection was refused. Both of these must hold to rule that out:
+//!
+//! - The address that refused is an address of the request's own URL.
+//! - reqwest still held the body. It drops the body when it follows a 301, 302 or 303, as it may
+//!   from a server that has just stopped listening.
+//!
+//! `docs/decisions/transport-errors.md` has the limits.
+
+use std::error::Error as StdError;
+use std::future::poll_fn;
+use std::iter::successors;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use pin_project::pin_project;
+use reqwest::Response;
+use tokio::task::spawn_blocking;
+use tower::BoxError;
+
+use crate::transport::Unsent;
+
+/// Watches one attempt.
+#[derive(Default)]
+pub(super) struct Witness {
+    /// Alive while the request's body is. `None` for a safe request without a body.
+    body: Option<Weak<()>>,
+}
+
+impl Witness {
+    /// Wraps the body of the attempt, to learn when it is dropped.
+    pub(super) fn mark<B>(&mut self, body: B) -> Marked<B> {
+        let mark = Arc::new(());
+        self.body = Some(Arc::downgrade(&mark));
+        Marked { body, _mark: mark }
+    }
+
+    /// Runs the attempt. If its request never left, the error is an [`Unsent`].
+    pub(super) async fn watch(
+        self,
+        attempt: impl Future<Output = Result<Response, BoxError>>,
+    ) -> Result<Response, BoxError> {
+        let (mut attempt, mut is_held) = (pin!(attempt), true);
+        let result = poll_fn(|cx| {
+            // Read before the poll, because the last poll drops the body in any case.
+            is_held = self.body.as_ref().is_none_or(|it| it.strong_count() > 0);
+            attempt.as_mut().poll(cx)
+        });
+        let error = match result.await {
+            Err(error) if is_held => error.downcast::<reqwest::Error>()?,
+            other => return other,
+        };
+        if failed_at_own_address(&error).await == Some(true) {
+            return Err(Unsent(*error).into());
+        }
+        Err(error)
+    }
+}
+
+/// Returns whether the address that `error` failed to connect to is one of its URL. Returns `None`
+/// if either is unknown.
+async fn failed_at_own_address(error: &reqwest::Error) -> Option<bool> {
+    let (failed, url) = (failed_address(error)?, error.url()?.clone());
+    if url.port_or_known_default()? != failed.port() {
+        return Some(false);
+    }
+    if let Ok(own) = url.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Some(own == failed.ip());
+    }
+    let own = spawn_blocking(move || url.socket_addrs(|| None)).await;
+    Some(own.ok()?.ok()?.contains(&failed))
+}
+
+/// The connector's error has no public type, so only its text shows the address.
+fn failed_address(error: &reqwest::Error) -> Option<SocketAddr> {
+    let mut causes = successors(error.source(), |cause| StdError::source(*cause));
+    causes.find_map(|cause| {
+        let text = format!("{cause:?}");
+        let rest = text.strip_prefix(r#"ConnectError("tcp connect error", "#)?;
+        rest.split(',').next()?.parse().ok()
+    })
+}
+
+/// A body that a [`Witness`] watches.
+#[pin_project]
+pub(super) struct Marked<B> {
+    #[pin]
+    body: B,
+    _mark: Arc<()>,
+}
+
+impl AsRef<[u8]> for Marked<Bytes> {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl<B: Body> Body for Marked<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        self.project().body.poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

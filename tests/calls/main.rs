@@ -1,0 +1,7 @@
+//! Stacks in code that has no tower service: reqwest's requests, async functions and handlers.
+
+mod functions;
+mod handlers;
+mod middleware;
+mod mock;
+mod send_with;

@@ -1,0 +1,125 @@
+//! Stacks as a middleware of reqwest-middleware.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::Extensions;
+use mainstay::stack::{Outage, PerKeyLayer, Stack};
+use mainstay::{Attempt, Deadline, Executed, Kind, Rejection};
+use reqwest::{Request, Response};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Middleware, Next};
+
+use crate::mock::{Act, Mock, Refusing, client, stack};
+
+type Sent<'a> = BoxFuture<'a, Result<Response, Error>>;
+
+/// An extension that collects the body of each attempt, as a middleware below the stack sees it.
+#[derive(Clone, Default)]
+struct Seen(Arc<Mutex<Vec<Vec<u8>>>>);
+
+impl Seen {
+    fn bodies(&self) -> Vec<Vec<u8>> {
+        self.0.lock().unwrap().clone()
+    }
+}
+
+fn below<'a>(request: Request, extensions: &'a mut Extensions, next: Next<'a>) -> Sent<'a> {
+    if let Some(Seen(seen)) = extensions.get() {
+        let body = request.body().map(|body| body.as_bytes().unwrap().to_vec());
+        seen.lock().unwrap().push(body.unwrap_or_default());
+    }
+    extensions.insert(Attempt::current().unwrap().number());
+    next.run(request, extensions)
+}
+
+fn with(stack: impl Middleware) -> ClientWithMiddleware {
+    ClientBuilder::new(client()).with(stack).with(below).build()
+}
+
+fn kind(error: &Error) -> Option<Kind> {
+    match error {
+        Error::Middleware(error) => error.downcast_ref().map(Rejection::kind),
+        Error::Reqwest(_) => None,
+    }
+}
+
+#[tokio::test]
+async fn later_middleware_sees_each_attempt_with_its_extensions() {
+    let (mock, seen) = (Mock::failing_once().await, Seen::default());
+    let client = with(stack().build().unwrap());
+    let post = client.post(&mock.url).header("idempotency-key", "7");
+    let mut extensions = Extensions::new();
+    extensions.insert(seen.clone());
+    let request = post.body("order").build().unwrap();
+    let response = client.execute_with_extensions(request, &mut extensions);
+    assert_eq!(response.await.unwrap().url().as_str(), mock.url);
+    assert_eq!(seen.bodies(), [b"order", b"order"]);
+    assert_eq!(mock.bodies(), ["order", "order"]);
+    assert_eq!(
+        extensions.get(),
+        Some(&2_u32),
+        "written by the last attempt"
+    );
+}
+
+#[tokio::test]
+async fn post_is_retried_only_if_it_never_left() {
+    let (down, seen) = (Refusing::new(), Seen::default());
+    let client = with(stack().build().unwrap());
+    let post = client.post(&down.url).body("order");
+    let result = post.with_extension(seen.clone()).send().await;
+    assert!(result.outage().is_some());
+    assert!(result.unwrap_err().is_connect());
+    assert_eq!(seen.bodies().len(), 3);
+
+    for status in [303, 307] {
+        let mock = Mock::start([Act::Redirect(status, down.url.clone())]).await;
+        let result = client.post(&mock.url).body("order").send().await;
+        assert!(result.unwrap_err().is_connect());
+        assert_eq!(mock.bodies(), ["order"]);
+    }
+}
+
+#[tokio::test]
+async fn errors_of_client_and_middleware_are_unchanged() {
+    fn fails<'a>(_: Request, _: &'a mut Extensions, _: Next<'a>) -> Sent<'a> {
+        Box::pin(async { Err(Error::middleware(io::Error::other("no token"))) })
+    }
+    let (stack, seen) = (stack().build().unwrap(), Seen::default());
+    let wrong = with(stack.clone()).get("ftp://127.0.0.1/");
+    let wrong = wrong.with_extension(seen.clone()).send().await;
+    assert_eq!(wrong.outage(), None);
+    assert!(wrong.unwrap_err().is_builder());
+    assert_eq!(seen.bodies().len(), 1);
+
+    let client = ClientBuilder::new(client()).with(stack).with(fails).build();
+    let error = client.get(&Refusing::new().url).send().await.unwrap_err();
+    assert!(matches!(error, Error::Middleware(error) if error.is::<io::Error>()));
+}
+
+#[tokio::test]
+async fn deadline_in_the_extensions_ends_the_call() {
+    let mock = Mock::start([Act::Hang]).await;
+    let get = with(stack().build().unwrap()).get(&mock.url);
+    let soon = Deadline::within(Duration::from_millis(20));
+    let error = get.with_extension(soon).send().await.unwrap_err();
+    assert_eq!(kind(&error), Some(Kind::DeadlineExceeded));
+}
+
+#[tokio::test]
+async fn dead_host_opens_only_its_own_circuit() {
+    let (down, up) = (Refusing::new(), Mock::start([]).await);
+    let make = |host| Stack::client(host).retry(1).build();
+    let client = with(PerKeyLayer::per_host("hosts", make).unwrap());
+    let mut open = None;
+    for _ in 0..100 {
+        let result = client.get(&down.url).send().await;
+        if kind(result.as_ref().unwrap_err()) == Some(Kind::CircuitOpen) {
+            open = result.outage();
+        }
+        client.get(&up.url).send().await.unwrap();
+    }
+    assert_eq!(open, Some(Executed::No));
+}
