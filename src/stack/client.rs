@@ -43,9 +43,9 @@ where
     type Service = <(O, R, H::Layer, L::Layer, Q, K, C, Y, T, I) as Layer<S>>::Service;
 
     fn layer(&self, inner: S) -> Self::Service {
-        let (o, r, (h, l, q), k, c, y, t, i) = self.clone().0;
-        let (h, l) = (h.with_rules_of(&r), l.with_rules_of(&r));
-        (o, r, h, l, q, k, c, y, t, i).layer(inner)
+        let (o, retry, (h, l, quota), k, breaker, body, limit, last) = self.clone().0;
+        let (h, l) = (h.with_rules_of(&retry), l.with_rules_of(&retry));
+        (o, retry, h, l, quota, k, breaker, body, limit, last).layer(inner)
     }
 }
 

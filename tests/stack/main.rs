@@ -6,6 +6,7 @@ pub mod support;
 mod builder;
 mod defaults;
 #[path = "../support/events.rs"]
+#[expect(clippy::missing_panics_doc, reason = "a test may panic")]
 pub mod events;
 mod file;
 mod file_errors;
