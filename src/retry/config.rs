@@ -147,24 +147,17 @@ impl From<u32> for RetryConfig {
 }
 
 impl RetryConfig {
-    /// The maximum number of attempts, including the first. 1 disables retries. Default: 3. Range:
-    /// at least 1.
-    pub const fn attempts(mut self, attempts: u32) -> Self {
-        self.attempts = Defaulted::set(attempts);
-        self
-    }
+    crate::settings::setters! {
+        /// The maximum number of attempts, including the first. 1 disables retries. Default: 3.
+        /// Range: at least 1.
+        pub const fn attempts(attempts: u32) = Defaulted::set;
 
-    /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
-    pub const fn base_delay(mut self, base_delay: Duration) -> Self {
-        self.base_delay = Defaulted::set(base_delay);
-        self
-    }
+        /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
+        pub const fn base_delay(base_delay: Duration) = Defaulted::set;
 
-    /// The backoff before the first retry after an [overload](crate::Failure::overload). It is
-    /// longer because more load makes an overload worse. Default: 1 s.
-    pub const fn base_overload(mut self, base: Duration) -> Self {
-        self.base_overload = base;
-        self
+        /// The backoff before the first retry after an [overload](crate::Failure::overload). It is
+        /// longer because more load makes an overload worse. Default: 1 s.
+        pub const fn base_overload(base: Duration);
     }
 
     /// The factor by which the backoff grows from one retry to the next. Default: 2. Range: at
@@ -182,52 +175,34 @@ impl RetryConfig {
         self
     }
 
-    /// The longest wait. A call is not retried if the service asks for a longer one. Default: 20 s.
-    pub const fn max_delay(mut self, max_delay: Duration) -> Self {
-        self.max_delay = Defaulted::set(max_delay);
-        self
-    }
+    crate::settings::setters! {
+        /// The longest wait. A call is not retried if the service asks for a longer one. Default:
+        /// 20 s.
+        pub const fn max_delay(max_delay: Duration) = Defaulted::set;
 
-    /// How waits are spread. Default: [`Jitter::Full`].
-    pub const fn jitter(mut self, jitter: Jitter) -> Self {
-        self.jitter = Defaulted::set(jitter);
-        self
-    }
+        /// How waits are spread. Default: [`Jitter::Full`].
+        pub const fn jitter(jitter: Jitter) = Defaulted::set;
 
-    /// The age of a call after which no retry starts. Default: [`Duration::MAX`], no limit.
-    ///
-    /// It does not end a running attempt. The caller's [`Deadline`](crate::Deadline) applies as
-    /// well.
-    pub const fn max_elapsed(mut self, max_elapsed: Duration) -> Self {
-        self.max_elapsed = max_elapsed;
-        self
-    }
+        /// The age of a call after which no retry starts. Default: [`Duration::MAX`], no limit.
+        ///
+        /// It does not end a running attempt. The caller's [`Deadline`](crate::Deadline) applies as
+        /// well.
+        pub const fn max_elapsed(max_elapsed: Duration);
 
-    /// How long the inner service may take to become ready after the wait. Default: 100 ms.
-    pub const fn ready_max(mut self, ready_max: Duration) -> Self {
-        self.ready_max = Defaulted::set(ready_max);
-        self
-    }
+        /// How long the inner service may take to become ready after the wait. Default: 100 ms.
+        pub const fn ready_max(ready_max: Duration) = Defaulted::set;
 
-    /// What to do with a call that an outer retry layer already retries. Default:
-    /// [`Nested::PassThrough`].
-    pub const fn nested(mut self, nested: Nested) -> Self {
-        self.nested = nested;
-        self
-    }
+        /// What to do with a call that an outer retry layer already retries. Default:
+        /// [`Nested::PassThrough`].
+        pub const fn nested(nested: Nested);
 
-    /// The maximum number of calls that wait instead of failing, as the calls of a
-    /// [job](super#jobs) do. Default: 0, so every rejection ends its call.
-    pub const fn max_waiting(mut self, calls: u32) -> Self {
-        self.max_waiting = Defaulted::set(calls);
-        self
-    }
+        /// The maximum number of calls that wait instead of failing, as the calls of a
+        /// [job](super#jobs) do. Default: 0, so every rejection ends its call.
+        pub const fn max_waiting(calls: u32) = Defaulted::set;
 
-    /// The failures after which a request that is not safe is sent again. Default:
-    /// [`Resend::Auto`].
-    pub const fn resend(mut self, resend: Resend) -> Self {
-        self.resend = Defaulted::set(resend);
-        self
+        /// The failures after which a request that is not safe is sent again. Default:
+        /// [`Resend::Auto`].
+        pub const fn resend(resend: Resend) = Defaulted::set;
     }
 
     /// Former name of [`base_delay`](Self::base_delay).
