@@ -115,11 +115,25 @@ impl<T: SettingsOnly> Steer for T {
     }
 }
 
+/// The time at which a layer gets new settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Its stack is being built. These are its first settings, so they are not logged as a change.
+    Building,
+    Running,
+}
+
 /// Checks new settings, logs the change and applies it.
-pub(crate) fn reconfigure<H: Steer>(handle: &H, config: H::Config) -> Result<(), ConfigError> {
+pub(crate) fn reconfigure<H: Steer>(
+    handle: &H,
+    config: H::Config,
+    phase: Phase,
+) -> Result<(), ConfigError> {
     H::VALIDATE(&config)?;
     handle.check(&config)?;
-    log_change(handle.scope(), &config);
+    if phase == Phase::Running {
+        log_change(handle.scope(), &config);
+    }
     handle.apply(config);
     Ok(())
 }
@@ -160,7 +174,7 @@ macro_rules! handle {
                 &self,
                 config: impl Into<$config>,
             ) -> Result<(), $crate::error::ConfigError> {
-                $crate::layer::reconfigure(self, config.into())
+                $crate::layer::reconfigure(self, config.into(), $crate::layer::Phase::Running)
             }
 
             /// Returns a function that returns this handle while the layer is in use.

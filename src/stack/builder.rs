@@ -4,6 +4,7 @@ use tower::Layer;
 use tower::util::BoxCloneSyncService;
 
 use crate::error::ConfigError;
+use crate::layer::Phase;
 use crate::value::Name;
 
 use super::handle::{Sources, missing};
@@ -76,7 +77,7 @@ impl<L> StackBuilder<L> {
         let config = defaults::alone(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
-            Some(part) => part.reconfigure(config),
+            Some(part) => part.set(config, Phase::Building),
             None => Err(missing(kind)),
         };
         self.wrong = self.wrong.and(set);
@@ -135,7 +136,7 @@ impl<L> StackBuilder<L> {
         }
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
-        handle.reconfigure([])?;
+        handle.complete()?;
         handle.sample_durations();
         if let Some(registry) = self.registry {
             registry.join(&handle);

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use crate::error::ConfigError;
+use crate::layer::Phase;
 use crate::sync::Lock;
 use crate::telemetry::{Scope, warning};
 use crate::value::Name;
@@ -132,7 +133,7 @@ impl StackHandle {
         let mut changes = self.keys.as_ref().map(|keys| keys.changes().lock());
         let sources = self.sources.lock();
         self.check(&configs, &sources).map_err(|(_, error)| error)?;
-        self.store(self.resolve(&configs, &sources));
+        self.store(self.resolve(&configs, &sources), Phase::Running);
         drop(sources);
         if let Some(changes) = &mut changes {
             changes.record_handle(&configs);
@@ -141,6 +142,14 @@ impl StackHandle {
             stack.apply(&configs);
             stack.share_settings(self);
         }
+        Ok(())
+    }
+
+    /// Gives a new stack the defaults that follow from its other settings.
+    pub(super) fn complete(&self) -> Result<(), ConfigError> {
+        let (none, sources) = (Configs::new(), self.sources.lock());
+        self.check(&none, &sources).map_err(|(_, error)| error)?;
+        self.store(self.resolve(&none, &sources), Phase::Building);
         Ok(())
     }
 
@@ -183,7 +192,7 @@ impl StackHandle {
     pub(super) fn apply(&self, configs: &Configs) {
         if !configs.is_empty() {
             let sources = self.sources.lock();
-            self.store(self.resolve(configs, &sources));
+            self.store(self.resolve(configs, &sources), Phase::Running);
         }
     }
 
@@ -197,14 +206,14 @@ impl StackHandle {
         all
     }
 
-    fn store(&self, all: Vec<PartConfig>) {
+    fn store(&self, all: Vec<PartConfig>, phase: Phase) {
         for (part, new) in self.parts.iter().zip(all) {
             if let Some(why) = defaults::without_effect(&new) {
                 let scope = Scope::new(part.kind(), self.name.clone());
                 warning(&scope, "a setting has no effect", format_args!("{why}"));
             }
             if !new.is_same(&part.config()) {
-                let result = part.reconfigure(new);
+                let result = part.set(new, phase);
                 debug_assert_eq!(result, Ok(()), "the settings were checked");
             }
         }

@@ -16,7 +16,7 @@ use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
-use crate::layer::{self, Figures, Steer};
+use crate::layer::{self, Figures, Phase, Steer};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
@@ -73,9 +73,13 @@ macro_rules! parts {
             /// If `config` is for another kind of layer, or if a setting is out of range. The old
             /// settings then stay.
             pub fn reconfigure(&self, config: PartConfig) -> Result<(), ConfigError> {
+                self.set(config, Phase::Running)
+            }
+
+            pub(super) fn set(&self, config: PartConfig, phase: Phase) -> Result<(), ConfigError> {
                 match (self, config) {
                     $((Self::$kind(handle), PartConfig::$kind(config)) => {
-                        layer::reconfigure(handle, config).map_err(|error| error.of($name))
+                        layer::reconfigure(handle, config, phase).map_err(|error| error.of($name))
                     })*
                     (_, config) => {
                         let (kind, allowed) = (config.kind(), "for the same kind of layer");

@@ -48,6 +48,17 @@ fn every_part_logs_a_change_once_under_its_name() {
 }
 
 #[test]
+fn building_a_stack_logs_no_change() -> Result<(), BoxError> {
+    let events = Events::capture();
+    let stack = Stack::client("stock").timeout(Duration::from_secs(90));
+    let stack = stack.retry(5).build()?;
+    assert_eq!(changes(&events), [""; 0]);
+    stack.handle().reconfigure([PartConfig::Retry(2.into())])?;
+    assert_eq!(changes(&events).len(), 1);
+    Ok(())
+}
+
+#[test]
 fn rejected_settings_are_not_logged_as_a_change() {
     let parts = parts();
     let events = Events::capture();
