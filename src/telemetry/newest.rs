@@ -66,13 +66,14 @@ impl<T: Handle> Newest<T> {
             version.is_current.is_on().then(|| update(&version.handle))
         });
         if !matches!(cached, Ok(Some(()))) {
-            update(&self.load().handle);
+            self.with_loaded(update);
         }
     }
 
     /// Caches nothing if the thread is ending, or if a recorder has called back into a layer.
     #[cold]
-    fn load(&self) -> Arc<Version<T>> {
+    #[inline(never)]
+    fn with_loaded(&self, update: impl Fn(&T)) {
         let version = Arc::clone(&lock(&self.current));
         let _outdated = T::CACHE.try_with(|cache| {
             let mut cache = cache.try_borrow_mut().ok()?;
@@ -80,7 +81,7 @@ impl<T: Handle> Newest<T> {
             cache.resize(length, None);
             cache.get_mut(self.slot)?.replace(Arc::clone(&version))
         });
-        version
+        update(&version.handle);
     }
 }
 

@@ -58,28 +58,35 @@ impl<T: Handle> Series<T> {
             recorder,
             first: handle,
             newest: OnceLock::new(),
-            recent: Number::new(-1.0),
+            // Without a recorder, no update reads the clock.
+            recent: Number::new(recorder.map_or(f64::INFINITY, |_| -1.0)),
             used: Number::new(elapsed_millis()),
             registered: Number::new(-IDLE_MILLIS),
         }
     }
 
     /// Updates the series.
+    #[inline]
     fn update(&self, update: impl Fn(&T)) {
-        let recent = recent_millis();
-        if recent > self.recent.get() && self.recorder.is_some() {
-            self.recent.set(recent);
-            let now = elapsed_millis();
-            if now - self.used.get() > IDLE_MILLIS {
-                self.registered.set(now);
-                self.register_again();
-            }
-            self.used.set(now);
+        if recent_millis() > self.recent.get() {
+            self.note_use();
         }
         match self.newest.get() {
             None => update(&self.first),
             Some(newest) => newest.with(update),
         }
+    }
+
+    /// Reads the clock, and registers the series again if it was idle.
+    #[cold]
+    fn note_use(&self) {
+        self.recent.set(recent_millis());
+        let now = elapsed_millis();
+        if now - self.used.get() > IDLE_MILLIS {
+            self.registered.set(now);
+            self.register_again();
+        }
+        self.used.set(now);
     }
 
     /// Returns true for a while after the series was registered again.
@@ -88,7 +95,6 @@ impl<T: Handle> Series<T> {
     }
 
     /// Keeps the handle if another recorder is current: a test's own, or none.
-    #[cold]
     fn register_again(&self) {
         with_recorder(|recorder| {
             if address(recorder) == self.recorder {
@@ -168,6 +174,7 @@ impl Gauge {
 
     /// Repeats while other threads change the value, so that the last one to publish has the last
     /// value.
+    #[cold]
     fn publish(&self, handle: &metrics::Gauge) {
         loop {
             let value = self.value.get();
