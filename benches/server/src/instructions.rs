@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::{env, fs};
 
-use crate::rounds::{WINDOW, percentile};
+use crate::rounds::{WINDOW, WINDOWS, percentile};
 use crate::tables::Table;
 
 /// Makes the C library copy memory in the same way on all processors, as in `.ci/counts.py`.
@@ -28,7 +28,11 @@ fn one(table: &Table, row: usize, load: usize) -> Count {
     let file = program.with_file_name(format!("callgrind.{}.{row}.{load}", table.name));
     let output = Command::new("valgrind")
         .env("GLIBC_TUNABLES", TUNABLES)
-        .args(["--tool=callgrind", "--collect-bus=yes"])
+        .args([
+            "--tool=callgrind",
+            "--collect-bus=yes",
+            "--compress-strings=no",
+        ])
         .args(["--collect-atstart=no", "--toggle-collect=*::lane::profiled"])
         .args([
             "--dump-after=mainstay_server::rounds::window",
@@ -43,10 +47,13 @@ fn one(table: &Table, row: usize, load: usize) -> Count {
     assert!(output.status.success(), "{log}");
     let profile = fs::read_to_string(file).expect("valgrind has written it");
     // The median of the windows, because a layer that the machine holds up registers its metrics.
+    let windows: Vec<_> = profile
+        .split("\ntotals: ")
+        .map(sums)
+        .take(WINDOWS)
+        .collect();
     let median = |event: usize| {
-        let totals = profile.lines().filter_map(|it| it.strip_prefix("totals: "));
-        let counts = totals.filter_map(|totals| totals.split(' ').nth(event)?.parse().ok());
-        percentile(counts.filter(|count| *count > 0.0).collect(), 50) / f64::from(WINDOW)
+        percentile(windows.iter().map(|sums| sums[event]).collect(), 50) / f64::from(WINDOW)
     };
     let allocations = String::from_utf8_lossy(&output.stdout);
     Count {
@@ -54,4 +61,29 @@ fn one(table: &Table, row: usize, load: usize) -> Count {
         locked: median(1),
         allocations: allocations.trim().parse().expect("it prints a number"),
     }
+}
+
+/// Returns the instructions and the locked operations of a window. The allocator's locked
+/// operations are left out, because they depend on the layout of the heap.
+fn sums(window: &str) -> [f64; 2] {
+    let (mut instructions, mut locked) = (0.0, 0.0);
+    let (mut is_allocator, mut previous) = (false, "");
+    for line in window.lines().skip_while(|line| !line.starts_with("fn=")) {
+        if let Some(function) = line.strip_prefix("fn=") {
+            is_allocator = function.contains("malloc") || function.starts_with("_int_");
+        }
+        // A line of costs has a position and its events. After `calls=`, they are the callee's.
+        let is_cost =
+            line.starts_with(|first: char| first.is_ascii_digit() || "+-*".contains(first));
+        if is_cost && !previous.starts_with("calls=") {
+            let mut events = line
+                .split(' ')
+                .skip(1)
+                .map(|count| count.parse().unwrap_or(0.0));
+            instructions += events.next().unwrap_or(0.0);
+            locked += events.next().filter(|_| !is_allocator).unwrap_or(0.0);
+        }
+        previous = line;
+    }
+    [instructions, locked]
 }

@@ -39,7 +39,7 @@ pub fn time(turn: &mut dyn FnMut()) -> f64 {
 
 /// Counts allocations.
 pub fn allocations(turn: &mut dyn FnMut()) -> f64 {
-    allocation_counter::measure(turn).count_total as f64
+    crate::alloc::measure(turn).1.count as f64
 }
 
 /// Runs a turn that a profiler collects, by the name of this function.

@@ -1,5 +1,8 @@
 //! The cost of the layers in a real server and a real client, beside that of other crates.
 
+#[expect(dead_code, reason = "only the count is used here")]
+#[path = "../../peers/src/alloc.rs"]
+mod alloc;
 mod clients;
 mod instructions;
 mod lane;

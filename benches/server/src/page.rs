@@ -11,18 +11,23 @@ use crate::tables::Table;
 const PAGES: [&str; 2] = ["docs/benchmarks.md", "docs/measurements/server.md"];
 const END: &str = "<!-- end -->";
 
-/// Shows the time that each row adds to the first, on one thread and on two. A cell has the median
-/// of the parts of the run, and half their range.
+/// A run is cut into so many parts, and their differences show its noise.
+const PARTS: usize = 5;
+
+/// Shows the time that each row adds to the first in the same round, on one thread and on two. A
+/// cell has the median of the rounds, and half the range of the medians of the parts.
 pub fn times(table: &Table, by_threads: &[Times; 2]) -> String {
     let loads = table.loads.iter();
     let titles = loads.flat_map(|load| [load.name.to_owned(), "on two threads".to_owned()]);
     let cell = |times: &Times, row: usize, load: usize| {
-        let pairs = times[row][load].iter().zip(times[0][load]);
+        let pairs = times[row][load].iter().zip(&times[0][load]);
         let added: Vec<_> = pairs
             .map(|(time, bare)| (time / bare - 1.0) * 100.0)
             .collect();
-        let [least, median, most] = [0, 50, 99].map(|percent| percentile(added.clone(), percent));
-        format!("{median:.0} ± {:.0}", (most - least) / 2.0)
+        let parts = added.chunks(added.len().div_ceil(PARTS));
+        let parts: Vec<_> = parts.map(|part| percentile(part.to_vec(), 50)).collect();
+        let [least, most] = [0, 99].map(|percent| percentile(parts.clone(), percent));
+        format!("{:.1} ± {:.1}", percentile(added, 50), (most - least) / 2.0)
     };
     markdown(table, "Added time in %", titles.collect(), 1, |row| {
         let of_load = |load| by_threads.each_ref().map(|times| cell(times, row, load));

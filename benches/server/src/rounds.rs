@@ -15,16 +15,15 @@ use crate::tables::{Load, Side, Subject, Table};
 const BLOCK: usize = 6;
 /// Batches at the start of a block that are not counted, because the caches hold another subject.
 const WARM_UP: usize = 2;
-/// A run is cut into so many parts, and their differences show its noise.
-const PARTS: usize = 5;
 /// Longer than the time after which a layer registers its metrics again.
 const IDLE: Duration = Duration::from_millis(300);
 /// A profiler sees so many windows, each with [`WINDOW`] requests.
-const WINDOWS: usize = 9;
+pub const WINDOWS: usize = 9;
 pub const WINDOW: u32 = 2 * CALLS;
 
-/// The processor time of a request in each part of a run: by row, then by load.
-pub type Times = Vec<Vec<[f64; PARTS]>>;
+/// The processor time of a request: by row, then by load, then by round. A value is the sum of
+/// the threads.
+pub type Times = Vec<Vec<Vec<f64>>>;
 
 /// Each thread has its own server and client. All threads measure the same subject at the same
 /// time, with the same layers. `upkeep` runs between the rounds, and is not measured.
@@ -39,14 +38,16 @@ pub fn times(
     let is_over = AtomicBool::new(false);
     let measure = || {
         let (runtimes, lanes) = open(&subjects, table.loads);
-        let mut batches = vec![vec![Vec::new(); table.loads.len()]; lanes.len()];
+        let mut times = vec![vec![Vec::new(); table.loads.len()]; lanes.len()];
         let end = Instant::now() + duration;
         while !is_over.load(Ordering::Relaxed) {
-            for (lane, batches) in lanes.iter().zip(&mut batches) {
-                for (load, batches) in table.loads.iter().zip(batches) {
+            for (lane, loads) in lanes.iter().zip(&mut times) {
+                for (load, rounds) in table.loads.iter().zip(loads) {
                     barrier.wait();
                     let block = (0..BLOCK).map(|_| runtimes.batch(lane, load, table.side, time));
-                    batches.extend(block.collect::<Vec<_>>().split_off(WARM_UP));
+                    // The best batch, because other programs slow down most.
+                    let counted = block.collect::<Vec<_>>().split_off(WARM_UP);
+                    rounds.push(percentile(counted, 0));
                 }
             }
             if barrier.wait().is_leader() {
@@ -55,28 +56,24 @@ pub fn times(
             }
             barrier.wait();
         }
-        batches
+        times
     };
-    let measured: Vec<Vec<Vec<Vec<f64>>>> = thread::scope(|scope| {
+    let measured: Vec<Times> = thread::scope(|scope| {
         let threads: Vec<_> = (0..threads).map(|_| scope.spawn(measure)).collect();
         let joined = threads.into_iter().map(|thread| thread.join());
         joined
-            .map(|batches| batches.expect("no check failed"))
+            .map(|times| times.expect("no check failed"))
             .collect()
     });
-    let parts = |row: usize, load: usize| {
-        std::array::from_fn(|part| {
-            let of_part = measured.iter().flat_map(|batches| {
-                let all = &batches[row][load];
-                &all[part * all.len() / PARTS..(part + 1) * all.len() / PARTS]
-            });
-            // Other programs slow down most batches of a busy machine.
-            percentile(of_part.copied().collect(), 10)
-        })
+    let rounds = |row: usize, load: usize| {
+        let all = 0..measured[0][row][load].len();
+        let sum =
+            |round: usize| -> f64 { measured.iter().map(|times| times[row][load][round]).sum() };
+        all.map(sum).collect()
     };
     let row = |row| {
         (0..table.loads.len())
-            .map(|load| parts(row, load))
+            .map(|load| rounds(row, load))
             .collect()
     };
     (0..subjects.len()).map(row).collect()
