@@ -133,14 +133,14 @@ def check(browser: Browser, address: str) -> None:
     browser.wait("document.querySelector('svg .all')?.getBBox().height > 0", True)
     browser.screenshot("wide")
     print("ok: the charts have bars")
-    browser.value("document.querySelector('[data-stack=orders]').open = true")
+    browser.value("document.querySelector('[data-id=\"settings orders\"]').open = true")
 
     toggle()
     problem = "document.querySelector('.problems')?.textContent.includes('payments: circuit open')"
     browser.wait(problem, True)
     browser.wait("document.title", "shop 1.4: Ready, with problems")
-    opened = browser.value("[...document.querySelectorAll('details[open]')].map(it => it.dataset.stack)")
-    assert opened == ["orders"], f"after an update, these settings are open: {opened}"
+    opened = browser.value("[...document.querySelectorAll('details[open]')].map(it => it.dataset.id)")
+    assert opened == ["settings orders"], f"after an update, these settings are open: {opened}"
     print("ok: the page shows an open circuit without a reload")
 
     browser.resize(360)

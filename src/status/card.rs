@@ -10,7 +10,7 @@ use super::chart::Charts;
 use super::overview::{Keys, StackView};
 use super::page::Headline;
 use super::part::PartView;
-use super::problems::Reasons;
+use super::problems::{KEYS_MAX, Reasons};
 use super::text::Escaped;
 use super::traffic::Traffic;
 use super::units::{Amount, Latency, Share};
@@ -23,21 +23,20 @@ impl Display for StackView {
             f,
             "<h3><span>{name} <small>{role}</small></span> {headline}</h3>"
         )?;
-        f.write_str("<div>")?;
         if let Some(traffic) = &self.recent {
             traffic.fmt(f)?;
         }
         self.rows(f)?;
         let id = Escaped(name.as_str());
-        write!(
-            f,
-            r#"<details data-stack="{id}"><summary>Settings</summary>"#
-        )?;
-        for part in &self.parts {
-            settings(f, part.kind, &part.settings)?;
+        if let Some(keys) = &self.keys {
+            key_lists(f, keys, &id)?;
         }
-        f.write_str("</details></div>")?;
-        self.keys.as_ref().map_or(Ok(()), |keys| keys.fmt(f))
+        write!(f, r#"<details data-id="settings {id}">"#)?;
+        f.write_str("<summary>Settings</summary>")?;
+        for part in &self.parts {
+            settings(f, &part.table, &part.settings)?;
+        }
+        f.write_str("</details>")
     }
 }
 
@@ -84,36 +83,39 @@ impl StackView {
 
 /// Writes the row of a part that has only settings: its time limits.
 fn limits(f: &mut Formatter<'_>, part: &PartView, attempt_p99: Option<Latency>) -> fmt::Result {
-    let (label, names): (_, &[_]) = match part.kind {
-        "timeout" => ("timeout", &["limit"]),
-        "deadline" => ("deadline", &["total"]),
-        "deadline_server" => ("deadline", &["default_time", "max"]),
-        "body_timeout" => ("body", &["first", "idle"]),
-        "deadline_client" => ("time left", &[]),
-        kind => (kind, &[]),
+    let (label, names, otherwise): (_, &[_], _) = match part.kind {
+        "timeout" => ("timeout", &["limit"], "no limit"),
+        "deadline" => ("deadline", &["total"], "no limit"),
+        "deadline_server" => ("deadline", &["default_time", "max"], "as callers send it"),
+        "body_timeout" => ("body", &["first", "idle", "total"], "no limit"),
+        "deadline_client" => ("time left", &[], "sent with each attempt"),
+        kind => (kind, &[], "on"),
     };
     write!(f, "<dt>{label}</dt><dd>")?;
     if part.settings.get("enabled") == Some(&Value::Bool(false)) {
         return f.write_str("off</dd>");
     }
-    let value = |name: &str| part.settings.get(name)?.as_str();
+    let value = |name: &str| {
+        part.settings
+            .get(name)?
+            .as_str()
+            .filter(|it| *it != "never")
+    };
     let values = names.iter().filter_map(|name| Some((name, value(name)?)));
     let values = values.map(|(name, value)| format!("{} {value}", name.replace('_', " ")));
     match values.collect::<Vec<_>>().join(", ") {
-        text if text.is_empty() => f.write_str("on")?,
+        text if text.is_empty() => f.write_str(otherwise)?,
         text => Escaped(&text).fmt(f)?,
     }
     if let Some(p99) = attempt_p99.filter(|_| part.kind == "timeout") {
-        write!(f, "; p99 of attempts {p99}")?;
+        write!(f, "; attempts: p99 {p99}")?;
         let limit = value("limit").and_then(|limit| humantime::parse_duration(limit).ok());
-        if limit.is_some_and(|limit| p99.0 >= limit.mul_f32(NEAR_LIMIT)) {
+        if limit.is_some_and(|limit| p99.0.saturating_mul(4) >= limit.saturating_mul(3)) {
             f.write_str(r#", <b class="warn">near the limit</b>"#)?;
         }
     }
     f.write_str("</dd>")
 }
-
-const NEAR_LIMIT: f32 = 0.75;
 
 impl Display for Traffic {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -140,29 +142,41 @@ impl Display for Traffic {
     }
 }
 
-impl Display for Keys {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(r#"<ul class="keys">"#)?;
-        for key in &self.listed {
-            let headline = Headline::of_stack(key.state);
-            write!(f, "<li><h4>{} {headline}</h4><p>", key.name)?;
-            if let Some(traffic) = &key.recent {
-                let rate = Amount(traffic.calls_per_second);
-                let failed = Share(traffic.failed, traffic.calls);
-                write!(f, "{rate} calls/s, {failed} failed")?;
-                if let Some(p99) = traffic.p99 {
-                    write!(f, ", p99 {p99}")?;
-                }
-                f.write_str("; ")?;
-            }
-            key.line(f)?;
-            f.write_str("</p></li>")?;
-        }
-        if let more @ 1.. = self.total.saturating_sub(self.listed.len()) {
-            write!(f, "<li><p>{more} more keys</p></li>")?;
-        }
-        f.write_str("</ul>")
+/// Writes the first degraded keys. The reader can open a list of the others.
+fn key_lists(f: &mut Formatter<'_>, keys: &Keys, id: &Escaped<'_>) -> fmt::Result {
+    let shown = keys.degraded.min(KEYS_MAX);
+    key_list(f, keys.listed.iter().take(shown))?;
+    let others @ 1.. = keys.total.saturating_sub(shown) else {
+        return Ok(());
+    };
+    let label = if shown == 0 { "Keys" } else { "More keys" };
+    write!(f, r#"<details data-id="keys {id}">"#)?;
+    write!(f, "<summary>{label}: {others}</summary>")?;
+    key_list(f, keys.listed.iter().skip(shown))?;
+    if let more @ 1.. = keys.total.saturating_sub(keys.listed.len()) {
+        write!(f, "<p>{more} more keys</p>")?;
     }
+    f.write_str("</details>")
+}
+
+fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>) -> fmt::Result {
+    f.write_str(r#"<ul class="keys">"#)?;
+    for key in keys {
+        let headline = Headline::of_stack(key.state);
+        write!(f, "<li><h4>{} {headline}</h4><p>", key.name)?;
+        if let Some(traffic) = &key.recent {
+            let rate = Amount(traffic.calls_per_second);
+            let failed = Share(traffic.failed, traffic.calls);
+            write!(f, "{rate} calls/s, {failed} failed")?;
+            if let Some(p99) = traffic.p99 {
+                write!(f, ", p99 {p99}")?;
+            }
+            f.write_str("<br>")?;
+        }
+        key.line(f)?;
+        f.write_str("</p></li>")?;
+    }
+    f.write_str("</ul>")
 }
 
 impl Display for Figures {

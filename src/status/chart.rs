@@ -24,14 +24,14 @@ impl Display for Charts<'_> {
         ];
         self.chart(f, bars, calls)?;
         let rate = Amount(calls / SLOT.as_secs_f64());
-        write!(f, "<figcaption>calls, top {rate}/s</figcaption></figure>")?;
+        write!(f, "<figcaption>calls/s, max {rate}</figcaption></figure>")?;
         let bars: [Bars; 2] = [
             ("all", |point| point.p99.unwrap_or_default().as_secs_f64()),
             ("p50", |point| point.p50.unwrap_or_default().as_secs_f64()),
         ];
         self.chart(f, bars, p99.as_secs_f64())?;
         let p99 = Latency(p99);
-        write!(f, "<figcaption>p50 and p99, top {p99}</figcaption>")?;
+        write!(f, "<figcaption>p99, max {p99}</figcaption>")?;
         f.write_str("</figure></div>")
     }
 }

@@ -231,8 +231,9 @@ impl Moment<'_> {
 
 impl StackView {
     fn with_settings(mut self, stack: &Listed) -> Self {
-        let parts = self.parts.into_iter().zip(stack.stack.parts());
-        self.parts = parts.map(|(view, part)| view.with_settings(part)).collect();
+        let parts = self.parts.into_iter().zip(stack.stack.tables());
+        let parts = parts.map(|(view, (table, part))| view.with_settings(table.to_string(), part));
+        self.parts = parts.collect();
         self
     }
 }

@@ -125,10 +125,9 @@ impl Overview {
             return Ok(());
         }
         f.write_str("<section><h2>Stacks <small>Figures of the last minute, charts of the ")?;
-        f.write_str(r#"last five. Failed calls are red.</small></h2><ul class="stacks">"#)?;
+        f.write_str(r#"last five. Red: failed calls. Grey: p50.</small></h2><ul class="stacks">"#)?;
         for stack in self.worst_first() {
-            let width = if stack.keys.is_some() { "wide" } else { "" };
-            write!(f, r#"<li class="{width}">{stack}</li>"#)?;
+            write!(f, "<li>{stack}</li>")?;
         }
         f.write_str("</ul>")?;
         if let more @ 1.. = self.stacks_total.saturating_sub(self.stacks.len()) {

@@ -11,6 +11,9 @@ use crate::value::present_name;
 #[derive(Debug, Serialize)]
 pub(super) struct PartView {
     pub(super) kind: &'static str,
+    /// The name of its table in settings files.
+    #[serde(skip)]
+    pub(super) table: String,
     pub(super) degraded: bool,
     #[serde(flatten)]
     pub(super) figures: Option<Figures>,
@@ -29,13 +32,15 @@ impl PartView {
     pub(super) fn new(part: &Part, now: Instant) -> Self {
         Self {
             kind: part.kind(),
+            table: String::new(),
             degraded: part.is_degraded(),
             figures: part.figures(now),
             settings: Value::Null,
         }
     }
 
-    pub(super) fn with_settings(mut self, part: &Part) -> Self {
+    pub(super) fn with_settings(mut self, table: String, part: &Part) -> Self {
+        self.table = table;
         // A table with one key: the kind of the layer.
         let mut settings = to_value(part.config()).unwrap_or_default();
         let settings = settings.get_mut(self.kind).map(Value::take);

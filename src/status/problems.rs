@@ -3,14 +3,15 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::health::Readiness;
-use super::overview::{Overview, StackView};
+use super::overview::{Keys, Overview, StackView, State};
 use super::page::Headline;
 use super::results::Verdict;
+use super::text::Escaped;
 use super::traffic::Traffic;
 use super::units::Share;
 
 const STACKS_MAX: usize = 10;
-const KEYS_MAX: usize = 3;
+pub(super) const KEYS_MAX: usize = 3;
 
 pub(super) struct Problems<'a>(pub(super) &'a Overview);
 
@@ -54,47 +55,61 @@ impl Display for Problems<'_> {
     }
 }
 
-/// Writes the problems of a stack or of a key as sentences.
+/// Writes the problems of a stack or of a key on one line, and their reasons on a second one.
 fn explain(f: &mut Formatter<'_>, stack: &StackView) -> fmt::Result {
-    let limits = stack.parts.iter().filter(|part| part.degraded);
-    for figures in limits.filter_map(|part| part.figures.as_ref()) {
-        write!(f, " {figures}.")?;
+    let mut is_open = false;
+    for part in stack.parts.iter().filter(|part| part.degraded) {
+        is_open |= part.kind == "breaker";
+        match &part.figures {
+            // Its counts are on the card.
+            Some(circuit) if part.kind == "breaker" => {
+                let state = circuit.text.split([',', ';']).next().unwrap_or_default();
+                write!(f, " circuit {}.", Escaped(state))?;
+            }
+            Some(figures) => write!(f, " {figures}.")?,
+            None => {}
+        }
     }
-    if let Some(traffic) = &stack.recent {
-        let mut parts = stack.parts.iter();
-        let is_open = parts.any(|part| part.degraded && part.kind == "breaker");
+    let keys = stack.keys.as_ref().filter(|keys| keys.degraded > 0);
+    // The calls of a failing key are among those of all keys.
+    let worst_key = keys.and_then(|keys| keys.listed.first());
+    let is_explained = worst_key.is_some_and(|key| key.state == State::Failing);
+    if let Some(traffic) = stack.recent.as_ref().filter(|_| !is_explained) {
         explain_calls(f, traffic, is_open)?;
     }
-    let Some(keys) = stack.keys.as_ref().filter(|keys| keys.degraded > 0) else {
-        return Ok(());
-    };
-    write!(f, " {} of {} keys degraded: ", keys.degraded, keys.total)?;
-    let named = || keys.listed.iter().take(keys.degraded.min(KEYS_MAX));
-    for (at, key) in named().enumerate() {
-        write!(f, "{}{}", if at == 0 { "" } else { ", " }, key.name)?;
-    }
-    f.write_str("<ul>")?;
-    for key in named() {
-        write!(f, "<li>{}:", key.name)?;
-        explain(f, key)?;
-        f.write_str("</li>")?;
-    }
-    f.write_str("</ul>")
+    keys.map_or(Ok(()), |keys| explain_keys(f, keys))
 }
 
 fn explain_calls(f: &mut Formatter<'_>, traffic: &Traffic, is_open: bool) -> fmt::Result {
     if let Some(since) = traffic.failing {
-        write!(f, " Failing {since}. Last minute: {}.", Reasons(traffic))?;
-        if let Some(age) = traffic.recovered {
-            write!(f, " No failure for {age}.")?;
-        }
+        write!(f, " Failing {since}.")?;
+    }
+    if let Some(slow) = &traffic.slow {
+        write!(f, " Slow {}.", slow.since)?;
+    }
+    f.write_str(r#"<small class="why">"#)?;
+    if traffic.failing.is_some() {
+        write!(f, " Last minute: {}.", Reasons(traffic))?;
+    }
+    if let Some(age) = traffic.failing.and(traffic.recovered) {
+        write!(f, " No failure for {age}.")?;
     }
     if let Some(why) = traffic.last_attempt_failure.filter(|_| is_open) {
         write!(f, " Last failed attempts: {why}.")?;
     }
     if let Some(slow) = &traffic.slow {
-        write!(f, " Slow {}: p50 is {}, ", slow.since, slow.median)?;
-        write!(f, "and p99 was {} before.", slow.usual_p99)?;
+        let (median, usual) = (slow.median, slow.usual_p99);
+        write!(f, " p50 is {median}, and p99 was {usual} before.")?;
+    }
+    f.write_str("</small>")
+}
+
+fn explain_keys(f: &mut Formatter<'_>, keys: &Keys) -> fmt::Result {
+    write!(f, " {} of {} keys degraded: ", keys.degraded, keys.total)?;
+    let named = keys.listed.iter().take(keys.degraded.min(KEYS_MAX));
+    for (at, key) in named.enumerate() {
+        write!(f, "{}{}:", if at == 0 { "" } else { " " }, key.name)?;
+        explain(f, key)?;
     }
     Ok(())
 }

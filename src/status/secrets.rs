@@ -80,7 +80,7 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
 /// Also removes the values of fields such as `password`, and words that look like tokens.
 pub(super) fn without_secrets(text: &str) -> String {
     // Fields first: with `password=a@b`, the name of the field would pass for the user of a URL.
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = first_words(text);
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
     let (mut public, mut rest) = (String::new(), text.as_str());
     while !rest.is_empty() {
@@ -96,6 +96,19 @@ pub(super) fn without_secrets(text: &str) -> String {
         rest = next;
     }
     without_url_secrets(&public)
+}
+
+/// Returns the whole words in the first 4 KiB. The work on a word grows with the square of its
+/// length, and an error can quote a response.
+fn first_words(text: &str) -> String {
+    let mut room = Some(4096_usize);
+    let fits = |word: &&str| {
+        room = room.and_then(|room| room.checked_sub(word.len().saturating_add(1)));
+        room.is_some()
+    };
+    let mut words: Vec<_> = text.split_whitespace().take_while(fits).collect();
+    words.extend(room.is_none().then_some("…"));
+    words.join(" ")
 }
 
 /// Returns true if the last word is a URL with a query, which is removed as a whole.
@@ -167,6 +180,12 @@ mod tests {
         ] {
             assert_eq!(without_secrets(raw), public, "{raw}");
         }
+    }
+
+    #[test]
+    fn long_error_is_cut_between_words() {
+        let raw = format!("no reply from pg://app:{}@db", "hunter/".repeat(100_000));
+        assert_eq!(without_secrets(&raw), "no reply from …");
     }
 
     #[test]

@@ -56,12 +56,12 @@ async fn slow_dependency_is_shown_before_and_after_its_timeout() -> Result<(), B
         .service(service_fn(answer));
     send(&client, "/20/200", 30).await;
     let card = async || reader.words("<h3>", "<details").await;
-    assert_has(&card().await, &["limit 800ms; p99 of attempts 19 ms"]);
+    assert_has(&card().await, &["limit 800ms; attempts: p99 19 ms"]);
 
     send(&client, "/700/200", 40).await;
-    let slow = "search: Slow for 40 s: p50 is 688 ms, and p99 was 19 ms before.";
+    let slow = "search: Slow for 40 s. p50 is 688 ms, and p99 was 19 ms before.";
     assert_eq!(reader.problems().await, slow);
-    assert_has(&card().await, &["p99 of attempts 688 ms, near the limit"]);
+    assert_has(&card().await, &["attempts: p99 688 ms, near the limit"]);
 
     send(&client, "/5000/200", 40).await;
     let why = "Last failed attempts: timeout.";
@@ -131,8 +131,10 @@ async fn rejected_settings_file_is_shown_until_it_is_mended() -> Result<(), BoxE
         600
     );
 
-    load("[orders.bulkhead]\nconcurrency = 50\n")??;
+    load("[orders.bulkhead]\nconcurrency = 50\n[reports.retry]\nattempts = 2\n")??;
     assert_eq!(reader.problems().await, "");
+    let sources = reader.words("Sources of settings", "</section>").await;
+    assert_has(&sources, &["for 0 s. Tables without a stack: reports"]);
     Ok(std::fs::remove_file(&path)?)
 }
 
@@ -146,7 +148,7 @@ async fn failing_key_is_shown_among_busy_healthy_ones() -> Result<(), BoxError> 
     send(&client, "http://a/20/200", 40).await;
     send(&client, "http://b/20/502", 1).await;
     let problem =
-        "partners: 1 of 2 keys degraded: bb: Failing for 1 s. Last minute: 100 % status 502.";
+        "partners: 1 of 2 keys degraded: b: Failing for 1 s. Last minute: 100 % status 502.";
     assert_eq!(reader.problems().await, problem);
     let all = reader.recent().await;
     assert_eq!((&all["calls"], &all["failed"]), (&410.into(), &10.into()));
