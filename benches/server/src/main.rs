@@ -76,7 +76,7 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
             let subjects = (table.subjects)();
             let subject = subjects.get(row.parse::<usize>().ok()?)?;
             let load = table.loads.get(load.parse::<usize>().ok()?)?;
-            println!("{}", rounds::profile(subject, table.side, load));
+            println!("{}", rounds::profile(table, subject, load));
         }
         _ => return None,
     }

@@ -80,9 +80,9 @@ pub fn times(
 }
 
 /// Sends requests for a profiler, and returns the allocations of one.
-pub fn profile(subject: &Subject, side: Side, load: &Load) -> f64 {
-    let (runtimes, lanes) = open(std::slice::from_ref(subject), std::slice::from_ref(load));
-    let batch = |meter| runtimes.batch(&lanes[0], load, side, meter);
+pub fn profile(table: &Table, subject: &Subject, load: &Load) -> f64 {
+    let (runtimes, lanes) = open(std::slice::from_ref(subject), table.loads);
+    let batch = |meter| runtimes.batch(&lanes[0], load, table.side, meter);
     for _ in 0..WINDOWS {
         window(&|| batch(profiled));
     }
