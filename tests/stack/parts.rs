@@ -1,9 +1,11 @@
 //! Rules for every kind of part.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mainstay::stack::{Part, PartConfig, PerKeyLayer, Registry, Stack, StackHandle};
+use metrics::Unit;
+use metrics_util::debugging::DebuggingRecorder;
 use serde::Deserialize as _;
 use serde_json::json;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
@@ -45,6 +47,21 @@ fn every_part_logs_a_change_once_under_its_name() {
         assert!(has(&format!("layer={}", part.kind())), "{lines:?}");
         assert!(has("name=payments") || has("name=orders"), "{lines:?}");
     }
+}
+
+#[test]
+fn every_metric_has_a_description_and_a_unit() {
+    let recorder = DebuggingRecorder::new();
+    let _parts = metrics::with_local_recorder(&recorder, parts);
+    let mut units = BTreeMap::new();
+    for (key, unit, text, _) in recorder.snapshotter().snapshot().into_vec() {
+        let name = key.key().name().to_owned();
+        assert!(text.is_some_and(|text| text.ends_with('.')), "{name}");
+        units.insert(name, unit.expect("a unit"));
+    }
+    assert_eq!(units["mainstay_calls_total"], Unit::Count);
+    assert_eq!(units["mainstay_bulkhead_wait_seconds"], Unit::Seconds);
+    assert_eq!(units["mainstay_idempotency_store_bytes"], Unit::Bytes);
 }
 
 #[test]
