@@ -14,9 +14,13 @@ use super::Dimension;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct QuotaConfig {
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "Rate::list"))]
     pub(super) requests: Vec<Rate>,
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "Rate::list"))]
     pub(super) tokens: Vec<Rate>,
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "Rate::list"))]
     pub(super) input_tokens: Vec<Rate>,
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "Rate::list"))]
     pub(super) output_tokens: Vec<Rate>,
     pub(super) clients: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]

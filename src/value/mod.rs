@@ -4,6 +4,8 @@ mod config_error;
 mod name;
 mod quantile;
 mod rate;
+#[cfg(feature = "serde")]
+mod rate_forms;
 mod ratio;
 #[cfg(feature = "serde")]
 mod ratio_forms;

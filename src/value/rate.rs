@@ -7,6 +7,9 @@ use super::ConfigError;
 
 /// A number of units in a time, such as 10 a second.
 ///
+/// In a settings file, write `"10/s"`, `"600 per minute"` or `"50/5s"`. A [burst](Self::burst)
+/// needs a table: `{ count = 600, period = "1m", burst = 20 }`.
+///
 /// ```
 /// use mainstay::Rate;
 ///
@@ -15,16 +18,12 @@ use super::ConfigError;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Rate {
     pub(crate) count: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) period: Duration,
-    #[cfg_attr(
-        feature = "serde",
-        serde(default, skip_serializing_if = "Option::is_none")
-    )]
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     burst: Option<u32>,
 }
 
@@ -88,9 +87,47 @@ impl Rate {
     /// Returns the time in which all [`units`](Self::units) come back, in whole seconds, rounded
     /// up.
     pub(crate) fn window(&self) -> u64 {
-        let nanos = self.period.as_nanos().saturating_mul(self.units().into());
+        self.seconds_for(self.units())
+    }
+
+    /// The same for any number of units.
+    pub(crate) fn seconds_for(&self, units: u32) -> u64 {
+        let nanos = self.period.as_nanos().saturating_mul(units.into());
         let second = u128::from(self.count.max(1)).saturating_mul(1_000_000_000);
         u64::try_from(nanos.div_ceil(second)).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the units that come back in `seconds`, rounded down.
+    pub(crate) fn units_in(&self, seconds: u64) -> u64 {
+        let nanos = Duration::from_secs(seconds).as_nanos();
+        let units = nanos.saturating_mul(self.count.into());
+        let units = units.checked_div(self.period.as_nanos()).unwrap_or(0);
+        u64::try_from(units).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the number of limits in `all` with the same period and a lower count.
+    pub(crate) fn rank(&self, all: &[Self]) -> usize {
+        let is_below = |other: &&Self| other.period == self.period && other.count < self.count;
+        all.iter().filter(is_below).count()
+    }
+
+    /// Returns the place in `old` of the limit that passes its used units to this limit of `new`.
+    ///
+    /// That is the limit with the same period, or else the removed limit with the nearest period. A
+    /// limit that is only added has none.
+    pub(crate) fn predecessor(&self, new: &[Self], old: &[Self]) -> Option<usize> {
+        let places = || old.iter().enumerate();
+        let same_period = || places().filter(|(_, old)| old.period == self.period);
+        let is_gone = |old: &Self| new.iter().all(|new| new.period != old.period);
+        let distance = |old: &Self| old.period.div_duration_f64(self.period).ln().abs();
+        let same = same_period().find(|(_, old)| old.count == self.count);
+        let changed = || same_period().find(|(_, rate)| rate.rank(old) == self.rank(new));
+        let replaced = || {
+            let gone = places().filter(|(_, old)| is_gone(old));
+            gone.min_by(|(_, a), (_, b)| distance(a).total_cmp(&distance(b)))
+        };
+        let (place, _) = same.or_else(changed).or_else(replaced)?;
+        Some(place)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
