@@ -90,6 +90,20 @@ impl Balance {
         }
     }
 
+    /// Takes over the used units of `old`, which this full balance replaces.
+    pub(super) fn take_over(&mut self, old: &Self) {
+        self.add(old.units - old.capacity());
+        let rates = self.per_second().zip(old.per_second());
+        let speedup = rates.map_or(1.0, |(new, old)| new / old);
+        if speedup >= 1.0 {
+            // A higher limit with a smaller burst must not hold calls that could have passed.
+            self.add((old.units - self.units).max(0.0));
+        } else if self.units < 0.0 {
+            // A debt comes back at the old rate. At the new one it could take years.
+            self.units *= speedup;
+        }
+    }
+
     /// Returns the time since the last [`advance`](Self::advance).
     pub(super) fn age(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.updated)

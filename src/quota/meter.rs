@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::time::Instant;
+use crate::value::Rate;
 
 use super::balance::Balance;
 use super::ledger::{Ledger, TRANSIT, Units};
@@ -14,8 +15,8 @@ use super::{Allowance, Dimension, QuotaConfig, Tokens};
 #[derive(Debug)]
 pub(super) struct Meter {
     dimension: Dimension,
-    /// The limits of the settings, each with its period.
-    configured: Vec<(Duration, Balance)>,
+    /// The limits of the settings, each with its balance.
+    configured: Vec<(Rate, Balance)>,
     reported: Option<Reported>,
     /// The size of the smallest limit of the settings, and that of the last reported limit.
     sizes: [Option<u32>; 2],
@@ -87,19 +88,20 @@ impl Meter {
         }
     }
 
-    /// Replaces the limits of the settings. A limit keeps the used units of the same period.
+    /// Replaces the limits of the settings. Each limit keeps the used units of its predecessor.
     pub(super) fn configure(&mut self, config: &QuotaConfig, now: Instant) {
-        let limits = config.limits(self.dimension).iter().map(|rate| {
+        let rates = config.limits(self.dimension);
+        let (old_rates, old): (Vec<_>, Vec<_>) = self.configured.drain(..).unzip();
+        for rate in rates {
             let mut balance = Balance::configured(*rate, now);
-            let mut old = self.configured.iter();
-            if let Some((_, old)) = old.find(|(period, _)| *period == rate.period) {
-                balance.add(old.units - old.capacity());
+            let place = rate.predecessor(rates, &old_rates);
+            if let Some(old) = place.and_then(|place| old.get(place)) {
+                balance.take_over(old);
             }
-            (rate.period, balance)
-        });
-        self.configured = limits.collect();
-        let rates = config.limits(self.dimension).iter();
-        self.sizes[0] = rates.map(|rate| rate.count.max(rate.units())).min();
+            self.configured.push((*rate, balance));
+        }
+        let sizes = rates.iter().map(|rate| rate.count.max(rate.units()));
+        self.sizes[0] = sizes.min();
     }
 
     /// Adds the units that have returned, and forgets a report that has reached `max_age`.

@@ -170,6 +170,27 @@ async fn handle_changes_the_wait_of_a_queued_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn change_keeps_used_tokens_and_a_higher_limit_holds_no_call() {
+    let (second, day) = (Rate::per_second(5_000), Rate::per_day(1_000));
+    for (limits, left) in [
+        (vec![second, day], 400),
+        (vec![Rate::per_day(700)], 100),
+        (vec![Rate::new(2_000, 48 * 3600 * SECOND)], 1_400),
+        (vec![Rate::per_day(2_000).burst(500)], 400),
+        (vec![Rate::per_second(50)], 50),
+        (vec![Rate::per_day(10)], 0),
+    ] {
+        let model = Model::new(config().tokens([day]));
+        model.call(600, 600).await.unwrap();
+        let changed = config().tokens(limits).max_wait(24 * 3600 * SECOND);
+        model.handle.reconfigure(changed).unwrap();
+        let remaining = model.handle.snapshot().remaining(Dimension::Tokens);
+        assert_eq!(remaining, Some(left));
+        model.call(1, 1).await.expect("a debt ends within a day");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_call_that_was_sent_is_paid() {
     let quota = QuotaLayer::new("peer", Rate::per_day(5)).unwrap();
     let remaining = || quota.handle().snapshot().remaining(Dimension::Requests);
