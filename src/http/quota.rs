@@ -31,6 +31,7 @@ const MAX_MEMBERS: usize = 32;
 /// | `x-ratelimit-{limit,remaining,reset,renewalperiod}-{requests,tokens,project-tokens}` | continuously |
 /// | `anthropic-ratelimit-{requests,tokens,input-tokens,output-tokens}-{limit,remaining,reset}` | continuously |
 /// | `x-shopify-shop-api-call-limit: 32/40` | continuously, all of them in 20 s |
+/// | `RateLimit` of this crate's rate limit, if it has `mainstay-now` | continuously |
 /// | `x-ratelimit-{remaining,reset,reset-after}`, also as `x-rate-limit-` and `ratelimit-` | at the reset |
 /// | `RateLimit` of the IETF's drafts: `"name";r=50;t=30`, `"name";a=50;w=30` or `remaining=50, reset=30` | at the reset |
 /// | a 429, or a 403 with a wait, as [`ByStatus`](super::ByStatus) reads them | after the wait; it replaces a later reset |
@@ -127,6 +128,14 @@ impl Fields {
     fn set(&mut self, key: &str, value: &str, headers: &HeaderMap) {
         match key {
             "remaining" | "r" | "a" => self.remaining = units(value),
+            // `RateLimitFields` writes it after `a` and `w`, which give the rate. At least one more
+            // unit fits into the burst.
+            "mainstay-now" => {
+                let interval = self.reset.zip(self.remaining);
+                self.reset = interval.and_then(|(window, units)| window.checked_div(units));
+                self.remaining = units(value);
+                self.limit = self.remaining.map(|units| units.saturating_add(1));
+            }
             "renewalperiod" => self.period = seconds(value),
             "reset" | "t" | "w" => {
                 self.reset = self.reset.or_else(|| reset(value, headers));

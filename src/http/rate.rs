@@ -4,12 +4,13 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::str;
+use std::time::Duration;
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Request, Response};
 
-use crate::error::Rejection;
-use crate::rate::{FindKey, RateExceeded, RateKey, Remaining, Report};
+use crate::error::{ConfigError, Rejection};
+use crate::rate::{FindKey, IPV6_PREFIX, RateExceeded, RateKey, Remaining, Report};
 
 const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -27,7 +28,7 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// - **Check that your proxy appends.** Some leave the field as the client sent it.
 ///
 /// A request with fewer addresses, or with something else in that place, has no key. Addresses may
-/// have a port. An IPv6 address counts by its network; see [`RateKey::address`].
+/// have a port. An IPv6 address counts by its [network](Self::ipv6_prefix).
 ///
 /// ```
 /// use http::Request;
@@ -42,6 +43,7 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 #[derive(Clone, Copy, Debug)]
 pub struct ForwardedFor {
     proxies: NonZeroUsize,
+    ipv6_prefix: u8,
 }
 
 impl Default for ForwardedFor {
@@ -55,12 +57,27 @@ impl ForwardedFor {
     /// Expects that each request passes this number of your own proxies.
     #[must_use]
     pub const fn behind(proxies: NonZeroUsize) -> Self {
-        Self { proxies }
+        Self {
+            proxies,
+            ipv6_prefix: IPV6_PREFIX,
+        }
     }
-}
 
-impl<B> FindKey<Request<B>> for ForwardedFor {
-    fn key(&self, request: &Request<B>) -> Option<RateKey> {
+    /// The leading bits of an IPv6 address that name one client; see [`RateKey::network`].
+    /// Default: 56.
+    ///
+    /// # Errors
+    /// If `bits` is not from 1 to 128.
+    pub fn ipv6_prefix(mut self, bits: u8) -> Result<Self, ConfigError> {
+        if !(1..=128).contains(&bits) {
+            return Err(ConfigError::new("ipv6_prefix", bits, "from 1 to 128"));
+        }
+        self.ipv6_prefix = bits;
+        Ok(self)
+    }
+
+    /// Returns the address of the client, for example for a key that also has the route.
+    pub fn address<B>(&self, request: &Request<B>) -> Option<IpAddr> {
         let lines = request.headers().get_all(X_FORWARDED_FOR).into_iter();
         // Several fields are one list (RFC 9110 §5.3).
         let entries = lines
@@ -70,7 +87,13 @@ impl<B> FindKey<Request<B>> for ForwardedFor {
             .map(<[u8]>::trim_ascii)
             .filter(|entry| !entry.is_empty());
         let entry = entries.nth(self.proxies.get().saturating_sub(1))?;
-        address(str::from_utf8(entry).ok()?).map(RateKey::address)
+        address(str::from_utf8(entry).ok()?)
+    }
+}
+
+impl<B> FindKey<Request<B>> for ForwardedFor {
+    fn key(&self, request: &Request<B>) -> Option<RateKey> {
+        Some(RateKey::network(self.address(request)?, self.ipv6_prefix))
     }
 }
 
@@ -86,14 +109,21 @@ fn address(text: &str) -> Option<IpAddr> {
 ///
 /// ```text
 /// RateLimit-Policy: "10 per 1s";q=10;w=1, "1000 per 3600s";q=1000;w=3600
-/// RateLimit: "10 per 1s";a=9;w=1, "1000 per 3600s";a=412;w=4
+/// RateLimit: "10 per 1s";a=9;w=1, "1000 per 3600s";a=412;w=1484
 /// ```
 ///
 /// | Parameter | Meaning |
 /// |---|---|
-/// | `q`, and `w` beside it | at most `q` units at once, and as many again every `w` seconds |
-/// | `a` | the units that are available now |
-/// | `w` beside `a` | the seconds until there is one more; absent if the limit is full |
+/// | `q`, and `w` beside it | `q` units come back in `w` seconds |
+/// | `a`, and `w` beside it | use at most `a` units in the next `w` seconds; `w` is absent if the limit is full |
+///
+/// A client that spreads `a` calls over `w` seconds is not rejected, and stays at or below the
+/// rate. `a` is the number of units that are left. With none left, and in a rejection, `w` is the
+/// time until there is one more.
+///
+/// **A burst below the units of one second** does not fit these fields, which have whole seconds.
+/// `a` is then the units of a second, and a client must spread them. The further parameter
+/// `mainstay-now` has the units that can pass at once. The quota of this crate reads it.
 ///
 /// Redirects have no fields: a client with nothing left would wait before it follows them. A
 /// rejection has only the exceeded limits, if [`RespondLayer`](super::RespondLayer) converts it.
@@ -109,7 +139,7 @@ impl<B> Report<Response<B>> for RateLimitFields {
 
     fn report(&self, remaining: &[Remaining], response: &mut Response<B>) {
         if !response.status().is_redirection() {
-            write(remaining, response.headers_mut());
+            write(remaining, response.headers_mut(), pace);
         }
     }
 }
@@ -120,33 +150,51 @@ pub(super) fn write_exceeded(rejection: &Rejection, headers: &mut HeaderMap) {
 
     let source = rejection.source();
     if let Some(exceeded) = source.and_then(|source| source.downcast_ref::<RateExceeded>()) {
-        write(exceeded.limits(), headers);
+        write(exceeded.limits(), headers, until_more);
     }
 }
 
 /// Appends to the fields, because the service behind this one may have limits too.
-fn write(limits: &[Remaining], headers: &mut HeaderMap) {
+fn write(limits: &[Remaining], headers: &mut HeaderMap, state: fn(&Remaining) -> String) {
     let (mut policy, mut available) = (String::new(), String::new());
     for limit in limits {
         let rate = limit.rate();
         // Names are ASCII.
         let name = rate.to_string().replace('µ', "u");
         let comma = if policy.is_empty() { "" } else { ", " };
-        let (units, window) = (rate.units(), rate.window());
+        let window = rate.window();
+        let units = rate.units_in(window);
         // Writing to a `String` cannot fail.
         let _ = write!(policy, "{comma}\"{name}\";q={units};w={window}");
-        let _ = write!(available, "{comma}\"{name}\";a={}", limit.units());
-        let more_after = limit.more_after();
-        if !more_after.is_zero() {
-            let seconds = more_after.as_nanos().div_ceil(1_000_000_000);
-            let _ = write!(available, ";w={seconds}");
-        }
+        let _ = write!(available, "{comma}\"{name}\";{}", state(limit));
     }
     for (name, value) in [(RATELIMIT_POLICY, policy), (RATELIMIT, available)] {
         if let (false, Ok(value)) = (value.is_empty(), HeaderValue::try_from(value)) {
             // Fails only if the map is full.
             let _ = headers.try_append(name, value);
         }
+    }
+}
+
+/// Returns the available units, and the time in which as many come back.
+fn pace(limit: &Remaining) -> String {
+    let (rate, units) = (limit.rate(), limit.units());
+    let (interval, per_second) = (Duration::from_nanos(rate.interval()), rate.units_in(1));
+    if per_second > rate.units().into() && limit.more_after() <= interval {
+        // No window is shorter than a second, and in that time more than a burst can pass.
+        format!("a={per_second};w=1;mainstay-now={units}")
+    } else if units == 0 || limit.more_after().is_zero() {
+        until_more(limit)
+    } else {
+        format!("a={units};w={}", rate.seconds_for(units))
+    }
+}
+
+/// Returns the units that are left, and the time until there is one more.
+fn until_more(limit: &Remaining) -> String {
+    match limit.more_after().as_nanos().div_ceil(1_000_000_000) {
+        0 => format!("a={}", limit.units()),
+        seconds => format!("a={};w={seconds}", limit.units()),
     }
 }
 
@@ -191,6 +239,22 @@ mod tests {
         }
         assert_eq!(key(5, &lines), None);
         assert_eq!(key(usize::MAX, &lines), None);
+    }
+
+    #[test]
+    fn ipv6_prefix_decides_which_addresses_share_a_key() {
+        let key = |bits, address| {
+            let request = Request::get("/").header(X_FORWARDED_FOR, address);
+            let forwarded = ForwardedFor::default().ipv6_prefix(bits);
+            forwarded.map(|forwarded| forwarded.key(&request.body(()).unwrap()))
+        };
+        for (bits, is_same) in [(1, true), (48, true), (56, false), (128, false)] {
+            let keys = ["2001:db8:1:100::1", "2001:db8:1:200::1"].map(|address| key(bits, address));
+            assert_eq!(keys[0] == keys[1], is_same, "/{bits}");
+        }
+        for bits in [0, 129] {
+            assert_eq!(key(bits, "::1").unwrap_err().field(), "ipv6_prefix");
+        }
     }
 
     #[test]

@@ -55,11 +55,12 @@ impl Rounding {
         if self.is_exact {
             self.halvings = 0;
         }
+        // The reset of a full limit can be longer than that of an almost empty one.
+        let remaining = allowance.remaining;
+        self.peak = self.peak.max(remaining);
         if self.is_exact || !allowance.is_rounded {
             return;
         }
-        let remaining = allowance.remaining;
-        self.peak = self.peak.max(remaining);
         if !charge.probes_reset || charge.number <= self.decided_at {
             return;
         }

@@ -1,100 +1,54 @@
-//! The state of each key.
+//! The state of one key.
 
-use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::sync::{AtRest, Keyed, Lock};
-use crate::telemetry::Counter;
+use crate::sync::Lock;
 use crate::time::{self, Instant};
 
-use super::RateKey;
 use super::ledger::Ledger;
-use super::policy::{Arrivals, Decision, Limits, Payment};
+use super::policy::{Arrivals, Decision, Limits, Payment, Remaining, Usage};
 
-/// The buckets of all keys of a layer.
-#[derive(Debug)]
-pub(super) struct Buckets {
-    keyed: Keyed<Bucket, RateKey>,
-    /// For requests without a key.
-    unkeyed: Arc<Bucket>,
-    without_room: Counter,
-}
-
-/// The state of one key.
+/// The state of one key. It follows a change of the limits when it is next used.
 #[derive(Debug)]
 pub(super) struct Bucket {
     /// The clock of the arrival times.
     start: Instant,
-    arrivals: Lock<Arrivals>,
-    /// Only for a shared limit. It is locked before `arrivals`.
-    ledger: Lock<Option<Box<Ledger>>>,
+    state: Lock<State>,
 }
 
-impl Buckets {
-    pub(super) fn new(start: Instant, keys: u32, without_room: Counter) -> Self {
-        Self {
-            keyed: Keyed::new(capacity(keys), Bucket::new(start)),
-            unkeyed: Arc::new(Bucket::new(start)),
-            without_room,
+#[derive(Debug)]
+struct State {
+    /// The limits in which all times are measured.
+    limits: Arc<Limits>,
+    arrivals: Arrivals,
+    /// Only for a shared limit.
+    ledger: Option<Box<Ledger>>,
+}
+
+impl State {
+    fn measured_in(&self, limits: &Limits) -> Arrivals {
+        limits.carry(&self.limits, self.arrivals)
+    }
+
+    fn convert(&mut self, limits: &Arc<Limits>) {
+        if !Arc::ptr_eq(&self.limits, limits) {
+            self.arrivals = self.measured_in(limits);
+            if let Some(ledger) = &mut self.ledger {
+                ledger.convert(&self.limits, limits);
+            }
+            self.limits = Arc::clone(limits);
         }
     }
-
-    /// Returns the bucket of a request that arrives at `now`.
-    #[inline]
-    pub(super) fn get(&self, key: Option<RateKey>, now: Instant) -> Cow<'_, Arc<Bucket>> {
-        let Some(key) = key else {
-            return Cow::Borrowed(&self.unkeyed);
-        };
-        let make = || Some(Bucket::new(self.unkeyed.start));
-        let Some(bucket) = self.keyed.get_at(now, &key, make) else {
-            self.without_room.increment(1);
-            return Cow::Borrowed(self.keyed.shared());
-        };
-        Cow::Owned(bucket)
-    }
-
-    /// Returns the bucket of a key without using it. A key without a bucket is like a new one.
-    pub(super) fn peek(&self, key: Option<RateKey>) -> Arc<Bucket> {
-        let Some(key) = key else {
-            return Arc::clone(&self.unkeyed);
-        };
-        let new = || Arc::new(Bucket::new(self.unkeyed.start));
-        self.keyed.peek(&key).unwrap_or_else(new)
-    }
-
-    /// Returns true for the bucket that all keys without room share.
-    pub(super) fn is_without_room(&self, bucket: &Arc<Bucket>) -> bool {
-        Arc::ptr_eq(bucket, self.keyed.shared())
-    }
-
-    pub(super) fn keys(&self) -> usize {
-        self.keyed.len()
-    }
-
-    pub(super) fn are_at_rest(&self, now: Instant) -> bool {
-        let known = self.keyed.all();
-        let known = known.iter().map(|(_, bucket)| bucket);
-        let mut all = known.chain([&self.unkeyed, self.keyed.shared()]);
-        all.all(|bucket| bucket.is_at_rest(now))
-    }
-
-    pub(super) fn resize(&self, keys: u32) {
-        self.keyed.resize(capacity(keys));
-    }
-}
-
-fn capacity(keys: u32) -> usize {
-    usize::try_from(keys).unwrap_or(usize::MAX)
 }
 
 impl Bucket {
-    fn new(start: Instant) -> Self {
-        Self {
-            start,
-            arrivals: Lock::new(Arrivals::default()),
-            ledger: Lock::new(None),
-        }
+    pub(super) fn new(start: Instant, limits: &Arc<Limits>) -> Self {
+        let state = Lock::new(State {
+            limits: Arc::clone(limits),
+            arrivals: Arrivals::default(),
+            ledger: None,
+        });
+        Self { start, state }
     }
 
     /// Returns the time on the clock of the arrival times.
@@ -102,47 +56,59 @@ impl Bucket {
         time::nanos(at.saturating_duration_since(self.start))
     }
 
+    /// Charges a call if it may pass. `may_wait` is called if it cannot pass now.
     pub(super) fn admit(
         &self,
-        limits: &Limits,
+        limits: &Arc<Limits>,
         cost: u32,
         now: u64,
         deadline: u64,
+        may_wait: impl FnOnce() -> bool,
     ) -> (Decision, Payment) {
-        let mut arrivals = self.arrivals.lock();
-        let before = *arrivals;
-        let admission = limits.admit(&mut arrivals, cost, now, deadline);
-        let after = *arrivals;
-        (admission, Payment { before, after })
+        let mut state = self.state.lock();
+        let before = state.measured_in(limits);
+        let mut after = before;
+        let mut decision = limits.admit(&mut after, cost, now, deadline);
+        if matches!(decision, Decision::At(at) if at > now) && !may_wait() {
+            after = before;
+            decision = limits.admit(&mut after, cost, now, now);
+        }
+        // A conversion drops the units above a lowered burst. They stay while the key is rejected,
+        // so that it gains nothing if the change is undone.
+        if after != before {
+            state.convert(limits);
+            state.arrivals = after;
+        }
+        (decision, Payment { before, after })
     }
 
     /// Calls `update` with the state of a shared limit, measured in `limits`.
     pub(super) fn with_ledger<T>(
         &self,
-        limits: &Limits,
-        now: u64,
+        limits: &Arc<Limits>,
         update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T,
     ) -> T {
-        let (mut ledger, mut arrivals) = (self.ledger.lock(), self.arrivals.lock());
-        let ledger = ledger.get_or_insert_with(|| Box::new(Ledger::new(*limits)));
-        ledger.convert(limits, &mut arrivals, now);
-        update(ledger, &mut arrivals)
+        let state = &mut *self.state.lock();
+        state.convert(limits);
+        update(state.ledger.get_or_insert_default(), &mut state.arrivals)
     }
 
     pub(super) fn undo(&self, payment: Payment) {
-        payment.undo(&mut self.arrivals.lock());
+        payment.undo(&mut self.state.lock().arrivals);
     }
 
-    pub(super) fn arrivals(&self) -> Arrivals {
-        *self.arrivals.lock()
+    /// Returns the units of a call that has passed, also if other calls have paid since.
+    pub(super) fn refund(&self, cost: u32) {
+        let state = &mut *self.state.lock();
+        state.limits.refund(&mut state.arrivals, cost);
     }
-}
 
-impl AtRest for Bucket {
-    /// A full limit is exactly like a new one.
-    const IDLE_AFTER: Duration = Duration::ZERO;
+    pub(super) fn usage(&self, limits: &Limits, now: u64) -> Usage {
+        limits.usage(self.state.lock().measured_in(limits), now)
+    }
 
-    fn is_at_rest(&self, now: Instant) -> bool {
-        self.arrivals().are_over(self.nanos(now))
+    pub(super) fn remaining(&self, limits: &Limits, now: Instant) -> Vec<Remaining> {
+        let arrivals = self.state.lock().measured_in(limits);
+        limits.remaining(arrivals, self.nanos(now))
     }
 }

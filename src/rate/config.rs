@@ -8,12 +8,15 @@ use crate::value::Rate;
 /// The most limits that a layer can have. Each key has an instant for each of them.
 pub(super) const LIMITS_MAX: usize = 4;
 
+const QUEUE: u32 = 10_000;
+
 /// Settings of a [`RateLayer`](super::RateLayer): the limits of each key, and the number of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct RateConfig {
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "Rate::list"))]
     pub(super) limits: Vec<Rate>,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) max_wait: Duration,
@@ -23,6 +26,8 @@ pub struct RateConfig {
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
     pub(super) enabled: bool,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default_queue"))]
+    pub(super) queue: u32,
 }
 
 impl Default for RateConfig {
@@ -30,8 +35,9 @@ impl Default for RateConfig {
         Self {
             limits: vec![Rate::per_second(1_000)],
             max_wait: Duration::ZERO,
-            keys: 10_000,
+            keys: 100_000,
             enabled: true,
+            queue: QUEUE,
         }
     }
 }
@@ -69,8 +75,16 @@ impl RateConfig {
         self
     }
 
-    /// The number of keys with limits of their own. All further keys share one more. Default:
-    /// 10,000. A key takes about 200 bytes, and makes room when its limits are full again.
+    /// The most calls of all keys that wait for their turn. A further call that would have to wait
+    /// is rejected. Default: 10,000. Range: at least 1; needs a [`max_wait`](Self::max_wait).
+    pub const fn queue(mut self, queue: u32) -> Self {
+        self.queue = queue;
+        self
+    }
+
+    /// The size of the [table of keys](super#the-table-of-keys). Default: 100,000. A key takes
+    /// about 200 bytes until its limits are full again. With 0, all keys share their limits, and
+    /// the layer logs a warning.
     pub const fn keys(mut self, keys: u32) -> Self {
         self.keys = keys;
         self
@@ -99,8 +113,26 @@ impl RateConfig {
                 return Err(ConfigError::new("limits", rate, "listed once"));
             }
         }
+        if self.queue == 0 {
+            let allowed = "at least 1; with a `max_wait` of zero, no call waits";
+            return Err(ConfigError::new("queue", 0, allowed));
+        }
+        if self.queue != QUEUE && self.max_wait.is_zero() {
+            let allowed = "left out, because no call waits while `max_wait` is zero";
+            return Err(ConfigError::new("queue", self.queue, allowed));
+        }
         Ok(())
     }
+}
+
+/// Leaves the default out of files, so that earlier releases can read them.
+#[cfg(feature = "serde")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+const fn is_default_queue(queue: &u32) -> bool {
+    *queue == QUEUE
 }
 
 #[cfg(test)]
@@ -129,6 +161,16 @@ mod tests {
         }
         let extreme = RateConfig::default().max_wait(Duration::MAX).keys(0);
         assert_eq!(extreme.validate(), Ok(()));
+    }
+
+    #[test]
+    fn queue_that_no_call_can_use_is_rejected() {
+        let waits = || RateConfig::default().max_wait(Duration::from_nanos(1));
+        assert_eq!(rejected_field(waits().queue(0)), "queue");
+        assert_eq!(rejected_field(RateConfig::default().queue(1)), "queue");
+        for queue in [1, u32::MAX] {
+            assert_eq!(waits().queue(queue).validate(), Ok(()));
+        }
     }
 
     #[test]

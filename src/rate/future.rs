@@ -4,11 +4,13 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::Outcome;
+use crate::context::Deadline;
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::{Admission, Claim};
 use crate::sync::ShardedRef;
@@ -16,8 +18,8 @@ use crate::telemetry::Tally;
 use crate::time::{self, Instant};
 
 use super::bucket::Bucket;
-use super::layer::Shared;
-use super::policy::Payment;
+use super::layer::{Current, Shared};
+use super::policy::{Decision, Payment};
 use super::remote::Applicant;
 use super::{RateExceeded, Report};
 
@@ -44,17 +46,29 @@ where
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        this.call.poll(
-            cx,
-            |_| Outcome::Success,
-            |mut result, Admitted { tally, bucket }| {
-                if let (Some(bucket), Ok(response)) = (&bucket, &mut result) {
-                    this.report.report(&tally.remaining(bucket), response);
+        let finish = |mut result: Self::Output, admitted: Admitted| {
+            match (&admitted.bucket, &mut result) {
+                (Some(bucket), Ok(response)) if this.report.is_on() => {
+                    let remaining = admitted.tally.remaining(bucket);
+                    this.report.report(&remaining, response);
                 }
-                result
-            },
-        )
+                (Some(bucket), Err(error)) if admitted.refund > 0 && is_limited(error) => {
+                    bucket.refund(admitted.refund);
+                }
+                _ => {}
+            }
+            result
+        };
+        this.call.poll(cx, |_| Outcome::Success, finish)
     }
+}
+
+/// Returns true if another rate limit has rejected the call before it ran.
+fn is_limited(error: &impl StackError) -> bool {
+    error.rejection().is_some_and(|rejection| {
+        matches!(rejection.kind(), Kind::RateLimited | Kind::CostTooHigh)
+            && rejection.executed() == Executed::No
+    })
 }
 
 impl<S: Service<Req>, Req, R> fmt::Debug for ResponseFuture<S, Req, R> {
@@ -66,11 +80,47 @@ impl<S: Service<Req>, Req, R> fmt::Debug for ResponseFuture<S, Req, R> {
 /// A call that has paid, or that asks a store.
 pub(super) struct Admitted {
     pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
-    /// Only if the layer reports.
+    /// Only if the layer reports, or may have to refund.
     pub(super) bucket: Option<Arc<Bucket>>,
+    /// The units to return if an inner rate limit rejects the call.
+    pub(super) refund: u32,
 }
 
 impl Admitted {
+    /// Charges the call to a limit of this process. Returns its turn if it must wait.
+    #[inline]
+    pub(super) fn pay(
+        &mut self,
+        settings: &Current,
+        bucket: &Arc<Bucket>,
+        cost: u32,
+        now: Instant,
+        deadline: Deadline,
+    ) -> Result<Option<Turn>, Rejection> {
+        let arrival = bucket.nanos(now);
+        let ends = deadline.instant().map_or(u64::MAX, |at| bucket.nanos(at));
+        let mut place = None;
+        let (decision, payment) = bucket.admit(&settings.limits, cost, arrival, ends, || {
+            place = Place::take(self.tally.shared(), settings.config.queue);
+            place.is_some()
+        });
+        let wait = match decision {
+            Decision::At(at) => Duration::from_nanos(at.saturating_sub(arrival)),
+            Decision::Exceeded(wait) => {
+                return Err(self.reject(Kind::RateLimited, cost).with_retry_after(wait));
+            }
+            Decision::NeverPasses => return Err(self.reject(Kind::CostTooHigh, cost)),
+        };
+        if self.tally.has_inner_limit.is_on() {
+            self.bucket.get_or_insert_with(|| Arc::clone(bucket));
+            self.refund = cost;
+        }
+        Ok(place.map(|place| {
+            let at = time::after(now, wait);
+            Turn::new(Arc::clone(bucket), Some(payment), place, at)
+        }))
+    }
+
     /// Asks the store of a shared limit, and waits for the turn that the call gets.
     pub(super) async fn ask(mut self, applicant: Applicant) -> Result<Self, Rejection> {
         match applicant.apply().await {
@@ -93,7 +143,7 @@ impl Admitted {
     }
 
     /// Returns a rejection, with the exceeded limits if the layer reports them.
-    pub(super) fn reject(&mut self, kind: Kind, cost: u32) -> Rejection {
+    fn reject(&mut self, kind: Kind, cost: u32) -> Rejection {
         let rejection = self.tally.reject(kind, Executed::No);
         let Some(bucket) = &self.bucket else {
             return rejection;
@@ -119,31 +169,53 @@ pub(super) struct Turn {
     at: Option<Instant>,
     bucket: Arc<Bucket>,
     payment: Option<Payment>,
-    shared: ShardedRef<Shared>,
+    place: Place,
 }
 
 impl Turn {
     pub(super) fn new(
         bucket: Arc<Bucket>,
         payment: Option<Payment>,
-        shared: ShardedRef<Shared>,
+        place: Place,
         at: Option<Instant>,
     ) -> Self {
-        shared.waiting.increment(1.0);
+        place.shared.waiting.increment(1.0);
         Self {
             at,
             bucket,
             payment,
-            shared,
+            place,
         }
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.shared.waiting.decrement(1.0);
+        self.place.shared.waiting.decrement(1.0);
         if let Some(payment) = self.payment {
             self.bucket.undo(payment);
         }
+    }
+}
+
+/// The right of one call to wait. It is released on drop.
+pub(super) struct Place {
+    shared: ShardedRef<Shared>,
+}
+
+impl Place {
+    /// Returns a place, unless `queue` calls have one.
+    pub(super) fn take(shared: &ShardedRef<Shared>, queue: u32) -> Option<Self> {
+        let mut places = shared.places.lock();
+        *places = places.checked_add(1).filter(|taken| *taken <= queue)?;
+        let shared = shared.clone();
+        Some(Self { shared })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut places = self.shared.places.lock();
+        *places = places.saturating_sub(1);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::LazyLock;
 
 /// The key of a request, such as its tenant. Two requests with equal keys share their limits.
@@ -15,6 +15,9 @@ pub struct RateKey {
     own: u64,
     common: u64,
 }
+
+/// The bits of an IPv6 address that name a customer, unless set.
+pub(crate) const IPV6_PREFIX: u8 = 56;
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
@@ -42,20 +45,44 @@ impl RateKey {
         self.common
     }
 
-    /// Returns the key for the address of a client. An IPv6 client can use all addresses of its
-    /// network, so the first 64 bits decide.
+    /// Returns the key for the address of a client. One IPv6 customer often has a /56, so the first
+    /// 56 bits decide; see [`network`](Self::network).
     ///
     /// Behind a proxy, the peer of a connection is the proxy, for all clients. Use
     /// `http::ForwardedFor` there.
     pub fn address(address: IpAddr) -> Self {
-        let network = match address.to_canonical() {
-            IpAddr::V6(address) => {
-                let [a, b, c, d, ..] = address.segments();
-                IpAddr::V6(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0))
-            }
-            v4 @ IpAddr::V4(_) => v4,
-        };
-        Self::of(&network)
+        Self::network(address, IPV6_PREFIX)
+    }
+
+    /// Returns the key for an IPv4 address, or for the first `ipv6_prefix` bits of an IPv6 address.
+    /// From 128, all bits count.
+    ///
+    /// An IPv6 address that wraps an IPv4 client counts as that client: a mapped address, NAT64
+    /// with a well-known prefix, 6to4 and Teredo.
+    pub fn network(address: IpAddr, ipv6_prefix: u8) -> Self {
+        Self::of(&match address {
+            IpAddr::V4(_) => address,
+            IpAddr::V6(address) => client(address, ipv6_prefix),
+        })
+    }
+}
+
+/// Returns the IPv4 client in an IPv6 address, or else its network.
+fn client(address: Ipv6Addr, prefix: u8) -> IpAddr {
+    let v4 = |high: u16, low: u16| Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)).into();
+    match address.segments() {
+        // Mapped (RFC 4291), NAT64 (RFC 6052, RFC 8215) and 6to4 (RFC 3056).
+        [0, 0, 0, 0, 0, 0xffff, high, low]
+        | [0x64, 0xff9b, 0 | 1, _, 0, 0, high, low]
+        | [0x2002, high, low, ..] => v4(high, low),
+        // Teredo (RFC 4380) inverts the bits.
+        [0x2001, 0, .., high, low] => v4(!high, !low),
+        // A local NAT64 with a shorter prefix has the client in another place.
+        [0x64, 0xff9b, 1, ..] => address.into(),
+        _ => {
+            let host = u128::MAX.checked_shr(prefix.into()).unwrap_or(0);
+            Ipv6Addr::from(address.to_bits() & !host).into()
+        }
     }
 }
 
@@ -82,20 +109,19 @@ impl fmt::Debug for RateKey {
     }
 }
 
-/// The form that the map of keys stores.
-impl From<&Self> for RateKey {
-    fn from(key: &Self) -> Self {
-        *key
-    }
-}
-
 /// Finds the key of a request. Closures `Fn(&Req) -> Option<RateKey>` implement it.
 ///
 /// All requests without a key share their limits. So a client gains nothing if it leaves out its
-/// key.
+/// key. The layer counts these requests, and logs a warning.
 pub trait FindKey<Req> {
     /// Returns the key of this request, or `None`.
     fn key(&self, request: &Req) -> Option<RateKey>;
+
+    /// Returns true if a request without a key is worth a warning.
+    #[doc(hidden)]
+    fn expects_key(&self) -> bool {
+        true
+    }
 }
 
 impl<F, Req> FindKey<Req> for F
@@ -114,6 +140,10 @@ pub struct Unkeyed;
 impl<Req> FindKey<Req> for Unkeyed {
     fn key(&self, _request: &Req) -> Option<RateKey> {
         None
+    }
+
+    fn expects_key(&self) -> bool {
+        false
     }
 }
 
@@ -153,7 +183,35 @@ mod tests {
     #[test]
     fn ipv6_addresses_of_one_network_share_a_key() {
         assert_eq!(address("2001:db8:1:2::1"), address("2001:db8:1:2:ffff::9"));
-        assert_ne!(address("2001:db8:1:2::1"), address("2001:db8:1:3::1"));
+        assert_eq!(address("2001:db8:1:2::1"), address("2001:db8:1:ff::1"));
+        assert_ne!(address("2001:db8:1:2::1"), address("2001:db8:1:102::1"));
+    }
+
+    #[test]
+    fn exactly_the_bits_of_the_prefix_count() {
+        let key = |bits: u128, prefix| RateKey::network(Ipv6Addr::from(bits).into(), prefix);
+        let bits = 0x2a01_0db8 << 96;
+        for prefix in [0, 1, 48, 64, 127, 128, 129, u8::MAX] {
+            for bit in 0..128 {
+                let is_same = key(bits, prefix) == key(bits ^ (1 << (127 - bit)), prefix);
+                assert_eq!(is_same, bit >= prefix, "bit {bit} of /{prefix}");
+            }
+        }
+    }
+
+    #[test]
+    fn address_that_wraps_an_ipv4_client_is_that_client() {
+        for wrapped in [
+            "64:ff9b::192.0.2.45",
+            "64:ff9b:1:7::192.0.2.45",
+            "2002:c000:22d::1",
+            "2002:c000:22d:ffff::9",
+            "2001:0:4136:e378:8000:63bf:3fff:fdd2",
+        ] {
+            assert_eq!(address(wrapped), address("192.0.2.45"), "{wrapped}");
+        }
+        let local = ["64:ff9b:1:0:c0:2:2d00:0", "64:ff9b:1:0:c0:2:2e00:0"];
+        assert_ne!(address(local[0]), address(local[1]));
     }
 
     #[test]

@@ -8,12 +8,13 @@ use tower::Layer;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
 use crate::layer::{Figures, Steer, Validate, handle};
-use crate::sync::{Settings, ShardedArc};
+use crate::sync::{Lock, Settings, ShardedArc, Switch};
 use crate::telemetry::{Calls, Gauge, Metered, Scope};
 use crate::time::{self, Instant};
 use crate::value::{Name, Rate};
 
-use super::bucket::{Bucket, Buckets};
+use super::bucket::Bucket;
+use super::buckets::Buckets;
 use super::policy::Limits;
 use super::remote::Remote;
 use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Sharing, Unkeyed};
@@ -36,6 +37,10 @@ pub(super) struct Shared {
     pub(super) settings: Settings<Current>,
     pub(super) buckets: Buckets,
     pub(super) waiting: Gauge,
+    /// The number of calls that have the right to wait.
+    pub(super) places: Lock<u32>,
+    /// Is on if the server has a further rate limit inside this one.
+    pub(super) has_inner_limit: Switch,
     /// Only for a limit that several processes share.
     pub(super) remote: Option<Arc<Remote>>,
     calls: Calls,
@@ -45,16 +50,7 @@ pub(super) struct Shared {
 #[derive(Debug)]
 pub(super) struct Current {
     pub(super) config: RateConfig,
-    pub(super) limits: Limits,
-}
-
-impl Current {
-    fn new(config: RateConfig) -> Self {
-        Self {
-            limits: Limits::new(&config),
-            config,
-        }
-    }
+    pub(super) limits: Arc<Limits>,
 }
 
 impl Metered for Shared {
@@ -66,10 +62,7 @@ impl Metered for Shared {
 impl Shared {
     /// Returns the state of the limits of a bucket.
     pub(super) fn remaining(&self, bucket: &Bucket) -> Vec<Remaining> {
-        let now = bucket.nanos(time::now());
-        let current = self.settings.get();
-        let rates = &current.config.limits;
-        current.limits.remaining(rates, bucket.arrivals(), now)
+        bucket.remaining(&self.settings.get().limits, time::now())
     }
 }
 
@@ -104,17 +97,21 @@ impl RateLayer {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let scope = Scope::new("rate", name);
-        let without_room = scope.keys_without_room();
+        let limits = Arc::new(Limits::new(&config));
+        let buckets = Buckets::new(time::now(), &limits, &scope);
+        buckets.resize(config.keys, &scope);
         let kinds = [Kind::RateLimited, Kind::CostTooHigh, Kind::DeadlineExceeded];
         let shared = Shared {
-            buckets: Buckets::new(time::now(), config.keys, without_room),
+            buckets,
+            places: Lock::new(0),
+            has_inner_limit: Switch::new(false),
             waiting: scope.gauge(
                 "mainstay_rate_waiting",
                 "Calls that wait for their rate limit.",
             ),
             remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
             calls: Calls::new(scope, &kinds),
-            settings: Settings::new(Current::new(config)),
+            settings: Settings::new(Current { config, limits }),
         };
         Ok(Self {
             shared: ShardedArc::new(shared),
@@ -203,16 +200,14 @@ handle! {
     /// Watches and controls a [`RateLayer`] at runtime.
     pub struct RateHandle(ShardedArc<Shared>);
 
-    /// Replaces the settings. Each key keeps the time at which a limit is full again, for the limit
-    /// at the same place in the list. A used-up key that was waiting for longer than the new limit
-    /// takes to fill waits for that time from its next call. Waiting calls keep their times.
-    /// A [shared](RateLayer::shared) limit keeps its used units instead.
+    /// Replaces the settings. Each key [keeps its used units](super#changing-the-limits), and
+    /// waiting calls keep their times.
     pub fn reconfigure(RateConfig);
 }
 
 impl RateHandle {
-    /// Returns the number of keys that have limits of their own. Keys whose limits are full again
-    /// are included until their room is needed.
+    /// Returns the number of keys in the table, up to [`keys`](RateConfig::keys). Keys whose limits
+    /// are full again are dropped as new keys come.
     pub fn keys(&self) -> usize {
         self.shared.buckets.keys()
     }
@@ -220,7 +215,14 @@ impl RateHandle {
     /// Returns the state of each limit of a key, and costs nothing. `None` means the requests
     /// without a key.
     pub fn remaining(&self, key: Option<RateKey>) -> Vec<Remaining> {
-        self.shared.remaining(&self.shared.buckets.peek(key))
+        let limits = &self.shared.settings.get().limits;
+        self.shared
+            .remaining(&self.shared.buckets.peek(key, limits))
+    }
+
+    /// Lets a call get its units back if a rate limit inside this one rejects it.
+    pub(crate) fn set_has_inner_limit(&self) {
+        self.shared.has_inner_limit.turn(true);
     }
 
     /// Returns the units that requests without a key can use now.
@@ -255,12 +257,16 @@ impl Steer for RateHandle {
     }
 
     fn apply(&self, config: RateConfig) {
-        self.shared.buckets.resize(config.keys);
-        self.shared.settings.set(Current::new(config));
+        let shared = &self.shared;
+        shared.buckets.resize(config.keys, self.scope());
+        let now = shared.buckets.nanos(time::now());
+        let limits = Arc::new(shared.settings.get().limits.change(&config, now));
+        shared.settings.set(Current { config, limits });
     }
 
     fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
-        self.shared.buckets.are_at_rest(now)
+        let limits = &self.shared.settings.get().limits;
+        self.shared.buckets.are_at_rest(limits, now)
     }
 
     fn is_degraded(&self) -> bool {
@@ -268,7 +274,7 @@ impl Steer for RateHandle {
         self.config().enabled && self.units_without_key() == Some(0)
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn figures(&self, now: Instant) -> Option<Figures> {
         let RateSnapshot { keys, config } = self.snapshot();
         let limits: Vec<_> = config.limits.iter().map(Rate::to_string).collect();
         let left = self.units_without_key();
@@ -276,9 +282,21 @@ impl Steer for RateHandle {
             units if keys == 0 => format!("{units} left"),
             units => format!("{units} left for calls without a key; keys: {keys}"),
         };
+        let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
+        let (without_room, is_full) = self.shared.buckets.without_room.seen(now);
         let figures = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
+            .note(
+                lacks_keys,
+                format_args!("; calls without a key: {without_key}"),
+            )
+            .note(
+                is_full,
+                format_args!("; table of keys full, calls without room: {without_room}"),
+            )
             .note(!config.enabled, "; off: no limit")
-            .value("remaining", left);
+            .value("remaining", left)
+            .value("calls_without_key", without_key)
+            .value("calls_without_room", without_room);
         Some(figures.value("keys", u64::try_from(keys).ok()))
     }
 }
@@ -291,7 +309,7 @@ pub struct RateSnapshot {
 }
 
 impl RateSnapshot {
-    /// Returns the number of keys that have limits of their own.
+    /// Returns the number of keys in the table.
     pub fn keys(&self) -> usize {
         self.keys
     }
@@ -299,5 +317,30 @@ impl RateSnapshot {
     /// Returns the settings.
     pub fn config(&self) -> &RateConfig {
         &self.config
+    }
+}
+
+#[cfg(all(test, not(mainstay_loom)))]
+mod tests {
+    use tower::{BoxError, ServiceExt as _, service_fn};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn figures_show_recent_calls_without_key_or_room() {
+        let config = RateConfig::from(Rate::per_day(9)).keys(1);
+        let layer = RateLayer::new("desk", config).unwrap();
+        let layer = layer.key(|key: &Option<u8>| key.map(|key| RateKey::of(&key)));
+        let desk = layer.layer(service_fn(async |_| Ok::<_, BoxError>(())));
+        let text = || layer.handle().figures(time::now()).unwrap().text;
+        desk.clone().oneshot(Some(1)).await.unwrap();
+        assert!(text().ends_with("keys: 1"), "{}", text());
+        for key in [None, Some(2), Some(3)] {
+            desk.clone().oneshot(key).await.unwrap();
+        }
+        let notes = "; calls without a key: 1; table of keys full, calls without room: 2";
+        assert!(text().ends_with(notes), "{}", text());
+        tokio::time::advance(Duration::from_secs(600)).await;
+        assert!(text().ends_with("keys: 1"), "{}", text());
     }
 }

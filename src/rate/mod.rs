@@ -75,7 +75,18 @@
 //! nothing from the limit of a second, and a rejected call costs nothing.
 //!
 //! With [`max_wait`](RateConfig::max_wait), calls wait for their turn, in order. A caller that
-//! leaves before its turn gives its units back, unless another call waits behind it.
+//! leaves before its turn gives its units back, unless another call waits behind it. At most
+//! [`queue`](RateConfig::queue) calls wait.
+//!
+//! # Changing the limits
+//! A settings file or the [handle](RateHandle::reconfigure) can change the limits at any time.
+//!
+//! - Each key keeps its used units, up to the new burst. A used-up limit of 1,000 a day that is
+//!   raised to 1,500 has 500 left.
+//! - A limit with the same or a higher rate has at least as many units left, up to its burst.
+//! - A limit is known by its period, and not by its place in the list. A limit with a new period
+//!   takes over from the removed limit with the nearest period. A limit that is only added starts
+//!   unused.
 //!
 //! # Keys
 //! Choose a key that a client cannot change at will. With a new key for each request, it would
@@ -86,12 +97,23 @@
 //! | the authenticated tenant, or its API key | none, if this layer is inside the authentication |
 //! | the address of the connection | **Behind a proxy, all clients have the address of the proxy.** Clients behind one router share an address. |
 //! | `X-Forwarded-For` | The first address is the client's own claim. `http::ForwardedFor` counts from the end, where your proxies write. |
-//! | an IPv6 address | One client has 2⁶⁴ of them. [`RateKey::address`] uses the network. |
+//! | an IPv6 address | One customer has whole networks. [`RateKey::address`] uses the /56, and [`RateKey::network`] any other prefix. |
 //!
-//! At most [`keys`](RateConfig::keys) keys have limits of their own. A key whose limits are full
-//! again makes room for a new one. If there is no room, new keys share one more set of limits: a
-//! flood of them cannot reset the limits of a known key. `mainstay_keys_without_room_total` counts
-//! these calls.
+//! All requests without a key share one set of limits. The layer counts them and logs a warning,
+//! because a proxy that sends no address would otherwise look like one busy client.
+//!
+//! # The table of keys
+//! Each key has limits of its own. It stays in the table until its limits are full again, and is
+//! dropped as new keys come. If the table has [`keys`](RateConfig::keys) keys:
+//!
+//! - A new key replaces one that has used little. That key starts with full limits when it comes
+//!   back. No key is rejected for the calls of another.
+//! - A key that has used more than half of a burst stays, so a flood of new keys does not free it.
+//! - If almost all keys have used that much, they stay, and new keys replace each other in a
+//!   reserve. It has an eighth of `keys`, and at least 64.
+//! - The layer logs a warning, and the status page shows the calls without room.
+//!
+//! A limit for each key does not bound a flood of new keys. Add a limit for all calls for that.
 //!
 //! # A limit for several processes
 //! [`RateLayer::shared`] keeps the limits in a [`RateStore`], such as that of `mainstay-redis`.
@@ -105,17 +127,18 @@
 //! - When the store is back, a process reports the calls of its share with its next call of the
 //!   same key. Until then, other processes can use these units again. A request that timed out
 //!   counts as charged.
-//! - A limit is known by its period. It keeps its used units when its count, its burst or other
-//!   limits change, also while the processes have different settings. A new period starts unused.
+//! - A limit keeps its used units also while the processes have different settings. A new period
+//!   starts with the use that the calling process knows of.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
 //! - A caller that leaves does not get its units back from the store.
 //! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
-//! - The store holds at most [`keys`](RateConfig::keys) keys for each process.
+//! - A key that finds the table full gets the share of the process, until there is room or it has
+//!   used half of its share. So a flood of keys does not fill the store.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
-//! | [`RateLimited`](crate::Kind::RateLimited) | `No` | a limit is used up, and the call may not wait for its turn | the exact time until the same call could pass |
+//! | [`RateLimited`](crate::Kind::RateLimited) | `No` | a limit is used up, and the call may not wait for its turn, or the queue is full | the exact time until the same call could pass |
 //! | [`CostTooHigh`](crate::Kind::CostTooHigh) | `No` | the cost is above a burst, so the call could never pass | |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | the limit and the elapsed time |
 //!
@@ -130,7 +153,8 @@
 //! | [`limits`](RateConfig::limits) | 1,000 a second | 1 to 4 limits |
 //! | [`burst`](Rate::burst) of a limit | its count | at least 1; must come back within ten years |
 //! | [`max_wait`](RateConfig::max_wait) | zero: reject at once | any; [`Duration::MAX`](std::time::Duration::MAX) means no limit |
-//! | [`keys`](RateConfig::keys) | 10,000 | any; with 0, all keys share their limits |
+//! | [`queue`](RateConfig::queue) | 10,000 | at least 1; another value needs a `max_wait` |
+//! | [`keys`](RateConfig::keys) | 100,000 | any; with 0, all keys share their limits, and a warning is logged |
 //! | [`key`](RateLayer::key) | none: all calls share the limits | |
 //! | [`cost`](RateLayer::cost) | one unit | 0 always passes |
 //! | [`report`](RateLayer::report) | off | |
@@ -142,8 +166,9 @@
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
-//! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed |
-//! | `mainstay_keys_without_room_total` | calls whose key had no limits of its own |
+//! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or the key had no room |
+//! | `mainstay_keys_without_room_total` | calls whose key found the table full |
+//! | `mainstay_rate_without_key_total` | calls without a key, in a layer that has a [`key`](RateLayer::key) |
 //!
 //! # In a stack
 //! Place it on a server
@@ -153,6 +178,7 @@
 //! - outside the bulkhead, so that a client above its limit takes no permit.
 
 mod bucket;
+mod buckets;
 mod config;
 mod future;
 mod key;
@@ -167,10 +193,12 @@ mod remote;
 mod report;
 mod service;
 mod store;
+mod table;
 
 pub use crate::value::Rate;
 pub use config::RateConfig;
 pub use future::ResponseFuture;
+pub(crate) use key::IPV6_PREFIX;
 pub use key::{Cost, FindKey, OneUnit, RateKey, Unkeyed};
 pub use layer::{RateHandle, RateLayer, RateSnapshot};
 pub use policy::Remaining;

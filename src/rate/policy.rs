@@ -9,7 +9,10 @@
 //! - I3: a call that comes again after its wait passes, if no other call of its key came.
 //! - I4: calls that wait pass in the order in which they came.
 //! - I5: a key whose instants have passed is like a new one.
+//! - I6: after a change, a limit has the used units of its predecessor, up to its burst. A limit
+//!   that is not slower has at least as many units left, up to its burst.
 
+use std::ptr;
 use std::time::Duration;
 
 use crate::time;
@@ -22,10 +25,19 @@ use super::key::common_hash;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Arrivals(pub(super) [u64; LIMITS_MAX]);
 
-impl Arrivals {
-    /// Returns true if a new key would be treated in the same way.
-    pub(super) fn are_over(&self, now: u64) -> bool {
-        self.0.iter().all(|arrival| *arrival <= now)
+/// The used share of the tightest limit of a key, in millionths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Usage(u128);
+
+impl Usage {
+    /// A new key would be treated in the same way.
+    pub(super) const NONE: Self = Self(0);
+    /// No whole unit is left.
+    const ALL: Self = Self(1_000_000);
+
+    /// Returns true if more than half of a burst is used.
+    pub(super) const fn is_near_limit(self) -> bool {
+        self.0 > Self::ALL.0 / 2
     }
 }
 
@@ -58,13 +70,13 @@ pub(super) struct Limit {
 }
 
 /// The limits of a layer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Limits {
     all: [Limit; LIMITS_MAX],
-    count: usize,
+    rates: Vec<Rate>,
     max_wait: u64,
-    /// Calls draw on one of this many equal parts of the limits.
-    shares: u64,
+    /// The time from which these rates apply.
+    since: u64,
 }
 
 /// The result of asking for a call.
@@ -84,42 +96,76 @@ impl Limits {
         let mut limits = [Limit::default(); LIMITS_MAX];
         for (limit, rate) in limits.iter_mut().zip(&config.limits) {
             let interval = rate.interval();
-            let is_below = |other: &&Rate| other.period == rate.period && other.count < rate.count;
-            let rank = config.limits.iter().filter(is_below).count();
             *limit = Limit {
-                id: common_hash(&(rate.period.as_nanos(), rank)),
+                id: common_hash(&(rate.period.as_nanos(), rate.rank(&config.limits))),
                 interval,
                 capacity: interval.saturating_mul(rate.units().into()),
             };
         }
         Self {
             all: limits,
-            count: config.limits.len(),
+            rates: config.limits.clone(),
             max_wait: time::nanos(config.max_wait),
-            shares: 1,
+            since: 0,
         }
     }
 
-    /// Returns one of `shares` equal parts of the limits. A call that is larger than the burst of
-    /// that part passes when the limit is full, and leaves a debt.
-    pub(super) fn share(self, shares: u32) -> Self {
-        let shares = shares.into();
-        Self { shares, ..self }
+    /// Returns the limits that replace these at `now`.
+    pub(super) fn change(&self, config: &RateConfig, now: u64) -> Self {
+        let is_same = self.rates == config.limits;
+        Self {
+            since: if is_same { self.since } else { now },
+            ..Self::new(config)
+        }
+    }
+
+    /// Converts arrival times from `old` to these limits, as of the time of the change (I6).
+    #[inline]
+    pub(super) fn carry(&self, old: &Self, arrivals: Arrivals) -> Arrivals {
+        if ptr::eq(self, old) {
+            return arrivals;
+        }
+        // A call that started before a change converts back to the older limits.
+        self.carry_from(self.since.max(old.since), old, arrivals)
+    }
+
+    /// The same for times that count from `start`.
+    pub(super) fn carry_from(&self, start: u64, old: &Self, arrivals: Arrivals) -> Arrivals {
+        if self.rates == old.rates {
+            return arrivals;
+        }
+        let mut carried = Arrivals::default();
+        for ((limit, arrival), rate) in self.of(&mut carried).zip(&self.rates) {
+            let place = rate.predecessor(&self.rates, &old.rates);
+            let before = place.and_then(|place| old.all.iter().zip(arrivals.0).nth(place));
+            if let Some((old, time)) = before {
+                *arrival = start.saturating_add(limit.carry(old, time.saturating_sub(start)));
+            }
+        }
+        carried
     }
 
     /// Charges a call that may pass within the longest wait, and before `deadline`.
     #[inline]
-    pub(super) fn admit(
+    pub(super) fn admit(&self, key: &mut Arrivals, cost: u32, now: u64, deadline: u64) -> Decision {
+        self.admit_share(key, cost, 1, now, deadline)
+    }
+
+    /// The same for one of `shares` equal parts of the limits. A call that is larger than the burst
+    /// of that part passes when the limit is full, and leaves a debt.
+    #[inline]
+    pub(super) fn admit_share(
         &self,
         arrivals: &mut Arrivals,
         cost: u32,
+        shares: u32,
         now: u64,
         deadline: u64,
     ) -> Decision {
         if cost == 0 {
             return Decision::At(now);
         }
-        let shares = self.shares;
+        let shares = u64::from(shares);
         let latest = now.saturating_add(self.max_wait);
         let mut at = now;
         for (limit, arrival) in self.of(arrivals) {
@@ -132,7 +178,7 @@ impl Limits {
             let price = price.saturating_mul(shares).min(limit.capacity);
             at = at.max(arrival.saturating_add(price).saturating_sub(limit.capacity));
         }
-        if at > latest || at >= deadline {
+        if at > latest || (at > now && at >= deadline) {
             return Decision::Exceeded(Duration::from_nanos(at.saturating_sub(now)));
         }
         for (limit, arrival) in self.of(arrivals) {
@@ -142,10 +188,22 @@ impl Limits {
         Decision::At(at)
     }
 
+    pub(super) fn refund(&self, arrivals: &mut Arrivals, cost: u32) {
+        for (limit, arrival) in self.of(arrivals) {
+            *arrival = arrival.saturating_sub(limit.price(cost));
+        }
+    }
+
+    pub(super) fn usage(&self, arrivals: Arrivals, now: u64) -> Usage {
+        let limits = self.list().iter().zip(arrivals.0);
+        let usages = limits.map(|(limit, arrival)| limit.usage(arrival.saturating_sub(now)));
+        usages.max().unwrap_or(Usage::NONE)
+    }
+
     /// Returns true if the state of a key decides about a call: it is neither free nor above a
     /// burst.
     pub(super) fn needs_state(&self, cost: u32) -> bool {
-        let mut limits = self.all.iter().take(self.count);
+        let mut limits = self.list().iter();
         cost > 0 && limits.all(|limit| limit.price(cost) <= limit.capacity)
     }
 
@@ -154,7 +212,7 @@ impl Limits {
     }
 
     pub(super) fn list(&self) -> &[Limit] {
-        self.all.get(..self.count).unwrap_or(&self.all)
+        self.all.get(..self.rates.len()).unwrap_or(&self.all)
     }
 
     #[inline]
@@ -162,17 +220,12 @@ impl Limits {
         &'a self,
         arrivals: &'a mut Arrivals,
     ) -> impl Iterator<Item = (&'a Limit, &'a mut u64)> {
-        self.all.iter().zip(&mut arrivals.0).take(self.count)
+        self.list().iter().zip(&mut arrivals.0)
     }
 
-    /// Returns the units that remain of each of `rates`, from which these limits were made.
-    pub(super) fn remaining(
-        &self,
-        rates: &[Rate],
-        mut arrivals: Arrivals,
-        now: u64,
-    ) -> Vec<Remaining> {
-        let limits = self.of(&mut arrivals).zip(rates);
+    /// Returns the units that remain of each limit.
+    pub(super) fn remaining(&self, mut arrivals: Arrivals, now: u64) -> Vec<Remaining> {
+        let limits = self.of(&mut arrivals).zip(&self.rates);
         let remaining = limits.map(|((limit, arrival), rate)| {
             let (units, more_after) = limit.remaining(arrival.saturating_sub(now));
             Remaining {
@@ -189,6 +242,30 @@ impl Limit {
     #[inline]
     pub(super) fn price(&self, cost: u32) -> u64 {
         self.interval.saturating_mul(cost.into())
+    }
+
+    /// Converts the time until `old` is full again to the time until this limit is.
+    fn carry(&self, old: &Self, used: u64) -> u64 {
+        let scale = |time: u64| {
+            let scaled = u128::from(time).saturating_mul(self.interval.into());
+            let scaled = scaled.checked_div(old.interval.into()).unwrap_or(0);
+            u64::try_from(scaled).unwrap_or(u64::MAX)
+        };
+        // Waiting calls have paid beyond the burst. They delay new calls no longer than before.
+        let debt = used.saturating_sub(old.capacity);
+        let mut most = self.capacity.saturating_add(debt.min(scale(debt)));
+        if self.interval <= old.interval {
+            most = most.saturating_sub(scale(old.capacity.saturating_sub(used)));
+        }
+        scale(used).min(most)
+    }
+
+    fn usage(&self, used: u64) -> Usage {
+        if used.saturating_add(self.interval) > self.capacity {
+            return Usage::ALL;
+        }
+        let used = u128::from(used).saturating_mul(Usage::ALL.0);
+        Usage(used.div_ceil(self.capacity.max(1).into()))
     }
 
     /// Returns the units that remain if the limit is full again after `used`, and the time until

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::Rng;
 
-use super::policy::{Arrivals, Decision, Limits, Payment};
+use super::policy::{Arrivals, Decision, Limits, Payment, Usage};
 use super::{Rate, RateConfig};
 
 const SECOND: u64 = 1_000_000_000;
@@ -216,11 +216,10 @@ fn random_calls_are_treated_as_by_a_simple_model() {
                 .buckets
                 .iter()
                 .all(|[capacity, _, level]| level == capacity);
-            assert_eq!(key.are_over(now), is_full, "I5, seed {seed}");
-            for (limit, [_, interval, level]) in limits
-                .remaining(&rates, key, now)
-                .iter()
-                .zip(&model.buckets)
+            let is_like_new = limits.usage(key, now) == Usage::NONE;
+            assert_eq!(is_like_new, is_full, "I5, seed {seed}");
+            for (limit, [_, interval, level]) in
+                limits.remaining(key, now).iter().zip(&model.buckets)
             {
                 assert_eq!(u64::from(limit.units()), level / interval, "seed {seed}");
                 let more_after = u64::try_from(limit.more_after().as_nanos()).unwrap();
@@ -291,4 +290,54 @@ fn last_call_that_leaves_gets_its_price_back() {
     second.undo(&mut key);
     first.undo(&mut key);
     assert_eq!(key, Arrivals::default());
+}
+
+#[test]
+fn random_change_neither_refills_nor_takes_units_i6() {
+    for seed in 0..2_000 {
+        let rng = Rng::seeded(seed);
+        let (rates, new_rates) = (random_rates(&rng), random_rates(&rng));
+        let old = waiting(rates.clone(), Duration::ZERO);
+        let (mut key, now) = (Arrivals::default(), below(&rng, 10_000));
+        for _ in 0..below(&rng, 25) {
+            let _ = old.admit(&mut key, 1, now, NEVER);
+        }
+        let new = old.change(&RateConfig::default().limits(new_rates.clone()), now);
+        let before = old.remaining(key, now);
+        for after in new.remaining(new.carry(&old, key), now) {
+            let (rate, burst) = (after.rate(), after.rate().units());
+            let expected = rate.predecessor(&new_rates, &rates).map_or(burst, |place| {
+                let (old, left) = (rates[place], before[place].units());
+                let unused = burst.saturating_sub(old.units() - left);
+                let is_slower = rate.interval() > old.interval();
+                unused.max(if is_slower { 0 } else { left.min(burst) })
+            });
+            assert_eq!(after.units(), expected, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn limit_follows_the_one_with_its_period_or_the_nearest() {
+    let (second, hour, day) = (Rate::per_second, Rate::per_hour, Rate::per_day);
+    let cases: [(&[Rate], &[Rate], &[Option<usize>]); 6] = [
+        (&[day(9)], &[second(1), day(5)], &[None, Some(0)]),
+        (&[second(1), day(9)], &[day(9)], &[Some(1)]),
+        (&[second(1), day(9)], &[hour(9)], &[Some(1)]),
+        (
+            &[second(1), day(9)],
+            &[day(9), hour(9)],
+            &[Some(1), Some(0)],
+        ),
+        (&[hour(9), hour(90)], &[hour(90)], &[Some(1)]),
+        (
+            &[hour(9), hour(90)],
+            &[hour(95), hour(80)],
+            &[Some(1), Some(0)],
+        ),
+    ];
+    for (old, new, places) in cases {
+        let found: Vec<_> = new.iter().map(|rate| rate.predecessor(new, old)).collect();
+        assert_eq!(found, places, "{old:?} to {new:?}");
+    }
 }

@@ -15,12 +15,13 @@ use crate::telemetry::{Causes, Counter, Metered as _, OutageLog, Scope};
 use crate::time::{self, Instant, Timer};
 
 use super::bucket::Bucket;
-use super::future::Turn;
+use super::buckets::Owner;
+use super::future::{Place, Turn};
 use super::layer::Shared;
 use super::ledger::{Call, Ledger};
 use super::policy::{Arrivals, Decision, Limits, Payment};
 use super::store::BoxFuture;
-use super::{Meter, RateKey, Sharing};
+use super::{Meter, Sharing};
 
 /// The shortest pause between a failed request and the next probe.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
@@ -41,30 +42,13 @@ pub(super) struct Remote {
 pub(super) struct Applicant {
     pub(super) shared: ShardedRef<Shared>,
     pub(super) remote: Arc<Remote>,
-    pub(super) limits: Limits,
+    pub(super) limits: Arc<Limits>,
     pub(super) bucket: Arc<Bucket>,
     pub(super) owner: Owner,
     pub(super) cost: u32,
     pub(super) deadline: Deadline,
-}
-
-/// The requests that a bucket belongs to.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Owner {
-    Unkeyed,
-    Key(RateKey),
-    /// All keys without room. They share one key in the store too, which bounds its memory.
-    WithoutRoom,
-}
-
-impl Owner {
-    pub(super) const fn of(key: Option<RateKey>, is_without_room: bool) -> Self {
-        match key {
-            None => Self::Unkeyed,
-            Some(_) if is_without_room => Self::WithoutRoom,
-            Some(key) => Self::Key(key),
-        }
-    }
+    /// `None` if the call may not wait for its turn.
+    pub(super) place: Option<Place>,
 }
 
 /// A call that has exceeded a limit.
@@ -113,22 +97,23 @@ impl Remote {
 }
 
 impl Applicant {
-    pub(super) async fn apply(self) -> Verdict {
+    pub(super) async fn apply(mut self) -> Verdict {
         let verdict = self.ask_store().await;
         verdict.unwrap_or_else(|missed| self.use_share(time::now(), missed))
     }
 
-    async fn ask_store(&self) -> Result<Verdict, Missed> {
+    async fn ask_store(&mut self) -> Result<Verdict, Missed> {
+        let key = self.store_key().ok_or(Missed::Uncharged)?;
         if self.remote.outages.is_failing() {
             if !self.remote.starts_probe(time::now()) {
                 return Err(Missed::Uncharged);
             }
             // A probe charges nothing, because a stalled store runs all probes when it is back.
-            let probe = self.request(&mut [], Duration::ZERO).await;
+            let probe = self.request(&key, &mut [], Duration::ZERO).await;
             probe.map_err(|_| Missed::Uncharged)?;
         }
         let (sharing, sent_at) = (&self.remote.sharing, time::now());
-        let max_wait = self.limits.max_wait().min(self.left(sent_at));
+        let max_wait = self.max_wait(sent_at);
         let now = self.bucket.nanos(sent_at);
         let call = Call {
             cost: self.cost,
@@ -138,14 +123,15 @@ impl Applicant {
         // A copy of the store's state is off by the time of a request. Without this allowance, each
         // slow request would use up units.
         let known_at = now.saturating_add(time::nanos(sharing.timeout));
-        let mut meters = self.update(now, |ledger, share| ledger.meters(*share, call, known_at));
-        let response = self.request(&mut meters, max_wait).await;
+        let mut meters =
+            self.update(|ledger, share| ledger.meters(&self.limits, *share, call, known_at));
+        let response = self.request(&key, &mut meters, max_wait).await;
         if response == Err(Missed::Uncharged) {
-            self.update(now, |ledger, _| ledger.owe_again(&meters));
+            self.update(|ledger, _| ledger.owe_again(&meters));
         }
         let wait = response?;
         self.remote.outages.succeeded(self.shared.calls().scope());
-        self.update(now, |ledger, share| *share = ledger.confirm(&meters, now));
+        self.update(|ledger, share| *share = ledger.confirm(&meters, now));
         Ok(if wait > max_wait {
             Err(Exceeded {
                 retry_after: wait,
@@ -157,11 +143,15 @@ impl Applicant {
     }
 
     /// Sends one request to the store, and records its failure.
-    async fn request(&self, meters: &mut [Meter], max_wait: Duration) -> Result<Duration, Missed> {
+    async fn request(
+        &self,
+        key: &str,
+        meters: &mut [Meter],
+        max_wait: Duration,
+    ) -> Result<Duration, Missed> {
         let Sharing { store, timeout, .. } = &self.remote.sharing;
         let (scope, sent_at) = (self.shared.calls().scope(), time::now());
-        let key = self.store_key(scope);
-        let charge = store.charge(&key, meters, max_wait);
+        let charge = store.charge(key, meters, max_wait);
         // Half of a short deadline is left for the call itself.
         let left = self.left(sent_at);
         let patience = left.checked_div(2).unwrap_or(left).min(*timeout);
@@ -190,60 +180,61 @@ impl Applicant {
         ends.map_or(Duration::MAX, |at| at.saturating_duration_since(now))
     }
 
-    fn update<T>(&self, now: u64, update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T) -> T {
-        self.bucket.with_ledger(&self.limits, now, update)
+    fn max_wait(&self, now: Instant) -> Duration {
+        let longest = self.limits.max_wait().min(self.left(now));
+        self.place.as_ref().map_or(Duration::ZERO, |_| longest)
     }
 
-    /// Returns the name of the key in the store.
-    fn store_key(&self, scope: &Scope) -> String {
-        let name = &*scope.name();
+    fn update<T>(&self, update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T) -> T {
+        self.bucket.with_ledger(&self.limits, update)
+    }
+
+    /// Returns the name of the key in the store, or `None` if it is kept out of the store.
+    fn store_key(&self) -> Option<String> {
+        let name = self.shared.calls().scope().name();
         match self.owner {
-            Owner::Unkeyed => format!("{name}:unkeyed"),
-            Owner::Key(key) => format!("{name}:{:016x}", key.common()),
-            Owner::WithoutRoom => format!("{name}:others"),
+            Owner::Unkeyed => Some(format!("{}:unkeyed", &*name)),
+            Owner::Key(key) => Some(format!("{}:{:016x}", &*name, key.common())),
+            Owner::AllKeys => Some(format!("{}:others", &*name)),
+            Owner::KeyWithoutRoom => None,
         }
     }
 
-    fn use_share(&self, now: Instant, missed: Missed) -> Verdict {
+    fn use_share(&mut self, now: Instant, missed: Missed) -> Verdict {
         self.remote.local_calls.increment(1);
-        let (bucket, shares) = (&self.bucket, self.remote.sharing.processes);
-        let arrival = bucket.nanos(now);
-        let ends = self
-            .deadline
-            .instant()
-            .map_or(u64::MAX, |at| bucket.nanos(at));
-        let admission = self.update(arrival, |ledger, share| {
-            let (before, limits) = (*share, self.limits.share(shares));
-            let admission = limits.admit(share, self.cost, arrival, ends);
-            if matches!(admission, Decision::At(_)) && missed == Missed::Uncharged {
-                ledger.owe(self.cost);
+        let (limits, shares) = (&self.limits, self.remote.sharing.processes);
+        let arrival = self.bucket.nanos(now);
+        let left = self
+            .place
+            .as_ref()
+            .map_or(Duration::ZERO, |_| self.left(now));
+        let ends = arrival.saturating_add(time::nanos(left));
+        let (decision, payment) = self.update(|ledger, share| {
+            let before = *share;
+            let decision = limits.admit_share(share, self.cost, shares, arrival, ends);
+            if matches!(decision, Decision::At(_)) && missed == Missed::Uncharged {
+                ledger.owe(limits, self.cost);
             }
-            (
-                admission,
-                Payment {
-                    before,
-                    after: *share,
-                },
-            )
+            let after = *share;
+            (decision, Payment { before, after })
         });
-        match admission {
-            (Decision::At(at), payment) => {
+        match decision {
+            Decision::At(at) => {
                 let wait = Duration::from_nanos(at.saturating_sub(arrival));
                 Ok(self.turn(now, wait, Some(payment)))
             }
-            (Decision::Exceeded(retry_after), _) => Err(Exceeded {
+            Decision::Exceeded(retry_after) => Err(Exceeded {
                 retry_after,
                 cost: self.cost.saturating_mul(shares),
             }),
-            (Decision::NeverPasses, _) => unreachable!("a call above a burst does not apply"),
+            Decision::NeverPasses => unreachable!("a call above a burst does not apply"),
         }
     }
 
-    fn turn(&self, now: Instant, wait: Duration, payment: Option<Payment>) -> Option<Turn> {
-        (!wait.is_zero()).then(|| {
-            let (bucket, shared) = (Arc::clone(&self.bucket), self.shared.clone());
-            Turn::new(bucket, payment, shared, time::after(now, wait))
-        })
+    fn turn(&mut self, now: Instant, wait: Duration, payment: Option<Payment>) -> Option<Turn> {
+        let place = self.place.take().filter(|_| !wait.is_zero())?;
+        let (bucket, at) = (Arc::clone(&self.bucket), time::after(now, wait));
+        Some(Turn::new(bucket, payment, place, at))
     }
 }
 

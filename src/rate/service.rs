@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use tower::Service;
 
@@ -13,10 +12,9 @@ use crate::sync::ShardedArc;
 use crate::telemetry::Tally;
 use crate::time;
 
-use super::future::{Admitted, Turn};
+use super::future::{Admitted, Place};
 use super::layer::Shared;
-use super::policy::Decision;
-use super::remote::{Applicant, Owner};
+use super::remote::Applicant;
 use super::{Cost, FindKey, NoReport, OneUnit, Report, ResponseFuture, Unkeyed};
 
 /// Limits the rate of calls, for each key; created by [`RateLayer`](super::RateLayer).
@@ -49,6 +47,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         let mut admitted = Admitted {
             tally: Tally::by(shared.hold()),
             bucket: None,
+            refund: 0,
         };
         let settings = shared.settings.get();
         if !settings.config.enabled {
@@ -64,56 +63,36 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         // The key of the outermost limit names the caller.
         let caller = CallerKey::current().or(key.map(|key| CallerKey(key.own())));
         let _caller = caller.map(Entered::new);
-        let bucket = shared.buckets.get(key, now);
+        if key.is_none() && self.key.expects_key() {
+            shared.buckets.without_key.record(now);
+        }
+        let (config, limits) = (&settings.config, &settings.limits);
+        let (bucket, owner) = shared.buckets.get(key, limits, now);
         let cost = self.cost.cost(&request);
+        admitted.bucket = self.report.is_on().then(|| Arc::clone(&bucket));
         let remote = shared.remote.as_ref();
-        if let Some(remote) = remote.filter(|_| settings.limits.needs_state(cost)) {
+        if let Some(remote) = remote.filter(|_| limits.needs_state(cost)) {
+            let queue = (!config.max_wait.is_zero()).then_some(config.queue);
             let applicant = Applicant {
                 shared: shared.hold(),
                 remote: Arc::clone(remote),
-                limits: settings.limits,
-                owner: Owner::of(key, shared.buckets.is_without_room(&bucket)),
-                bucket: Arc::clone(&bucket),
+                limits: Arc::clone(limits),
+                owner,
+                bucket: bucket.into_owned(),
                 cost,
                 deadline,
+                place: queue.and_then(|queue| Place::take(admitted.tally.shared(), queue)),
             };
-            admitted.bucket = self.report.is_on().then(|| bucket.into_owned());
             let turn = admitted.ask(applicant);
             return Admission::later(self.inner.clone(), request, now, deadline, turn);
         }
-        let arrival = bucket.nanos(now);
-        let ends = deadline.instant().map_or(u64::MAX, |at| bucket.nanos(at));
-        let (decision, payment) = bucket.admit(&settings.limits, cost, arrival, ends);
-        let turn = match decision {
-            Decision::At(at) if at > arrival => {
-                let at = time::after(now, Duration::from_nanos(at.saturating_sub(arrival)));
-                Some(Turn::new(
-                    Arc::clone(&bucket),
-                    Some(payment),
-                    shared.hold(),
-                    at,
-                ))
+        match admitted.pay(&settings, &bucket, cost, now, deadline) {
+            Ok(None) => Admission::now(&mut self.inner, request, deadline, admitted),
+            Ok(Some(turn)) => {
+                let turn = admitted.wait(turn);
+                Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
-            _ => None,
-        };
-        admitted.bucket = self.report.is_on().then(|| bucket.into_owned());
-        match (decision, turn) {
-            (Decision::At(_), None) => Admission::now(&mut self.inner, request, deadline, admitted),
-            (Decision::At(_), Some(turn)) => Admission::later(
-                self.inner.clone(),
-                request,
-                now,
-                deadline,
-                admitted.wait(turn),
-            ),
-            (Decision::Exceeded(wait), _) => Admission::rejected(
-                admitted
-                    .reject(Kind::RateLimited, cost)
-                    .with_retry_after(wait),
-            ),
-            (Decision::NeverPasses, _) => {
-                Admission::rejected(admitted.reject(Kind::CostTooHigh, cost))
-            }
+            Err(rejection) => Admission::rejected(rejection),
         }
     }
 }

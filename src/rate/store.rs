@@ -19,7 +19,8 @@ pub trait RateStore: Send + Sync + 'static {
     ///
     /// 1. A limit's use is the larger of its stored use and the meter's `used`, plus the meter's
     ///    `unreported`. A stored use shrinks as time passes, and is zero for an unknown `id`. If
-    ///    it was stored with another `unit`, it is converted to the same number of units.
+    ///    it was stored with another `unit`, it is converted to the same number of units. If the
+    ///    `unit` is not longer now and the burst is smaller, the units that were left stay left.
     /// 2. The wait is the largest `use + price - capacity` of all limits, and at least zero.
     /// 3. If the wait is at most `max_wait`, each use becomes `max(use, wait) + price`.
     ///

@@ -95,7 +95,7 @@ impl Scope {
 
     /// Returns the counter that all layers with a bounded number of keys have.
     pub(crate) fn keys_without_room(&self) -> Counter {
-        let text = "Calls whose key had to share its state with others.";
+        let text = "Calls whose key found the table of keys full.";
         self.counter("mainstay_keys_without_room_total", text)
     }
 }

@@ -16,10 +16,10 @@ use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 use crate::support::{MS, SECOND};
 
-type Server = BoxCloneSyncService<Request<()>, Response<Bytes>, BoxError>;
+pub(crate) type Server = BoxCloneSyncService<Request<()>, Response<Bytes>, BoxError>;
 
 /// A server that responds with the status in the request's path.
-fn server(config: impl Into<RateConfig>) -> Server {
+pub(crate) fn server(config: impl Into<RateConfig>) -> Server {
     let layer = RateLayer::http("api", config).expect("the settings are valid");
     let service = ServiceBuilder::new()
         .map_err(BoxError::from)
@@ -55,7 +55,7 @@ async fn responses_show_what_remains_of_each_limit() {
     assert_eq!(fields["ratelimit-policy"], policy);
     assert_eq!(
         fields["ratelimit"],
-        r#""2 per 1s";a=1;w=1, "1000 per 3600s";a=999;w=4"#
+        r#""2 per 1s";a=1;w=1, "1000 per 3600s";a=999;w=3597"#
     );
     assert!(!fields.contains_key("retry-after"));
 }

@@ -1,9 +1,11 @@
 //! Tests the rate limit through its public API.
 
 mod admission;
+mod changes;
 mod fairness;
 mod http;
 mod keys;
+mod pacing;
 mod shared;
 #[path = "../support/mod.rs"]
 pub mod support;

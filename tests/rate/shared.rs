@@ -5,6 +5,7 @@ use std::error::Error as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::join_all;
 use mainstay::http::RateLimitFields;
 use mainstay::rate::{Meter, Rate, RateConfig, RateExceeded, RateLayer, RateStore, Sharing};
 use mainstay::{Deadline, Kind, Rng};
@@ -22,8 +23,8 @@ struct MapStore(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// The times at which the limits of each key are full, and their units.
-    keys: HashMap<String, HashMap<u64, (Instant, Duration)>>,
+    /// The times at which the limits of each key are full, and their last meters.
+    keys: HashMap<String, HashMap<u64, (Instant, Meter)>>,
     health: Health,
     requests: u32,
 }
@@ -75,9 +76,16 @@ impl RateStore for MapStore {
         let full = state.keys.entry(key.to_owned()).or_default();
         let mut wait = Duration::ZERO;
         for meter in &mut *meters {
-            let (at, unit) = *full.get(&meter.id).unwrap_or(&(now, meter.unit));
-            let stored = (at - now).as_nanos() * meter.unit.as_nanos() / unit.as_nanos();
-            let stored = Duration::from_nanos(stored.try_into().unwrap());
+            let (at, old) = *full.get(&meter.id).unwrap_or(&(now, *meter));
+            let convert = |time: Duration| {
+                let nanos = time.as_nanos() * meter.unit.as_nanos() / old.unit.as_nanos();
+                Duration::from_nanos(nanos.try_into().unwrap())
+            };
+            let mut stored = convert(at - now);
+            if meter.unit <= old.unit {
+                stored =
+                    stored.saturating_sub(convert(old.capacity).saturating_sub(meter.capacity));
+            }
             meter.used = meter.used.max(stored) + meter.unreported;
             wait = wait.max((meter.used + meter.price).saturating_sub(meter.capacity));
         }
@@ -85,7 +93,7 @@ impl RateStore for MapStore {
             if wait <= max_wait {
                 meter.used = meter.used.max(wait) + meter.price;
             }
-            full.insert(meter.id, (now + meter.used, meter.unit));
+            full.insert(meter.id, (now + meter.used, *meter));
         }
         Ok(wait)
     }
@@ -285,7 +293,40 @@ async fn flood_of_keys_is_bounded_in_the_store() {
     for tenant in 1..100 {
         passed += pass(&desk, order(tenant)).await;
     }
-    assert_eq!((passed, store.0.lock().unwrap().keys.len()), (15, 3));
+    // A key without room gets the share of this process, until it is near its limit.
+    assert_eq!(passed, 2 * 5 + 97);
+    assert_eq!(store.0.lock().unwrap().keys.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_key_without_room_moves_to_the_store_with_its_use() {
+    let store = MapStore::default();
+    let desk = desk(&store.layer(RateConfig::from(Rate::per_hour(90)).keys(2)));
+    for tenant in 1..=2 {
+        desk.clone().oneshot(order(tenant)).await.unwrap();
+    }
+    assert_eq!(pass(&desk, order(3)).await, 90);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_is_bounded_with_and_without_the_store() {
+    for health in [Health::Works, Health::Fails] {
+        let store = MapStore::default();
+        store.set(health);
+        let config = RateConfig::from(Rate::per_second(1)).max_wait(Duration::MAX);
+        let desk = desk(&store.layer(config.queue(2)));
+        let results = join_all((0..10).map(|_| desk.clone().oneshot(order(1)))).await;
+        assert_eq!(results.iter().flatten().count(), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_period_keeps_the_use_that_the_process_knows() {
+    let layer = MapStore::default().layer(Rate::per_day(90));
+    let desk = desk(&layer);
+    assert_eq!(pass(&desk, order(1)).await, 90);
+    layer.handle().reconfigure(Rate::per_hour(100)).unwrap();
+    assert_eq!(pass(&desk, order(1)).await, 10);
 }
 
 /// A change would give each key a new burst during an upgrade.

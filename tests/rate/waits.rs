@@ -155,3 +155,32 @@ async fn waits_keep_the_rate() {
         "another key passes and then waits"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn full_queue_rejects_only_calls_that_would_wait() {
+    let desk = desk(&layer(one_a_second(Duration::MAX).queue(3)));
+    let call = |tenant| Box::pin(desk.clone().oneshot(order(tenant)));
+    for _ in 0..2 {
+        let mut waiting = Vec::new();
+        for tenant in 1..=3 {
+            call(tenant).await.expect("the first passes");
+            let mut next = call(tenant);
+            assert!((&mut next).now_or_never().is_none());
+            waiting.push(next);
+        }
+        call(4).await.expect("it does not wait");
+        for _ in 0..2 {
+            let full = rejected(&desk, order(4)).await;
+            assert_eq!(
+                (full.kind(), full.retry_after()),
+                (Kind::RateLimited, Some(SECOND))
+            );
+        }
+        waiting.pop();
+        call(4)
+            .await
+            .expect("a caller that has left frees its place");
+        assert!(join_all(waiting).await.iter().all(Result::is_ok));
+        advance(SECOND).await;
+    }
+}
