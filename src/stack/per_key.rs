@@ -15,7 +15,7 @@ use tower::util::Oneshot;
 use tower::{Layer, Service};
 
 use crate::error::ConfigError;
-use crate::sync::{AtRest, Keyed, Lock};
+use crate::sync::{AtRest, Keyed, Lock, short_key};
 use crate::telemetry::{Counter, Scope};
 use crate::time::Instant;
 use crate::value::Name;
@@ -71,6 +71,7 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 /// - A stack that was not used for a minute makes room for a new key, if no call is in flight. If
 ///   its circuit is open, the open duration must have ended a minute ago. A circuit that its handle
 ///   opened or disabled keeps its place.
+/// - A key above 259 bytes is kept and shown as its start and a hash.
 /// - The metrics of all keys add up under the name of the layer. Rejections and events name the
 ///   key.
 ///
@@ -195,6 +196,7 @@ impl<L> AsRef<StackLayer<L>> for Instance<L> {
 
 impl<L> Family<L> {
     fn stack(&self, key: &str) -> Arc<Instance<L>> {
+        let key = &*short_key(key);
         let shared = self.stacks.shared();
         // Locked until a new key is listed, so that it gets each change exactly once.
         let mut changes = None;

@@ -1,9 +1,9 @@
 //! State for each key, such as a host or a tenant, bounded in number.
 
-use std::borrow::Borrow;
+use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
-use std::hash::Hash;
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::sync::Lock;
@@ -16,16 +16,16 @@ use crate::time::{self, Instant};
 /// - Any other value stays, so a flood of new keys cannot reset the state of known ones.
 /// - Keys without room share one value. A flood of keys then meets only its own limits.
 #[derive(Debug)]
-pub(crate) struct Keyed<V, K = Arc<str>> {
-    entries: Lock<Entries<V, K>>,
+pub(crate) struct Keyed<V> {
+    entries: Lock<Entries<V>>,
     shared: Arc<V>,
 }
 
 #[derive(Debug)]
-struct Entries<V, K> {
-    values: HashMap<K, Entry<V>>,
+struct Entries<V> {
+    values: HashMap<Arc<str>, Entry<V>>,
     /// All keys, in the order in which their values are checked.
-    order: VecDeque<K>,
+    order: VecDeque<Arc<str>>,
     capacity: usize,
 }
 
@@ -38,7 +38,7 @@ struct Entry<V> {
 /// Decides whether an unused value can be dropped.
 pub(crate) trait AtRest {
     /// How long a value must be unused before it is dropped. The default is longer than the windows
-    /// of breakers and retry budgets, which are then empty. Zero if `is_at_rest` is exact.
+    /// of breakers and retry budgets, which are then empty.
     const IDLE_AFTER: Duration = Duration::from_secs(60);
 
     /// Returns true if a new value would act in the same way from `now` on.
@@ -49,7 +49,22 @@ pub(crate) trait AtRest {
 /// faster than new keys come.
 const CHECKS: usize = 4;
 
-impl<V: AtRest, K: Clone + Eq + Hash> Keyed<V, K> {
+/// The length of the longest host name with a port.
+const LONGEST_KEY: usize = 259;
+
+/// Bounds the length of a key that a caller chooses. A longer one becomes its start and a hash.
+pub(crate) fn short_key(key: &str) -> Cow<'_, str> {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    if key.len() <= LONGEST_KEY {
+        return key.into();
+    }
+    // The result is longer than any key that stays as it is, so it equals none of them.
+    let start = (0..=LONGEST_KEY).rev().find_map(|end| key.get(..end));
+    let hash = HASHER.hash_one(key);
+    format!("{}~{hash:016x}", start.unwrap_or_default()).into()
+}
+
+impl<V: AtRest> Keyed<V> {
     /// `shared` is for all keys without room.
     pub(crate) fn new(capacity: usize, shared: V) -> Self {
         let entries = Entries {
@@ -67,25 +82,8 @@ impl<V: AtRest, K: Clone + Eq + Hash> Keyed<V, K> {
     /// caller holds it.
     ///
     /// Returns `None` if there is no room, or if `make` does: use [`shared`](Self::shared) instead.
-    pub(crate) fn get<Q>(&self, key: &Q, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>>
-    where
-        K: Borrow<Q> + for<'q> From<&'q Q>,
-        Q: Eq + Hash + ?Sized,
-    {
-        self.get_at(time::now(), key, make)
-    }
-
-    /// The same for a caller that has read the clock.
-    pub(crate) fn get_at<Q>(
-        &self,
-        now: Instant,
-        key: &Q,
-        make: impl FnOnce() -> Option<V>,
-    ) -> Option<Arc<V>>
-    where
-        K: Borrow<Q> + for<'q> From<&'q Q>,
-        Q: Eq + Hash + ?Sized,
-    {
+    pub(crate) fn get(&self, key: &str, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>> {
+        let now = time::now();
         // Declared before the locks, and so dropped after them.
         let mut idle = Vec::new();
         {
@@ -107,12 +105,12 @@ impl<V: AtRest, K: Clone + Eq + Hash> Keyed<V, K> {
         if !entries.has_room(now, &mut idle) {
             return None;
         }
-        let key = K::from(key);
+        let key = Arc::<str>::from(key);
         let entry = Entry {
             value: Arc::clone(&value),
             used: now,
         };
-        entries.values.insert(key.clone(), entry);
+        entries.values.insert(Arc::clone(&key), entry);
         entries.order.push_back(key);
         Some(value)
     }
@@ -122,39 +120,17 @@ impl<V: AtRest, K: Clone + Eq + Hash> Keyed<V, K> {
         &self.shared
     }
 
-    /// Returns the value of `key` without using it.
-    pub(crate) fn peek(&self, key: &K) -> Option<Arc<V>> {
-        let entries = self.entries.lock();
-        let entry = entries.values.get(key)?;
-        Some(Arc::clone(&entry.value))
-    }
-
-    /// Returns the number of keys that have a value of their own.
-    pub(crate) fn len(&self) -> usize {
-        self.entries.lock().values.len()
-    }
-
-    /// Changes the number of keys that can have a value of their own. Known keys above a smaller
-    /// number keep theirs until they are idle.
-    pub(crate) fn resize(&self, capacity: usize) {
-        self.entries.lock().capacity = capacity;
-    }
-
     /// Returns all keys and their values, in no order.
-    pub(crate) fn all(&self) -> Vec<(K, Arc<V>)> {
+    pub(crate) fn all(&self) -> Vec<(Arc<str>, Arc<V>)> {
         let entries = self.entries.lock();
         let all = entries.values.iter();
-        all.map(|(key, entry)| (key.clone(), Arc::clone(&entry.value)))
+        all.map(|(key, entry)| (Arc::clone(key), Arc::clone(&entry.value)))
             .collect()
     }
 }
 
-impl<V: AtRest, K: Clone + Eq + Hash> Entries<V, K> {
-    fn find<Q>(&mut self, key: &Q, now: Instant) -> Option<Arc<V>>
-    where
-        K: Borrow<Q>,
-        Q: Eq + Hash + ?Sized,
-    {
+impl<V: AtRest> Entries<V> {
+    fn find(&mut self, key: &str, now: Instant) -> Option<Arc<V>> {
         let entry = self.values.get_mut(key)?;
         entry.used = now;
         Some(Arc::clone(&entry.value))
@@ -256,17 +232,22 @@ mod tests {
         assert!(keyed.get("newer", some).is_some());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn smaller_capacity_keeps_values_until_they_are_idle() {
-        let keyed = keyed(3);
-        for key in ["a", "b", "c"] {
-            keyed.get(key, some).unwrap();
+    #[test]
+    fn long_keys_are_short_and_still_differ() {
+        let longest = "a".repeat(LONGEST_KEY);
+        assert_eq!(short_key(&longest), longest);
+        for letter in ["a", "é", "€", "😀"] {
+            let [first, second] = ["1", "2"].map(|end| format!("x{}{end}", letter.repeat(9_000)));
+            let short = short_key(&first);
+            assert!(short.len() < 280 && short.starts_with(&format!("x{letter}")));
+            assert_eq!(short, short_key(&first));
+            assert_ne!(short, short_key(&second));
+            assert_ne!(
+                short,
+                short_key(&short),
+                "no caller can send the short form"
+            );
         }
-        keyed.resize(1);
-        assert!(keyed.get("d", some).is_none() && has(&keyed, "a") && has(&keyed, "c"));
-        tokio::time::advance(State::IDLE_AFTER).await;
-        assert!(keyed.get("d", some).is_some());
-        assert_eq!(keyed.len(), 1);
     }
 
     #[test]

@@ -16,7 +16,7 @@ mod primitives {
 mod keyed;
 mod sharded;
 
-pub(crate) use keyed::{AtRest, Keyed};
+pub(crate) use keyed::{AtRest, Keyed, short_key};
 pub(crate) use primitives::{MutexGuard, atomic};
 pub(crate) use sharded::{Padded, Sharded, ShardedArc, ShardedRef, thread_number};
 

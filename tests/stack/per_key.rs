@@ -186,3 +186,21 @@ async fn each_transport_is_reached_and_dropped_with_its_service() -> Result<(), 
     );
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_keys_are_kept_short_and_apart() -> Result<(), BoxError> {
+    let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
+    let client = partners.layer(tower::service_fn(async |_: Request<String>| {
+        Ok::<_, Infallible>(Response::new(String::new()))
+    }));
+    for end in [1, 2, 1] {
+        let host = format!("{}.{end}.example", "a".repeat(25_000));
+        client.clone().oneshot(to(&host)).await?;
+    }
+    let keys = partners.handle().keys();
+    assert_eq!(keys.len(), 2);
+    for (key, stack) in keys {
+        assert!(key.len() < 300 && stack.name().len() < 300);
+    }
+    Ok(())
+}
