@@ -181,6 +181,18 @@ async fn used_units_survive_a_rolling_change() {
 }
 
 #[tokio::test]
+async fn higher_limit_with_a_smaller_burst_keeps_the_units_left() {
+    let Some(redis) = redis(&[]).await else {
+        return;
+    };
+    let old = replica(&redis, Rate::per_day(100), HOUR).await;
+    old.clone().oneshot(93).await.unwrap();
+    let higher = replica(&redis, Rate::per_day(200).burst(10), HOUR).await;
+    assert_eq!(pass(&higher).await, 7);
+    assert!(pass(&old).await <= 7, "the old process remembers its use");
+}
+
+#[tokio::test]
 async fn calls_during_a_stall_are_charged_once() {
     let Some(redis) = redis(&[]).await else {
         return;

@@ -24,12 +24,16 @@ local wait = 0
 for at, limit in ipairs(limits) do
     local found = 0
     if stored[at + 2] then
-        local written, used, unit = string.match(stored[at + 2], '^(%d+) (%d+) (%d+)$')
-        unit = tonumber(unit)
+        local written, used, unit, capacity = string.match(stored[at + 2], '^(%d+) (%d+) (%d+) ?(%d*)$')
+        unit, capacity = tonumber(unit), tonumber(capacity)
         found = math.max(used - math.max(now - written, 0) * 1000, 0)
         -- The limit fills from now on: after the clock went back, or at a higher rate.
         limit.has_changed = now < tonumber(written) or unit > limit.unit
-        if unit ~= limit.unit then
+        local left = capacity and (capacity - found) / unit
+        if left and unit >= limit.unit and capacity / unit > limit.capacity / limit.unit then
+            -- A limit that is not slower keeps the units that were left, up to its smaller burst.
+            found = math.floor(math.max(limit.capacity - left * limit.unit, 0))
+        elseif unit ~= limit.unit then
             local units = found / unit
             -- Units above a lowered burst come back at the old rate, so the wait stays bounded.
             local above = math.max(units - limit.capacity / limit.unit, 0)
@@ -50,7 +54,7 @@ for at, limit in ipairs(limits) do
     end
     if limit.has_changed then
         table.insert(values, limit.id)
-        table.insert(values, string.format('%.0f %.0f %.0f', now, limit.used, limit.unit))
+        table.insert(values, string.format('%.0f %.0f %.0f %.0f', now, limit.used, limit.unit, limit.capacity))
         ends = math.max(ends, now + limit.used / 1000)
     end
     reply[at + 1] = limit.used
