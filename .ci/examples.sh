@@ -71,15 +71,26 @@ curl_server() {
     stop_server
 }
 
-# One service behind the gateway hangs. The other one still responds.
+# One service behind the gateway hangs. The other one still responds. SIGTERM lets a call in flight end.
 curl_gateway() {
-    printf '[reports.timeout]\nlimit = "200ms"\n' >"$scratch/stacks.toml"
-    serve gateway --port 0 --settings "$scratch/stacks.toml"
-    [ "$(curl_status "http://$address/reports/1")" = 504 ]
+    local private in_flight
+    printf '[reports.timeout]\nlimit = "3s"\n[reports.retry]\nattempts = 1\n' >"$scratch/stacks.toml"
+    serve gateway --port 0 --private-port 0 --drain 2 --settings "$scratch/stacks.toml"
+    private=$(sed -n 's/^status and metrics on //p' "$scratch/gateway.txt")
+    curl_status "http://$address/reports/1" >"$scratch/in_flight.txt" &
+    in_flight=$!
+    [ "$(curl --silent --max-time 10 --header 'x-forwarded-for: 192.0.2.1' "http://$address/users/7")" = "user /7 for 127.0.0.1" ]
+    [ "$(curl_status "http://$address/metrics")" = 404 ]
+    [ "$(curl_status "http://$address/status")" = 404 ]
+    [ "$(curl_status "http://$private/status/health/ready")" = 200 ]
+    curl --silent --fail --max-time 10 "http://$private/metrics" | grep '^mainstay_calls_total.*"reports"' >/dev/null
+    kill -TERM "$server"
+    until [ "$(curl_status "http://$private/status/health/ready")" != 200 ]; do sleep 0.1; done
     [ "$(curl_status "http://$address/users/7")" = 200 ]
-    [ "$(curl_status "http://$address/status/health/ready")" = 200 ]
-    curl --silent --fail --max-time 10 "http://$address/metrics" | grep -q '^mainstay_calls_total.*"reports"'
-    stop_server
+    wait "$in_flight"
+    [ "$(cat "$scratch/in_flight.txt")" = 504 ]
+    wait "$server"
+    trap - EXIT
 }
 
 curl_status() {

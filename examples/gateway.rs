@@ -7,23 +7,33 @@
 //!
 //! curl -i http://127.0.0.1:3000/users/7      # forwarded to the service `users`, as /7
 //! curl -i http://127.0.0.1:3000/reports/1    # this service hangs: 504, and soon 503 at once
-//! curl    http://127.0.0.1:3000/metrics      # for Prometheus
-//! open    http://127.0.0.1:3000/status       # the state of all stacks
+//! curl    http://127.0.0.1:9000/metrics      # for Prometheus, on the private port
+//! open    http://127.0.0.1:9000/status       # the state of all stacks
 //!
 //! # In front of your own services, with settings from a file. Try to change the file.
 //! cargo run --example gateway -- --settings stacks.toml users=127.0.0.1:8081 mail=127.0.0.1:8082
 //! ```
+//!
+//! | Option | Default | Meaning |
+//! |---|---|---|
+//! | `--port` | 3000 | the entrance |
+//! | `--private-port` | 9000 | status, probes and metrics. They have no authentication: never publish this port |
+//! | `--drain` | 5 | seconds for which the gateway still accepts requests after SIGTERM or Ctrl-C, while `/status/health/ready` fails |
+//!
+//! The gateway is the first proxy: it replaces `X-Forwarded-For` by the address of the connection.
+//! Behind a load balancer, keep that field and append to it instead.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::response::Response;
 use axum::routing::get;
-use http::header::{self, HeaderMap, HeaderName};
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::{Authority, Scheme, Uri};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -39,6 +49,9 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder};
 
 type Transport = Client<HttpConnector, ReplayBody<Body>>;
+
+/// The longest wait for requests in flight at shutdown. A download or a stream may never end.
+const LAST_REQUESTS: Duration = Duration::from_secs(20);
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -65,10 +78,10 @@ async fn main() -> Result<(), BoxError> {
         services = services.nest_service(&format!("/{name}"), service);
     }
 
+    // The stack also removes `x-request-priority`, which any caller could set.
     let entrance = Stack::server("gateway").registry(&registry).build()?;
-    let app = services
-        .layer(entrance)
-        // Added after the layers, so that a busy gateway still shows its state.
+    let public = services.layer(entrance);
+    let private = Router::new()
         .nest("/status", health.router())
         .route("/metrics", get(async move || metrics.render()));
 
@@ -78,16 +91,62 @@ async fn main() -> Result<(), BoxError> {
         .map(|file| registry.load(&file).map(|()| registry.watch(file)))
         .transpose()?;
 
+    let listener = TcpListener::bind(("127.0.0.1", arguments.private_port)).await?;
+    println!("status and metrics on {}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, private).into_future());
+
     let listener = TcpListener::bind(("127.0.0.1", arguments.port)).await?;
+    serve(listener, public, &health, arguments.drain).await
+}
+
+/// Serves requests until the process is asked to stop, and lets those in flight end.
+async fn serve(
+    listener: TcpListener,
+    app: Router,
+    health: &Health,
+    drain: Duration,
+) -> Result<(), BoxError> {
+    let stop = stop_signal()?;
     println!("listening on http://{}", listener.local_addr()?);
-    let stop = async move {
-        let _ = tokio::signal::ctrl_c().await;
-        health.drain(); // load balancers send no new requests from now on
-    };
-    axum::serve(listener, app)
-        .with_graceful_shutdown(stop)
-        .await?;
-    Ok(())
+    let (close, closed) = tokio::sync::oneshot::channel::<()>();
+    let app = app.into_make_service_with_connect_info::<SocketAddr>();
+    let server = axum::serve(listener, app).with_graceful_shutdown(async {
+        let _ = closed.await;
+    });
+    let server = tokio::spawn(server.into_future());
+
+    stop.await;
+    health.drain();
+    tokio::time::sleep(drain).await; // until the load balancers have noticed
+    drop(close);
+    match tokio::time::timeout(LAST_REQUESTS, server).await {
+        Ok(ended) => Ok(ended??),
+        Err(_) => Err(format!("requests were still in flight after {LAST_REQUESTS:?}").into()),
+    }
+}
+
+/// Waits for Ctrl-C, or for SIGTERM, which Kubernetes, Docker and systemd send.
+#[cfg(unix)]
+fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Waits for Ctrl-C.
+#[cfg(not(unix))]
+fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut interrupt = tokio::signal::windows::ctrl_c()?;
+    Ok(async move {
+        interrupt.recv().await;
+    })
 }
 
 /// Forwards requests to one service, through a stack of its own.
@@ -127,8 +186,27 @@ fn forward(mut request: Request, address: &Authority) -> Request {
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     request.headers_mut().remove(header::HOST); // that of the gateway
     remove_hop_by_hop(request.headers_mut());
+    set_forwarded_for(&mut request);
     *request.version_mut() = http::Version::HTTP_11;
     request
+}
+
+/// Replaces the caller's claims about its address by the address of the connection. The services
+/// can then use `ForwardedFor::default()` as the key of a rate limit.
+fn set_forwarded_for(request: &mut Request) {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    let address = peer.and_then(|peer| HeaderValue::try_from(peer.ip().to_string()).ok());
+    let headers = request.headers_mut();
+    let is_claim = |name: &str| {
+        name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip")
+    };
+    let claims = headers.keys().filter(|name| is_claim(name.as_str()));
+    for name in claims.cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+    if let Some(address) = address {
+        headers.insert("x-forwarded-for", address);
+    }
 }
 
 /// Removes the headers that are meant for one connection only (RFC 9110, section 7.6.1).
@@ -160,18 +238,23 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
 
 struct Arguments {
     port: u16,
+    private_port: u16,
+    drain: Duration,
     settings: Option<PathBuf>,
     services: Vec<(String, Authority)>,
 }
 
 impl Arguments {
     fn read() -> Result<Self, BoxError> {
-        let (mut port, mut settings, mut services) = (3000, None, Vec::new());
+        let (mut port, mut private_port, mut drain) = (3000, 9000, Duration::from_secs(5));
+        let (mut settings, mut services) = (None, Vec::new());
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {
                 "--port" => port = value()?.parse()?,
+                "--private-port" => private_port = value()?.parse()?,
+                "--drain" => drain = Duration::from_secs(value()?.parse()?),
                 "--settings" => settings = Some(value()?.into()),
                 service => {
                     let (name, address) = service
@@ -183,6 +266,8 @@ impl Arguments {
         }
         Ok(Self {
             port,
+            private_port,
+            drain,
             settings,
             services,
         })
@@ -191,7 +276,12 @@ impl Arguments {
 
 /// Starts a service that responds and one that hangs.
 async fn test_services() -> Result<Vec<(String, Authority)>, BoxError> {
-    let users = Router::new().route("/{id}", get(async |uri: Uri| format!("user {uri}\n")));
+    let user = async |uri: Uri, headers: HeaderMap| {
+        let caller = headers.get("x-forwarded-for");
+        let caller = caller.and_then(|address| address.to_str().ok());
+        format!("user {uri} for {}\n", caller.unwrap_or("an unknown caller"))
+    };
+    let users = Router::new().route("/{id}", get(user));
     let reports = Router::new().route("/{id}", get(std::future::pending::<()>));
     let mut services = Vec::new();
     for (name, app) in [("users", users), ("reports", reports)] {
