@@ -60,7 +60,7 @@ async fn server_reads_the_priority_only_if_it_trusts_callers() {
     let open = open.layer(log.handler());
 
     call(&closed, with("critical")).await.unwrap();
-    assert_eq!(log.last(), (None, None, Some("critical".into())));
+    assert_eq!(log.last(), (None, None, None));
 
     let critical = Some(Priority::Critical);
     call(&open, with("critical")).await.unwrap();
@@ -114,4 +114,17 @@ async fn priority_travels_through_a_service_in_between() {
     assert_eq!(log.last().2.as_deref(), Some("critical"));
     call(&middle, Message::default()).await.unwrap();
     assert_eq!(log.last().2, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn gateway_does_not_forward_an_untrusted_priority() {
+    let log = Log::default();
+    for sends in [false, true] {
+        let next = client(DeadlineClientConfig::default().send_priority(sends));
+        let gateway = server(DeadlineServerConfig::default()).layer(next.layer(log.handler()));
+        for claim in [with("critical"), with("low").with(FIELD, "critical")] {
+            call(&gateway, claim).await.unwrap();
+            assert_eq!(log.last(), (None, None, None));
+        }
+    }
 }

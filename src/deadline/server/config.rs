@@ -99,7 +99,7 @@ impl DeadlineServerConfig {
     }
 
     /// Whether each request gets the [`Priority`](crate::Priority) that its caller sent. Default:
-    /// `false`, which does not read the field.
+    /// `false`, which removes the field from the request.
     ///
     /// A caller can claim any priority. So turn it on only if all callers are your own services.
     pub const fn trust_priority(mut self, trust_priority: bool) -> Self {
