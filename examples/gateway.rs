@@ -197,9 +197,8 @@ fn set_forwarded_for(request: &mut Request) {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let address = peer.and_then(|peer| HeaderValue::try_from(peer.ip().to_string()).ok());
     let headers = request.headers_mut();
-    let is_claim = |name: &str| {
-        name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip")
-    };
+    let is_claim =
+        |name: &str| name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip");
     let claims = headers.keys().filter(|name| is_claim(name.as_str()));
     for name in claims.cloned().collect::<Vec<_>>() {
         headers.remove(name);

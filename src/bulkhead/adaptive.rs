@@ -119,9 +119,9 @@ impl State {
 
 /// A call from its permit to its response. It is recorded on drop.
 pub(super) struct Measurement {
-    shared: ShardedRef<Shared>,
+    /// `None` once the call is recorded.
+    shared: Option<ShardedRef<Shared>>,
     sample: Option<Sample>,
-    signal: Signal,
 }
 
 impl Measurement {
@@ -142,15 +142,14 @@ impl Measurement {
             state.gradient.as_mut()?.begin(in_flight, now)
         });
         Self {
-            shared,
+            shared: Some(shared),
             sample,
-            signal: Signal::Other,
         }
     }
 
     /// Ends the measurement with the result of the call.
     pub(super) fn end(mut self, outcome: Outcome, rejection: Option<&Rejection>) {
-        self.signal = match outcome {
+        let signal = match outcome {
             _ if rejection.map(Rejection::kind) == Some(Kind::Timeout) => Signal::Overload,
             Outcome::Failure(failure) if failure.is_overload() && failure.is_counted() => {
                 Signal::Overload
@@ -158,18 +157,25 @@ impl Measurement {
             Outcome::Failure(_) | Outcome::Ignored => Signal::Other,
             Outcome::Success => Signal::Success,
         };
+        self.record(signal);
+    }
+
+    fn record(&mut self, signal: Signal) {
+        let Some(shared) = self.shared.take() else {
+            return;
+        };
+        shared.adaptive.update(&shared.semaphore, |state, now| {
+            state.running = state.running.saturating_sub(1);
+            state.last_progress = now;
+            if let (Some(gradient), Some(sample)) = (&mut state.gradient, self.sample) {
+                gradient.end(sample, signal, now);
+            }
+        });
     }
 }
 
 impl Drop for Measurement {
     fn drop(&mut self) {
-        let shared = &*self.shared;
-        shared.adaptive.update(&shared.semaphore, |state, now| {
-            state.running = state.running.saturating_sub(1);
-            state.last_progress = now;
-            if let (Some(gradient), Some(sample)) = (&mut state.gradient, self.sample) {
-                gradient.end(sample, self.signal, now);
-            }
-        });
+        self.record(Signal::Other);
     }
 }

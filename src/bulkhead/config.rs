@@ -37,9 +37,26 @@ pub struct BulkheadConfig {
     pub(super) min_concurrency: u32,
     #[cfg_attr(
         feature = "serde",
+        serde(
+            skip_serializing_if = "Option::is_none",
+            serialize_with = "write_duration",
+            deserialize_with = "crate::settings::duration::deserialize"
+        )
+    )]
+    pub(super) max_lag: Option<Duration>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub(super) key_concurrency: Option<u32>,
+    #[cfg_attr(
+        feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
     pub(crate) enabled: bool,
+}
+
+#[cfg(feature = "serde")]
+#[expect(clippy::ref_option, reason = "serde passes a reference")]
+fn write_duration<S: serde::Serializer>(set: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+    crate::settings::duration::serialize(&set.unwrap_or(Duration::MAX), to)
 }
 
 /// Which waiting call gets a released permit.
@@ -74,6 +91,8 @@ impl Default for BulkheadConfig {
             backlog_after: Duration::from_millis(100),
             adaptive: false,
             min_concurrency: 8,
+            max_lag: None,
+            key_concurrency: None,
             enabled: true,
         }
     }
@@ -115,6 +134,9 @@ impl BulkheadConfig {
 
     /// The maximum number of calls that wait for a permit. Default: 0, which rejects calls
     /// immediately if no permit is free.
+    ///
+    /// If you set [`max_wait`](Self::max_wait), [`backlog_wait`](Self::backlog_wait) or
+    /// [`order`](Self::order) but no queue, as many calls may wait as `concurrency` allows to run.
     pub const fn queue(mut self, queue: u32) -> Self {
         self.queue = Defaulted::set(queue);
         self
@@ -140,17 +162,19 @@ impl BulkheadConfig {
         self
     }
 
-    /// Whether the queue depends on the [`Priority`] of calls. Default: `false`.
+    /// Whether the bulkhead prefers calls with a higher [`Priority`]. Default: `false`.
     ///
-    /// If it does, a permit goes to the waiting call with the highest priority. A call may join the
-    /// queue only while fewer calls wait than its level's share of the [queue](Self::queue),
-    /// rounded up:
+    /// With a queue, a permit goes to the waiting call with the highest priority. A call may join
+    /// the queue only while fewer calls wait than its level's share of the [queue](Self::queue),
+    /// rounded up. Without a queue, the same holds for the permits.
     ///
-    /// | [`Critical`](Priority::Critical) | [`Normal`](Priority::Normal) | [`Low`](Priority::Low) | [`Background`](Priority::Background) |
-    /// |---|---|---|---|
-    /// | 100 % | 75 % | 50 % | 25 % |
+    /// | Share of | [`Critical`](Priority::Critical) | [`Normal`](Priority::Normal) | [`Low`](Priority::Low) | [`Background`](Priority::Background) |
+    /// |---|---|---|---|---|
+    /// | the queue | 100 % | 75 % | 50 % | 25 % |
+    /// | the permits, without a queue | 100 % | 90 % | 75 % | 50 % |
     ///
-    /// A queue shorter than 4 keeps no place free for critical calls.
+    /// A queue shorter than 4 keeps no place free for critical calls, and fewer than 10 permits
+    /// keep no permit free.
     pub const fn by_priority(mut self, by_priority: bool) -> Self {
         self.by_priority = by_priority;
         self
@@ -179,6 +203,23 @@ impl BulkheadConfig {
         self
     }
 
+    /// The [lag of the runtime](super#a-runtime-that-is-behind) above which calls are rejected. For
+    /// a call with a deadline, the limit is at most half of its time, but not below 100 ms for that
+    /// reason. Default: 2 s in the stack of a server, otherwise no limit. Range: above zero.
+    /// [`Duration::MAX`] turns the measurement off.
+    pub const fn max_lag(mut self, max_lag: Duration) -> Self {
+        self.max_lag = Some(max_lag);
+        self
+    }
+
+    /// The maximum number of calls that [one key](super#calls-of-one-key) has in flight or in the
+    /// queue. The key is that of a rate limit around the bulkhead. Default: three quarters of
+    /// `concurrency` and `queue` together, once a second key has called. Range: at least 1.
+    pub const fn key_concurrency(mut self, key_concurrency: u32) -> Self {
+        self.key_concurrency = Some(key_concurrency);
+        self
+    }
+
     /// Former name of [`max_wait`](Self::max_wait).
     #[deprecated(since = "0.1.1", note = "renamed to `max_wait`")]
     pub const fn wait_max(self, wait_max: Duration) -> Self {
@@ -203,6 +244,9 @@ impl BulkheadConfig {
         if self.min_concurrency == 0 {
             return Err(ConfigError::new("min_concurrency", 0, "at least 1"));
         }
+        if self.key_concurrency == Some(0) {
+            return Err(ConfigError::new("key_concurrency", 0, "at least 1"));
+        }
         if self.max_wait.is_zero() {
             let allowed = "above zero (to reject calls immediately, set `queue` to 0)";
             return Err(ConfigError::duration("wait_max", *self.max_wait, allowed));
@@ -219,12 +263,67 @@ impl BulkheadConfig {
         for (field, duration) in [
             ("retry_hint", self.retry_hint),
             ("backlog_wait", self.backlog_wait),
+            ("max_lag", self.max_lag.unwrap_or(Duration::MAX)),
         ] {
             if duration.is_zero() {
                 return Err(ConfigError::duration(field, duration, "above zero"));
             }
         }
         Ok(())
+    }
+
+    /// Returns why a setting has no effect, if one has none. That is not an error, because stored
+    /// files have such settings.
+    pub(super) fn unused(&self) -> Option<&'static str> {
+        let default = Self::default();
+        let has_backlog = self.backlog_wait != default.backlog_wait;
+        let waits = self.max_wait != default.max_wait || has_backlog || self.order != default.order;
+        let has_min = self.min_concurrency != default.min_concurrency;
+        if waits && self.queue_length() == 0 {
+            Some("`max_wait`, `backlog_wait` and `order` need a `queue` above 0")
+        } else if self.backlog_after != default.backlog_after && !has_backlog {
+            Some("`backlog_after` needs `backlog_wait`")
+        } else if has_min && !self.adaptive {
+            Some("`min_concurrency` needs `adaptive`")
+        } else if has_min && self.min_concurrency > *self.concurrency {
+            Some("`min_concurrency` is above `concurrency`, so the limit cannot adapt")
+        } else {
+            None
+        }
+    }
+
+    /// Returns the number of calls that may wait.
+    fn queue_length(&self) -> u32 {
+        let waits = self.max_wait.is_set()
+            || self.backlog_wait != Duration::MAX
+            || self.order != Order::Fifo;
+        if waits && !self.queue.is_set() && *self.queue == 0 {
+            *self.concurrency
+        } else {
+            *self.queue
+        }
+    }
+
+    /// Returns true if some permits are only for calls of a higher priority.
+    pub(super) fn keeps_permits(&self) -> bool {
+        self.enabled && self.by_priority && self.queue_length() == 0
+    }
+
+    /// Returns true if the shedder has a rule of these settings to apply to every call.
+    pub(super) fn sheds(&self) -> bool {
+        self.keeps_permits() || self.max_lag.is_some() || self.key_concurrency.is_some()
+    }
+
+    /// Returns the number of calls that a key may have in flight or in the queue.
+    pub(super) fn key_limit(&self, is_only_key: bool) -> u32 {
+        match self.key_concurrency {
+            Some(limit) if self.enabled => limit,
+            None if self.enabled && !is_only_key => {
+                let places = self.concurrency.saturating_add(self.queue_length());
+                places.saturating_sub(places / 4)
+            }
+            _ => u32::MAX,
+        }
     }
 
     /// Returns the number of calls that may be in flight. A bulkhead that is off still counts them,
@@ -242,7 +341,7 @@ impl BulkheadConfig {
         match self.order {
             Order::Fifo => false,
             Order::LifoUnderBacklog(share) => {
-                u64::from(waiting) > share.of(self.queue.get().into())
+                u64::from(waiting) > share.of(self.queue_length().into())
             }
         }
     }
@@ -265,9 +364,11 @@ impl BulkheadConfig {
             Priority::Background => 1,
         };
         if !self.by_priority {
-            return *self.queue;
+            return self.queue_length();
         }
-        let share = u64::from(*self.queue).saturating_mul(quarters).div_ceil(4);
+        let share = u64::from(self.queue_length())
+            .saturating_mul(quarters)
+            .div_ceil(4);
         u32::try_from(share).unwrap_or(u32::MAX)
     }
 

@@ -9,12 +9,13 @@ use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
 use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::ShardedArc;
-use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event};
-use crate::time::Instant;
+use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event, warning};
+use crate::time::{self, Instant};
 use crate::value::Name;
 
 use super::adaptive::Adaptive;
 use super::semaphore::Semaphore;
+use super::shedder::Shedder;
 use super::{Bulkhead, BulkheadConfig, UntilResponse};
 
 /// Creates [`Bulkhead`] services.
@@ -26,6 +27,7 @@ pub struct BulkheadLayer<H = UntilResponse, X = Ambient, K = ByError> {
     hold: H,
     context: X,
     classify: K,
+    attaches: bool,
 }
 
 /// State that all services of one layer share.
@@ -33,10 +35,44 @@ pub struct BulkheadLayer<H = UntilResponse, X = Ambient, K = ByError> {
 pub(super) struct Shared {
     pub(super) semaphore: Semaphore,
     pub(super) adaptive: Adaptive,
+    pub(super) shedder: Shedder,
     calls: Calls,
     pub(super) in_flight: Gauge,
     pub(super) waiting: Gauge,
     pub(super) wait_time: Histogram,
+}
+
+impl Shared {
+    pub(super) fn scope(&self) -> &Scope {
+        self.calls.scope()
+    }
+
+    /// Releases one permit.
+    #[inline]
+    pub(super) fn release(&self) {
+        self.semaphore.release();
+        self.in_flight.decrement(1.0);
+    }
+
+    fn reconfigure(&self, change: impl FnOnce(&mut BulkheadConfig)) {
+        let (mut before, mut after) = (None, None);
+        self.semaphore.reconfigure(|config| {
+            before = config.unused();
+            change(config);
+            after = config.unused();
+            self.shedder.configure(config);
+        });
+        self.adaptive.publish(&self.semaphore);
+        if after != before {
+            warn_of_unused(self.scope(), after);
+        }
+    }
+}
+
+fn warn_of_unused(scope: &Scope, why: Option<&'static str>) {
+    if let Some(why) = why {
+        warning(scope, "a setting has no effect", format_args!("{why}"));
+    }
 }
 
 impl Metered for Shared {
@@ -61,8 +97,11 @@ impl BulkheadLayer {
             Kind::BulkheadFull,
             Kind::QueueTimeout,
             Kind::DeadlineExceeded,
+            Kind::RateLimited,
         ];
+        warn_of_unused(&scope, config.unused());
         let shared = Shared {
+            shedder: Shedder::new(&config),
             semaphore: Semaphore::new(config),
             adaptive: Adaptive::new(scope.gauge(
                 "mainstay_bulkhead_limit",
@@ -82,6 +121,7 @@ impl BulkheadLayer {
             hold: UntilResponse,
             context: Ambient,
             classify: ByError,
+            attaches: false,
         })
     }
 }
@@ -95,6 +135,7 @@ impl<H, X, K> BulkheadLayer<H, X, K> {
             hold,
             context: self.context,
             classify: self.classify,
+            attaches: self.attaches,
         }
     }
 
@@ -106,6 +147,7 @@ impl<H, X, K> BulkheadLayer<H, X, K> {
             hold: self.hold,
             context,
             classify: self.classify,
+            attaches: self.attaches,
         }
     }
 
@@ -118,7 +160,24 @@ impl<H, X, K> BulkheadLayer<H, X, K> {
             hold: self.hold,
             context: self.context,
             classify,
+            attaches: self.attaches,
         }
+    }
+
+    /// Whether each HTTP request gets a [`SharedPermit`](super::SharedPermit) in its extensions. It
+    /// needs the context of `BulkheadLayer::http` or `grpc`, and costs two allocations. Default:
+    /// `true` in the stack of a server, otherwise `false`.
+    #[must_use]
+    pub const fn attach(mut self, attaches: bool) -> Self {
+        self.attaches = attaches;
+        self
+    }
+
+    /// Gives the layer the defaults of a server.
+    #[cfg(feature = "stack")]
+    pub(crate) fn for_server(self) -> Self {
+        self.shared.shedder.set_server();
+        self.attach(true)
     }
 
     /// Returns a handle that watches and controls all services of this layer, including future
@@ -140,6 +199,7 @@ impl<S, H: Clone, X: Clone, K: Clone> Layer<S> for BulkheadLayer<H, X, K> {
             hold: self.hold.clone(),
             context: self.context.clone(),
             classify: self.classify.clone(),
+            attaches: self.attaches,
         }
     }
 }
@@ -191,9 +251,7 @@ impl BulkheadHandle {
         BulkheadConfig::default()
             .concurrency(concurrency)
             .validate()?;
-        let semaphore = &self.shared.semaphore;
-        semaphore.reconfigure(|config| config.concurrency = concurrency.into());
-        self.shared.adaptive.publish(semaphore);
+        (self.shared).reconfigure(|config| config.concurrency = concurrency.into());
         let scope = self.shared.calls.scope();
         event(scope, "resized", format_args!("concurrency {concurrency}"));
         Ok(())
@@ -218,8 +276,7 @@ impl Steer for BulkheadHandle {
     }
 
     fn apply(&self, config: BulkheadConfig) {
-        self.shared.semaphore.reconfigure(|old| *old = config);
-        self.shared.adaptive.publish(&self.shared.semaphore);
+        self.shared.reconfigure(|old| *old = config);
     }
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
@@ -228,18 +285,35 @@ impl Steer for BulkheadHandle {
 
     fn is_degraded(&self) -> bool {
         let state = self.snapshot();
-        state.config.enabled && state.in_flight >= state.limit
+        let is_behind = self.shared.shedder.recent_lag(time::now()).is_some();
+        state.config.enabled && (state.in_flight >= state.limit || is_behind)
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
-        let state = self.snapshot();
+    fn figures(&self, now: Instant) -> Option<Figures> {
+        let (state, shedder) = (self.snapshot(), &self.shared.shedder);
+        let lag = shedder.recent_lag(now).map(|lag| lag.as_secs_f64());
+        let (of_key, unused) = (shedder.most_of_one_key(), state.config.unused());
         let figures = Figures::new(
             "in flight",
             format!("{} of {}", state.in_flight, state.limit),
         )
         .note(state.config.adaptive, " (adaptive)")
         .note(state.waiting > 0, format!(", {} waiting", state.waiting))
+        .note(
+            of_key > Some(1),
+            format!(", {} of one key", of_key.unwrap_or(0)),
+        )
+        .note(
+            lag.is_some(),
+            format!(
+                "; rejecting: the runtime is {:.2} s behind",
+                lag.unwrap_or(0.0)
+            ),
+        )
+        .note(unused.is_some(), format!("; {}", unused.unwrap_or("")))
         .note(!state.config.enabled, "; off: no limit")
+        .value("most_of_one_key", of_key)
+        .value("lag_seconds", lag)
         .value("in_flight", state.in_flight)
         .value("limit", state.limit)
         .value("adaptive", state.config.adaptive)

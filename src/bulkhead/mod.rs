@@ -70,7 +70,8 @@
 //! - when the call panics.
 //!
 //! A [`Hold`] can keep the permit longer. With the `http` feature, it can be kept until the
-//! response body has ended.
+//! response body has ended. A handler keeps it for work that outlives the call with a
+//! [`SharedPermit`].
 //!
 //! While calls are waiting, a released permit goes to the next of them in [order](Order), never to
 //! a new call. If that call is dropped before it runs, the permit goes to the next one. A future
@@ -132,8 +133,8 @@
 //!   empty. Set it to the usual duration of a call, and
 //!   [`backlog_after`](BulkheadConfig::backlog_after) to 20 times that.
 //! - [`by_priority`](BulkheadConfig::by_priority) serves the most important calls first, and keeps
-//!   places in the queue for them. The layers of `deadline` can carry the
-//!   [`Priority`](crate::Priority) from service to service.
+//!   places in the queue for them, or permits if there is no queue. The layers of `deadline` carry
+//!   the [`Priority`](crate::Priority) from service to service.
 //!
 //! ```
 //! use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
@@ -147,6 +148,30 @@
 //! # let _ = api;
 //! # Ok::<(), mainstay::ConfigError>(())
 //! ```
+//!
+//! # A runtime that is behind
+//! Handlers that compute never fill a bulkhead: their requests wait in tokio and in the kernel,
+//! before any layer sees them. So the bulkhead of a server also measures the lag, the time for
+//! which tasks have waited for the current thread. Above [`max_lag`](BulkheadConfig::max_lag), it
+//! rejects calls.
+//!
+//! | Call | Limit |
+//! |---|---|
+//! | with a deadline | at most half of its time |
+//! | critical, low or background | three times, three quarters or half of the limit, also without `by_priority` |
+//! | within a second after such a rejection, or within twice the limit | half of the limit; the expected work of the calls just admitted counts too |
+//!
+//! - A single stall, such as a suspended process or one blocking call, counts as 50 ms.
+//! - A task that makes calls in a loop causes no lag for itself, and calls outside of a task have
+//!   none.
+//! - The measurement spawns an empty task at most every 10 ms on each thread, and only while calls
+//!   arrive.
+//!
+//! # Calls of one key
+//! A client within its rate can still take all permits, if its calls are slow. Inside a rate limit
+//! with a key, the bulkhead therefore bounds the calls of each key:
+//! [`key_concurrency`](BulkheadConfig::key_concurrency). Of several rate limits, the outermost key
+//! counts. Both layers must be in one stack or `ServiceBuilder`.
 //!
 //! # Readiness
 //! The bulkhead is always ready. It polls its inner service in `call`, after the call has its
@@ -162,7 +187,8 @@
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
-//! | [`BulkheadFull`](crate::Kind::BulkheadFull) | `No` | no permit is free, and the queue is full for calls of this priority | when to retry |
+//! | [`BulkheadFull`](crate::Kind::BulkheadFull) | `No` | no permit is free, and the queue is full for calls of this priority; the free permits are for higher priorities; the runtime is behind | when to retry |
+//! | [`RateLimited`](crate::Kind::RateLimited) | `No` | the key has too many calls in flight | when to retry |
 //! | [`QueueTimeout`](crate::Kind::QueueTimeout) | `No` | no permit became free within `max_wait`, or within `backlog_wait` during a backlog | when to retry |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | the limit and the elapsed time |
 //!
@@ -172,13 +198,18 @@
 //! | [`concurrency`](BulkheadConfig::concurrency) | 1000 | at least 1 |
 //! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
 //! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
-//! | [`queue`](BulkheadConfig::queue) | 0: reject immediately | any |
+//! | [`queue`](BulkheadConfig::queue) | 0: reject immediately; `concurrency` if `max_wait`, `backlog_wait` or `order` is set | any |
 //! | [`max_wait`](BulkheadConfig::max_wait) | 1 s | above zero; [`Duration::MAX`](std::time::Duration::MAX) means no limit, with FIFO and without priorities only |
 //! | [`order`](BulkheadConfig::order) | [`Order::Fifo`] | |
 //! | [`retry_hint`](BulkheadConfig::retry_hint) | 1 s | above zero |
 //! | [`by_priority`](BulkheadConfig::by_priority) | `false` | |
 //! | [`backlog_wait`](BulkheadConfig::backlog_wait) | no limit but `max_wait` | above zero |
 //! | [`backlog_after`](BulkheadConfig::backlog_after) | 100 ms | any |
+//! | [`max_lag`](BulkheadConfig::max_lag) | 2 s in the stack of a server, otherwise no limit | above zero |
+//! | [`key_concurrency`](BulkheadConfig::key_concurrency) | three quarters of `concurrency` and `queue`, once a second key has called | at least 1 |
+//!
+//! A setting that cannot take effect, such as `max_wait` with `queue = 0`, is logged as a warning
+//! and shown on the status page.
 //!
 //! # Telemetry
 //! | Metric | Meaning |
@@ -187,6 +218,7 @@
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that were not cancelled, including their wait |
 //! | `mainstay_bulkhead_in_flight` | gauge: calls that hold a permit, except those that still count as waiting |
 //! | `mainstay_bulkhead_limit` | gauge: the adaptive limit, or 0 if the limit is fixed |
+//! | `mainstay_bulkhead_shed_total` | rejections before a permit was asked for, by `reason`: `lag`, `priority` or `key`; it appears with the first of them |
 //! | `mainstay_bulkhead_waiting` | gauge: calls in the queue, and calls that were granted a permit but have not been polled since |
 //! | `mainstay_bulkhead_wait_seconds` | histogram: time in the queue until a permit or a rejection; only for calls that were queued |
 //!
@@ -206,10 +238,14 @@
 //!   failure of the service.
 
 mod adaptive;
+#[cfg(feature = "http")]
+mod body_permit;
 mod config;
 mod future;
 mod gradient;
+mod lag;
 mod layer;
+mod lease;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 #[cfg(all(test, not(mainstay_loom)))]
@@ -220,10 +256,14 @@ mod policy;
 mod presets;
 mod semaphore;
 mod service;
+mod shedder;
 mod waiters;
 
+#[cfg(feature = "http")]
+pub(crate) use body_permit::BodyPermit;
 pub use config::{BulkheadConfig, Order};
 pub use future::ResponseFuture;
 pub use layer::{BulkheadHandle, BulkheadLayer, BulkheadSnapshot};
+pub use lease::SharedPermit;
 pub use permit::{Hold, Permit, UntilResponse};
 pub use service::Bulkhead;

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use crate::error::{Executed, Kind, Rejection};
@@ -12,6 +13,7 @@ use crate::time::{self, Timer};
 
 use super::adaptive::Measurement;
 use super::layer::Shared;
+use super::lease::Lease;
 use super::policy::{Expired, Wait};
 use super::waiters::Ticket;
 
@@ -19,29 +21,58 @@ use super::waiters::Ticket;
 #[derive(Debug)]
 pub struct Permit {
     tally: Tally<Shared, ShardedRef<Shared>>,
+    /// Only if the permit has other owners, or the call has a key. The lease then releases it.
+    lease: Option<Arc<Lease>>,
 }
 
 impl Permit {
     /// Creates the permit of a call that the semaphore has admitted.
     #[inline]
-    pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>) -> Self {
-        let permit = Self { tally };
+    pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>, lease: Option<Arc<Lease>>) -> Self {
+        if let Some(lease) = &lease {
+            lease.set_permit();
+        }
+        let permit = Self { tally, lease };
         permit.tally.in_flight.increment(1.0);
         permit
+    }
+
+    /// Records that the call has its response.
+    #[inline]
+    pub(super) fn responded(self) -> Self {
+        if let Some(lease) = &self.lease {
+            lease.set_response();
+        }
+        self
+    }
+
+    /// Returns a reference through which the time limit of a response body releases this permit.
+    #[cfg(feature = "http")]
+    pub(crate) fn of_body(&mut self) -> super::BodyPermit {
+        let lease = self.lease.get_or_insert_with(|| {
+            let lease = Lease::new(self.tally.shared().clone(), None);
+            lease.set_permit();
+            lease.set_response();
+            lease
+        });
+        super::BodyPermit(Arc::downgrade(lease))
     }
 }
 
 impl Drop for Permit {
     #[inline]
     fn drop(&mut self) {
-        self.tally.semaphore.release();
-        self.tally.in_flight.decrement(1.0);
+        match &self.lease {
+            None => self.tally.release(),
+            Some(lease) => lease.end_call(),
+        }
     }
 }
 
 /// Decides when a call releases its permit after a response.
 ///
-/// A call that fails, is rejected, panics or is dropped releases its permit immediately.
+/// A call that fails, is rejected, panics or is dropped releases its permit immediately, unless its
+/// request has a [`SharedPermit`](super::SharedPermit).
 pub trait Hold<Res> {
     /// The response that the caller gets.
     type Response;
@@ -90,6 +121,13 @@ impl Claim for Admitted {
         &mut self.permit.tally
     }
 
+    #[inline]
+    fn resume(&self) {
+        if self.permit.tally.shedder.measures_lag() {
+            super::lag::resume();
+        }
+    }
+
     fn has_deadline(&self) -> bool {
         self.permit.tally.semaphore.is_enabled()
     }
@@ -99,13 +137,22 @@ impl Claim for Admitted {
 #[derive(Debug)]
 pub(super) struct QueuePlace {
     ticket: Option<Ticket>,
+    lease: Option<Arc<Lease>>,
     tally: Tally<Shared, ShardedRef<Shared>>,
 }
 
 impl QueuePlace {
-    pub(super) fn new(ticket: Ticket, tally: Tally<Shared, ShardedRef<Shared>>) -> Self {
+    pub(super) fn new(
+        ticket: Ticket,
+        tally: Tally<Shared, ShardedRef<Shared>>,
+        lease: Option<Arc<Lease>>,
+    ) -> Self {
         let ticket = Some(ticket);
-        let place = Self { ticket, tally };
+        let place = Self {
+            ticket,
+            lease,
+            tally,
+        };
         place.tally.waiting.increment(1.0);
         place
     }
@@ -141,7 +188,7 @@ impl QueuePlace {
             return None;
         }
         self.ticket = None;
-        let permit = Permit::new(self.tally.hand_on());
+        let permit = Permit::new(self.tally.hand_on(), self.lease.take());
         self.tally.waiting.decrement(1.0);
         Some(permit)
     }
@@ -177,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn permit_fits_in_two_words() {
-        assert_eq!(size_of::<Option<Permit>>(), 2 * size_of::<usize>());
+    fn permit_fits_in_three_words() {
+        assert_eq!(size_of::<Option<Permit>>(), 3 * size_of::<usize>());
     }
 }

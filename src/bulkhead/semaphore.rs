@@ -171,6 +171,20 @@ impl Semaphore {
         self.gate.in_flight()
     }
 
+    /// Returns true if permits are free, but only for calls above this level. Calls that arrive at
+    /// the same moment can exceed the share of their level, but never the limit.
+    pub(super) fn is_reserved_above(&self, level: Priority) -> bool {
+        let percent = match level {
+            Priority::Critical => 100,
+            Priority::Normal => 90,
+            Priority::Low => 75,
+            Priority::Background => 50,
+        };
+        let word = self.gate.read();
+        let share = limit(word).saturating_mul(percent).div_ceil(100);
+        (share..limit(word)).contains(&in_flight(word))
+    }
+
     pub(super) fn snapshot(&self) -> BulkheadSnapshot {
         let state = self.state.lock();
         BulkheadSnapshot {
@@ -315,9 +329,12 @@ impl Gate {
     }
 
     fn in_flight(&self) -> u32 {
-        // Ordering: Relaxed suffices; no other memory depends on the number.
-        let word = self.0.load(Ordering::Relaxed);
-        u32::try_from(in_flight(word)).unwrap_or(u32::MAX)
+        u32::try_from(in_flight(self.read())).unwrap_or(u32::MAX)
+    }
+
+    fn read(&self) -> u64 {
+        // Ordering: Relaxed suffices; no other memory depends on the numbers.
+        self.0.load(Ordering::Relaxed)
     }
 }
 

@@ -1,11 +1,12 @@
 //! Admits calls while permits are free.
 
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tower::Service;
 
 use crate::classify::{ByError, Classify};
-use crate::context::{Ambient, CallContext, Deadline};
+use crate::context::{Ambient, CallContext, CallerKey, Deadline};
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
 use crate::sync::ShardedArc;
@@ -13,10 +14,12 @@ use crate::telemetry::Tally;
 use crate::time;
 
 use super::layer::Shared;
+use super::lease::Lease;
 use super::permit::{Admitted, Permit, QueuePlace};
 use super::policy::Wait;
 use super::semaphore::{AcquireResult, Arrival};
-use super::{Hold, ResponseFuture, UntilResponse};
+use super::shedder::Call;
+use super::{Hold, ResponseFuture, SharedPermit, UntilResponse};
 
 /// Limits the number of concurrent and of waiting calls; created by
 /// [`BulkheadLayer`](super::BulkheadLayer).
@@ -30,23 +33,45 @@ pub struct Bulkhead<S, H = UntilResponse, X = Ambient, K = ByError> /* needs S::
     pub(super) hold: H,
     pub(super) context: X,
     pub(super) classify: K,
+    pub(super) attaches: bool,
 }
 
 impl<S, H, X, K> Bulkhead<S, H, X, K> {
     crate::layer::accessors!();
 
     #[inline]
-    fn admit<Req>(&mut self, request: Req) -> Admission<S, Req, Admitted>
+    fn admit<Req>(&mut self, mut request: Req) -> Admission<S, Req, Admitted>
     where
         S: Service<Req, Error: StackError> + Clone,
         X: CallContext<Req>,
     {
         let mut tally = Tally::by(&*self.shared);
         let (semaphore, adaptive) = (&self.shared.semaphore, &self.shared.adaptive);
+        let key = CallerKey::take();
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
         if deadline != Deadline::NEVER && deadline.has_passed(time::now()) && semaphore.is_enabled()
         {
             return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+        }
+        let priority = || self.context.priority(&request).unwrap_or_default();
+        let shedder = &self.shared.shedder;
+        if key.is_some() || shedder.is_active() {
+            let call = Call {
+                deadline,
+                key,
+                priority,
+            };
+            if let Err((shed, retry_hint)) = shedder.check(&call, semaphore, self.shared.scope()) {
+                adaptive.widen_if_stalled(semaphore);
+                let rejection = tally
+                    .reject(shed.kind(), Executed::No)
+                    .message(shed.message());
+                return Admission::rejected(rejection.with_retry_after(retry_hint));
+            }
+        }
+        let lease = (key.is_some() || self.attaches).then(|| Lease::new(self.shared.hold(), key));
+        if let Some(lease) = lease.as_ref().filter(|_| self.attaches) {
+            (self.context).attach_value(&mut request, SharedPermit(Arc::clone(lease)));
         }
         let arrival = || Arrival {
             now: time::now(),
@@ -54,11 +79,11 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         };
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
-                let permit = Permit::new(tally.hand_to(self.shared.hold()));
+                let permit = Permit::new(tally.hand_to(self.shared.hold()), lease);
                 Admission::now(&mut self.inner, request, deadline, Admitted::new(permit))
             }
             AcquireResult::Queued(ticket, settings) => {
-                let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()));
+                let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()), lease);
                 adaptive.widen_if_stalled(semaphore);
                 let now = time::now();
                 let turn = place.wait(Wait::for_permit(now, deadline, settings));

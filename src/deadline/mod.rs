@@ -173,8 +173,9 @@
 //! - [`trust_priority`](DeadlineServerConfig::trust_priority) reads it, attaches it to the request
 //!   and makes it current.
 //!
-//! A server that does not trust its callers leaves the field as it is. If it forwards requests with
-//! their fields, turn on `send_priority` in its client: the field is then replaced or removed.
+//! A server that does not trust its callers removes the field, so that a forwarded request does not
+//! carry the claim further. A gateway without this layer needs `send_priority` in its client: the
+//! field is then replaced or removed.
 //!
 //! # Rejections
 //! | By | Kind | Executed | When |

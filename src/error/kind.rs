@@ -167,6 +167,9 @@ kinds! {
     Throttled: "throttled", 503, UNAVAILABLE, Passing,
         "the service is overloaded, so the call was not sent",
         "The service cannot take the request now.";
+    /// The body of the request stalled, or arrived too slowly.
+    BodyStalled: "body_stalled", 408, DEADLINE_EXCEEDED, Final,
+        "the body of the request arrived too slowly", "The body of the request arrived too slowly.";
 }
 
 impl Kind {

@@ -46,6 +46,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
 
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
+        let response = crate::http::limit_permits(response, &limits);
         let tally = Tally::new(&self.bodies);
         response.map(|body| CoveredStream {
             watched: Watched::counted(body, limits, tally),

@@ -22,7 +22,7 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 ///
 /// | Rejection | Code |
 /// |---|---|
-/// | `Timeout`, `DeadlineExceeded` | `DEADLINE_EXCEEDED` (4) |
+/// | `Timeout`, `DeadlineExceeded`, `BodyStalled` | `DEADLINE_EXCEEDED` (4) |
 /// | `BulkheadFull`, `QueueTimeout`, `RateLimited`, `BodyTooLarge` | `RESOURCE_EXHAUSTED` (8) |
 /// | `CircuitOpen`, `NotReady`, `QuotaExhausted`, `Throttled` | `UNAVAILABLE` (14) |
 /// | `KeyMissing`, `KeyMalformed`, `ScopeMissing`, `KeyReused` | `INVALID_ARGUMENT` (3) |

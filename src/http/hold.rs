@@ -7,9 +7,10 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use pin_project::pin_project;
 
-use crate::bulkhead::{Hold, Permit};
+use crate::bulkhead::{BodyPermit, Hold, Permit};
+use crate::time::{self, Instant};
 
-use super::BodyEnd;
+use super::{BodyEnd, BodyLimits};
 
 /// Releases the permit when the response body ends, fails or is dropped.
 ///
@@ -21,17 +22,57 @@ use super::BodyEnd;
 ///
 /// A response without a body releases the permit immediately.
 ///
-/// Use it when the body is most of the work, for example for downloads. A caller that keeps a
-/// response without reading it also keeps the permit.
+/// Use it when the body is most of the work, for example for downloads.
+///
+/// A reader that stops keeps the permit until the time limit of the body: the deadline that the
+/// caller sent, or the `total` of a [`BodyTimeoutLayer`](super::BodyTimeoutLayer). Without such a
+/// limit, it keeps the permit for as long as its connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UntilBodyEnd;
 
 impl<B: Body> Hold<http::Response<B>> for UntilBodyEnd {
     type Response = http::Response<HeldBody<B>>;
 
-    fn hold(&self, response: http::Response<B>, permit: Permit) -> Self::Response {
+    fn hold(&self, mut response: http::Response<B>, mut permit: Permit) -> Self::Response {
+        if !response.body().is_end_stream() {
+            let held = response.extensions_mut().get_or_insert_default::<Held>();
+            let permit = permit.of_body();
+            if let Some(ends) = held.ends {
+                permit.release_at(ends);
+            }
+            held.permits.push(permit);
+        }
         response.map(|body| HeldBody::new(body, permit))
     }
+}
+
+/// The permits of a response body and its time limit, in the extensions of the response. The layers
+/// that set them can be in either order.
+#[derive(Clone, Debug, Default)]
+struct Held {
+    permits: Vec<BodyPermit>,
+    ends: Option<Instant>,
+}
+
+/// Releases the permits of a response body at these limits. Call it when the head has just arrived.
+pub(crate) fn limit_permits<B>(
+    mut response: http::Response<B>,
+    limits: &BodyLimits,
+) -> http::Response<B> {
+    let (deadline, total) = limits.ends();
+    let Some(ends) = time::sooner(deadline, total) else {
+        return response;
+    };
+    let extensions = response.extensions_mut();
+    // Deadlines are common and their layer is outside of the bulkhead, so they allocate nothing.
+    if total.is_some() || extensions.get::<Held>().is_some() {
+        let held = extensions.get_or_insert_default::<Held>();
+        held.ends = time::sooner(held.ends, Some(ends));
+        for permit in &held.permits {
+            permit.release_at(ends);
+        }
+    }
+    response
 }
 
 /// A response body that holds a permit; created by [`UntilBodyEnd`].
@@ -53,7 +94,7 @@ impl<B: Body, P> HeldBody<B, P> {
 }
 
 impl<B, P> HeldBody<B, P> {
-    /// Returns true while the permit is held.
+    /// Returns true until the body has ended. A time limit can release the permit earlier.
     pub const fn holds(&self) -> bool {
         self.permit.is_some()
     }

@@ -322,6 +322,7 @@ mod quota;
 #[cfg(feature = "rate")]
 mod rate;
 mod replay;
+mod request_body;
 mod request_context;
 #[cfg(feature = "reqwest")]
 mod reqwest;
@@ -338,6 +339,8 @@ pub(crate) use buffer::BodyEnd;
 pub use classify::ByStatus;
 pub use collect::{CollectBody, CollectBodyFuture, CollectBodyLayer, CollectedBody};
 #[cfg(feature = "bulkhead")]
+pub(crate) use hold::limit_permits;
+#[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
 pub(crate) use idempotency::Judge;
@@ -348,6 +351,10 @@ pub use quota::QuotaFields;
 #[cfg(feature = "rate")]
 pub use rate::{ForwardedFor, RateLimitFields};
 pub use replay::SafeMethods;
+pub use request_body::{
+    RequestBody, RequestBodyConfig, RequestBodyFuture, RequestBodyHandle, RequestBodyLayer,
+    RequestBodyLimit,
+};
 #[expect(deprecated, reason = "the old name keeps working")]
 pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
@@ -373,3 +380,9 @@ pub use upload::{UploadBody, UploadTimeout, UploadTimeoutLayer};
 
 #[cfg(all(feature = "deadline", feature = "grpc"))]
 pub(crate) use timed::{Bodies, Cut, Watched};
+
+/// Without bulkheads, a response holds no permit.
+#[cfg(not(feature = "bulkhead"))]
+pub(crate) const fn limit_permits<R>(response: R, _limits: &BodyLimits) -> R {
+    response
+}

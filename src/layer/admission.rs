@@ -29,6 +29,9 @@ pub(crate) trait Claim {
     /// Sets whether the request may have reached the inner service.
     fn set_sent(&mut self, _is_sent: bool) {}
 
+    /// Called before each poll of the inner future.
+    fn resume(&self) {}
+
     /// Returns false if the deadline must not end a wait for the inner service.
     fn has_deadline(&self) -> bool {
         true
@@ -158,6 +161,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                     self.set(running);
                 }
                 Projection::Running(inner, slot) => {
+                    slot.iter().for_each(C::resume);
                     let result = ready!(inner.poll(cx));
                     let mut claim = slot.take().expect(AFTER_READY);
                     claim.tally().judged(&result, judge);

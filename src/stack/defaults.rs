@@ -68,6 +68,7 @@ defaulted! {
     Timeout: limit;
     Deadline: total;
     BodyTimeout: first, idle;
+    RequestBody: idle;
     Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend;
     Breaker: probe_lease, probes, min_calls, open_base;
     Quota: max_wait, max_report_age;
@@ -124,6 +125,12 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
             PartConfig::BodyTimeout(body) => {
                 body.first.follow(at_least_limit);
                 body.idle.follow(at_least_limit);
+            }
+            PartConfig::RequestBody(body) => {
+                let half = leading.timeout.and_then(|limit| limit.checked_div(2));
+                let half = half.filter(|half| !half.is_zero());
+                body.idle
+                    .follow(|own| half.map_or(own, |half| own.min(half)));
             }
             PartConfig::Bulkhead(bulkhead) => {
                 let is_guard = is_client && !bulkhead.adaptive;

@@ -111,7 +111,7 @@ impl Stack {
         let config = DeadlineServerConfig::default();
         let deadline = valid(DeadlineServerLayer::grpc(name.clone(), config));
         let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByCode::default());
+        let bulkhead = bulkhead.classify(ByCode::default()).for_server();
         let timeout = valid(TimeoutLayer::grpc(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),

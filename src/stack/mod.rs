@@ -65,8 +65,8 @@
 //!
 //! A client can also have [`deadline`](ClientBuilder::deadline), a limit for the whole call;
 //! [`send_deadline`](ClientBuilder::send_deadline) and [`trace`](ClientBuilder::trace), which write
-//! headers for the callee; and [`replay_bodies`](ClientBuilder::replay_bodies) for streamed uploads.
-//! [`hedge`](ClientBuilder::hedge), [`throttle`](ClientBuilder::throttle) and
+//! headers for the callee; and [`replay_bodies`](ClientBuilder::replay_bodies) for streamed
+//! uploads. [`hedge`](ClientBuilder::hedge), [`throttle`](ClientBuilder::throttle) and
 //! [`quota`](ClientBuilder::quota) go between the retry and the bulkhead, in that order.
 //!
 //! Your own layers go [around the call](ClientBuilder::around_call),
@@ -74,7 +74,8 @@
 //! [around the handler](ServerBuilder::around_handler).
 //!
 //! A [`Preset`] has settings for a common kind of calls. A server can also have a
-//! [`rate`](ServerBuilder::rate) limit, outside of the bulkhead.
+//! [`rate`](ServerBuilder::rate) limit or several, outside of the bulkhead. Inside the timeout, it
+//! can have a limit on [slow request bodies](ServerBuilder::request_body), and `idempotency`.
 //!
 //! # Defaults
 //! A setting that you do not set follows those that you set: in the code, through the handle, or in
@@ -88,6 +89,7 @@
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
 //! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
+//! | `request_body.idle` | 10 s, but at most half of `timeout.limit` |
 //! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in a job |
 //! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`, up to an hour |
 //!

@@ -13,7 +13,7 @@ use crate::deadline::{
 };
 use crate::error::ConfigError;
 use crate::hedge::{HedgeConfig, HedgeHandle};
-use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle};
+use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle, RequestBodyConfig, RequestBodyHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
 use crate::layer::{self, Figures, Phase, Steer};
@@ -217,6 +217,8 @@ parts! {
     Idempotency(AnyStoreHandle, IdempotencyConfig) = "idempotency",
     /// A leader layer. Needs the feature `coordination`.
     Leader(LeaderHandle, LeaderConfig) = "leader",
+    /// The limit on request bodies that stall.
+    RequestBody(RequestBodyHandle, RequestBodyConfig) = "request_body",
 }
 
 #[cfg(feature = "idempotency")]

@@ -1,13 +1,21 @@
 //! The stacks of servers.
 
+use std::any::type_name;
+
 use tower::Layer;
 use tower::layer::util::Identity;
 
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use crate::error::ErrorLayer;
-use crate::http::{ByStatus, CoverBody, RequestContext, RespondLayer};
+use crate::http::{
+    ByStatus, CoverBody, RequestBody, RequestBodyConfig, RequestBodyLayer, RequestContext,
+    RespondLayer,
+};
+#[cfg(feature = "idempotency")]
+use crate::idempotency::{IdempotencyLayer, Store};
 use crate::rate::RateLayer;
+use crate::telemetry::{Scope, warning};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::{TraceConfig, TraceServerLayer};
 use crate::value::Name;
@@ -16,21 +24,26 @@ use super::builder::valid;
 use super::{Part, StackBuilder};
 
 /// The layers of a server, the outermost first: responses for rejections, trace, deadline, rate
-/// limit, bulkhead, timeout, the layer around the handler, errors.
+/// limits, bulkhead, timeout, the limit on request bodies (`U`), the layer around the handler,
+/// idempotency and errors.
 #[derive(Clone, Debug)]
-pub struct Server<R, C, D, Q, K, T, I, E>((R, C, D, Q, K, T, I, E));
+pub struct Server<R, C, D, Q, K, T, I, E, U = Identity>((R, C, D, Q, K, T, U, I, E));
 
 impl<R, C, D, Q, K, T, I, E> Server<R, C, D, Q, K, T, I, E> {
-    pub(super) const fn new(layers: (R, C, D, Q, K, T, I, E)) -> Self {
-        Self(layers)
+    pub(super) fn new(layers: (R, C, D, Q, K, T, I, E)) -> Self {
+        let (respond, trace, deadline, rate, bulkhead, timeout, around, error) = layers;
+        let body = Identity::new();
+        Self((
+            respond, trace, deadline, rate, bulkhead, timeout, body, around, error,
+        ))
     }
 }
 
-impl<S, R, C, D, Q, K, T, I, E> Layer<S> for Server<R, C, D, Q, K, T, I, E>
+impl<S, R, C, D, Q, K, T, I, E, U> Layer<S> for Server<R, C, D, Q, K, T, I, E, U>
 where
-    (R, C, D, Q, K, T, I, E): Layer<S>,
+    (R, C, D, Q, K, T, U, I, E): Layer<S>,
 {
-    type Service = <(R, C, D, Q, K, T, I, E) as Layer<S>>::Service;
+    type Service = <(R, C, D, Q, K, T, U, I, E) as Layer<S>>::Service;
 
     fn layer(&self, inner: S) -> Self::Service {
         self.0.layer(inner)
@@ -38,7 +51,8 @@ where
 }
 
 /// A server's stack that is not complete yet.
-pub type ServerBuilder<R, C, D, Q, K, T, I, E> = StackBuilder<Server<R, C, D, Q, K, T, I, E>>;
+pub type ServerBuilder<R, C, D, Q, K, T, I, E, U = Identity> =
+    StackBuilder<Server<R, C, D, Q, K, T, I, E, U>>;
 
 /// The layers of an HTTP server.
 pub type HttpServer = Server<
@@ -60,14 +74,14 @@ impl StackBuilder<HttpServer> {
             DeadlineServerConfig::default(),
         ));
         let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByStatus);
+        let bulkhead = bulkhead.classify(ByStatus).for_server();
         let timeout = valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),
             Part::Bulkhead(bulkhead.handle()),
             Part::Timeout(timeout.handle()),
         ];
-        let layers = Server((
+        let layers = Server::new((
             RespondLayer::new(),
             trace,
             deadline,
@@ -82,7 +96,7 @@ impl StackBuilder<HttpServer> {
 }
 
 /// Settings, in any order. They do not change the order of the layers.
-impl<R, C, D, Q, K, T, I, E> ServerBuilder<R, C, D, Q, K, T, I, E> {
+impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     /// Sets the limit of the handler, until the head of its response. Default: 30 s.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
@@ -100,7 +114,7 @@ impl<R, C, D, Q, K, T, I, E> ServerBuilder<R, C, D, Q, K, T, I, E> {
 }
 
 /// The trace layer.
-impl<R, M, U, D, Q, K, T, I, E> ServerBuilder<R, TraceServerLayer<M, U>, D, Q, K, T, I, E> {
+impl<R, M, V, D, Q, K, T, I, E, U> ServerBuilder<R, TraceServerLayer<M, V>, D, Q, K, T, I, E, U> {
     /// Lists the trace layer as a part of the stack, with these settings. The registry and the
     /// handle can then turn it off.
     pub fn trace(self, config: impl Into<TraceConfig>) -> Self {
@@ -111,14 +125,70 @@ impl<R, M, U, D, Q, K, T, I, E> ServerBuilder<R, TraceServerLayer<M, U>, D, Q, K
 }
 
 /// Parts that are added or left out, and changes that are more than settings.
-impl<R, C, D, Q, K, T, I, E> ServerBuilder<R, C, D, Q, K, T, I, E> {
-    /// Adds a layer directly outside of the handler, such as an `IdempotencyLayer`.
-    pub fn around_handler<N>(self, layer: N) -> ServerBuilder<R, C, D, Q, K, T, N, E> {
-        self.map(|Server((r, c, d, q, k, t, _, e))| Server((r, c, d, q, k, t, layer, e)))
+impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
+    /// Puts a layer of your own around the handler, such as an authentication. It is outside of the
+    /// [idempotency](Self::idempotency) layer. [`part`](Self::part) lists its handle.
+    ///
+    /// For several layers, pass a tuple, the outermost first. A second call replaces the layer of
+    /// the first, and logs a warning.
+    pub fn around_handler<N>(self, layer: N) -> ServerBuilder<R, C, D, Q, K, T, N, E, U> {
+        if type_name::<I>() != type_name::<Identity>() {
+            let scope = Scope::new("stack", self.name().clone());
+            let remedy = format_args!("pass both layers as a tuple");
+            warning(
+                &scope,
+                "`around_handler` replaces its earlier layer",
+                remedy,
+            );
+        }
+        self.map(|Server((r, c, d, q, k, t, u, _, e))| Server((r, c, d, q, k, t, u, layer, e)))
+    }
+
+    /// Runs each request with an idempotency key once. The layer is the innermost one, and a part
+    /// of the stack. `docs/servers.md` has an example.
+    #[cfg(feature = "idempotency")]
+    #[expect(clippy::type_complexity, reason = "the type lists all layers")]
+    pub fn idempotency<P, A, S: Store, F, X>(
+        self,
+        layer: IdempotencyLayer<P, A, S, F, X>,
+    ) -> ServerBuilder<R, C, D, Q, K, T, I, (IdempotencyLayer<P, A, S, F, X>, E), U> {
+        self.part(layer.handle())
+            .map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, k, t, u, i, (layer, e))))
+    }
+
+    /// Ends a request whose body stalls or trickles, with a 408; see [`RequestBodyLayer`].
+    /// `convert` returns the body type of the handler.
+    ///
+    /// ```
+    /// use axum::{Router, body::Body, routing::post};
+    /// use mainstay::http::RequestBodyConfig;
+    /// use mainstay::stack::Stack;
+    ///
+    /// let limits = RequestBodyConfig::default();
+    /// let api = Stack::server("api").request_body(limits, Body::new).build()?;
+    /// let app: Router = Router::new().route("/", post(async |text: String| text)).layer(api);
+    /// # drop(app);
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub fn request_body<B, N>(
+        self,
+        config: impl Into<RequestBodyConfig>,
+        convert: fn(RequestBody<B>) -> N,
+    ) -> ServerBuilder<R, C, D, Q, K, T, I, E, RequestBodyLayer<B, N>> {
+        let default = RequestBodyConfig::default();
+        let layer = valid(RequestBodyLayer::new(self.name().clone(), default, convert));
+        self.without("request_body")
+            .with(layer.handle())
+            .set(config.into())
+            .map(|Server((r, c, d, q, k, t, _, i, e))| Server((r, c, d, q, k, t, layer, i, e)))
     }
 
     /// Adds a rate limit outside of the bulkhead. Most limits need a
     /// [key](RateLayer::key), so this takes the layer and not only its settings.
+    ///
+    /// Each further call adds a limit inside the earlier ones, such as one for all clients. A call
+    /// that one limit rejects does not use up the others. In a settings file, the limits are
+    /// `rate`, `rate_2` and so on.
     ///
     /// ```
     /// use mainstay::http::ForwardedFor;
@@ -135,30 +205,34 @@ impl<R, C, D, Q, K, T, I, E> ServerBuilder<R, C, D, Q, K, T, I, E> {
     pub fn rate<F, G, H, X>(
         self,
         layer: RateLayer<F, G, H, X>,
-    ) -> ServerBuilder<R, C, D, RateLayer<F, G, H, X>, K, T, I, E> {
-        self.without("rate")
-            .with(layer.handle())
-            .map(|Server((r, c, d, _, k, t, i, e))| Server((r, c, d, layer, k, t, i, e)))
+    ) -> ServerBuilder<R, C, D, Q::With<RateLayer<F, G, H, X>>, K, T, I, E, U>
+    where
+        Q: RateLimits,
+    {
+        self.with(layer.handle())
+            .map(|Server((r, c, d, q, k, t, u, i, e))| {
+                Server((r, c, d, q.with(layer), k, t, u, i, e))
+            })
     }
 
     /// Leaves the trace context out.
-    pub fn without_trace(self) -> ServerBuilder<R, Identity, D, Q, K, T, I, E> {
+    pub fn without_trace(self) -> ServerBuilder<R, Identity, D, Q, K, T, I, E, U> {
         self.without("trace").map_trace(|_| Identity::new())
     }
 
     /// Leaves the deadlines of callers out.
-    pub fn without_deadline(self) -> ServerBuilder<R, C, Identity, Q, K, T, I, E> {
+    pub fn without_deadline(self) -> ServerBuilder<R, C, Identity, Q, K, T, I, E, U> {
         self.without("deadline_server")
             .map_deadline(|_| Identity::new())
     }
 
     /// Leaves the bulkhead out.
-    pub fn without_bulkhead(self) -> ServerBuilder<R, C, D, Q, Identity, T, I, E> {
+    pub fn without_bulkhead(self) -> ServerBuilder<R, C, D, Q, Identity, T, I, E, U> {
         self.without("bulkhead").map_bulkhead(|_| Identity::new())
     }
 
     /// Leaves the timeout out.
-    pub fn without_timeout(self) -> ServerBuilder<R, C, D, Q, K, Identity, I, E> {
+    pub fn without_timeout(self) -> ServerBuilder<R, C, D, Q, K, Identity, I, E, U> {
         self.without("timeout").map_timeout(|_| Identity::new())
     }
 
@@ -166,39 +240,71 @@ impl<R, C, D, Q, K, T, I, E> ServerBuilder<R, C, D, Q, K, T, I, E> {
     pub fn map_respond<N>(
         self,
         change: impl FnOnce(R) -> N,
-    ) -> ServerBuilder<N, C, D, Q, K, T, I, E> {
-        self.map(|Server((r, c, d, q, k, t, i, e))| Server((change(r), c, d, q, k, t, i, e)))
+    ) -> ServerBuilder<N, C, D, Q, K, T, I, E, U> {
+        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((change(r), c, d, q, k, t, u, i, e)))
     }
 
     /// Changes the trace layer, for example its sampler.
     pub fn map_trace<N>(
         self,
         change: impl FnOnce(C) -> N,
-    ) -> ServerBuilder<R, N, D, Q, K, T, I, E> {
-        self.map(|Server((r, c, d, q, k, t, i, e))| Server((r, change(c), d, q, k, t, i, e)))
+    ) -> ServerBuilder<R, N, D, Q, K, T, I, E, U> {
+        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, change(c), d, q, k, t, u, i, e)))
     }
 
     /// Changes the deadline layer, for example which headers it reads.
     pub fn map_deadline<N>(
         self,
         change: impl FnOnce(D) -> N,
-    ) -> ServerBuilder<R, C, N, Q, K, T, I, E> {
-        self.map(|Server((r, c, d, q, k, t, i, e))| Server((r, c, change(d), q, k, t, i, e)))
+    ) -> ServerBuilder<R, C, N, Q, K, T, I, E, U> {
+        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, change(d), q, k, t, u, i, e)))
     }
 
     /// Changes the bulkhead layer, for example until when a request holds its permit.
     pub fn map_bulkhead<N>(
         self,
         change: impl FnOnce(K) -> N,
-    ) -> ServerBuilder<R, C, D, Q, N, T, I, E> {
-        self.map(|Server((r, c, d, q, k, t, i, e))| Server((r, c, d, q, change(k), t, i, e)))
+    ) -> ServerBuilder<R, C, D, Q, N, T, I, E, U> {
+        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, change(k), t, u, i, e)))
     }
 
     /// Changes the timeout layer, for example to compute the limit of each request.
     pub fn map_timeout<N>(
         self,
         change: impl FnOnce(T) -> N,
-    ) -> ServerBuilder<R, C, D, Q, K, N, I, E> {
-        self.map(|Server((r, c, d, q, k, t, i, e))| Server((r, c, d, q, k, change(t), i, e)))
+    ) -> ServerBuilder<R, C, D, Q, K, N, I, E, U> {
+        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, k, change(t), u, i, e)))
+    }
+}
+
+/// The rate limits that a server has so far: none, one, or several as nested pairs.
+pub trait RateLimits {
+    /// The limits with `N` inside of them.
+    type With<N>;
+
+    fn with<N>(self, inner: N) -> Self::With<N>;
+}
+
+impl RateLimits for Identity {
+    type With<N> = N;
+
+    fn with<N>(self, inner: N) -> N {
+        inner
+    }
+}
+
+impl<F, G, H, X> RateLimits for RateLayer<F, G, H, X> {
+    type With<N> = (Self, N);
+
+    fn with<N>(self, inner: N) -> (Self, N) {
+        (self, inner)
+    }
+}
+
+impl<A, B: RateLimits> RateLimits for (A, B) {
+    type With<N> = (A, B::With<N>);
+
+    fn with<N>(self, inner: N) -> Self::With<N> {
+        (self.0, self.1.with(inner))
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::hedge::HedgeConfig;
+use mainstay::http::RequestBodyConfig;
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{RateConfig, RateLayer};
 use mainstay::stack::{Part, PartConfig, Registry, Stack, StackHandle};
@@ -22,7 +23,7 @@ const SCHEMA: &str = include_str!("../../docs/stacks.schema.json");
 const FORMER: [&str; 5] = ["base", "delay_max", "elapsed_max", "volume_min", "wait_max"];
 
 /// Settings without a fixed default.
-const UNSET: [&str; 1] = ["open_max"];
+const UNSET: [&str; 3] = ["open_max", "max_lag", "key_concurrency"];
 
 /// The stacks of the sample, which have all parts with default settings. The server has an
 /// idempotency layer and a leader layer beside its stack.
@@ -37,6 +38,7 @@ pub(crate) fn stacks(registry: &Registry) -> Vec<StackHandle> {
     let payments = payments.registry(registry).build().unwrap();
     let rate = RateLayer::http("orders", RateConfig::default()).unwrap();
     let orders = Stack::server("orders").rate(rate).registry(registry);
+    let orders = orders.request_body::<(), _>(RequestBodyConfig::default(), drop);
     let orders = orders.build().unwrap();
     let (once, leader) = (once(), leader());
     registry.add("orders", [once.handle().into(), leader.handle().into()]);

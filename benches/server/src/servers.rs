@@ -73,6 +73,7 @@ pub fn layers() -> Vec<(&'static str, Router)> {
     let fewer = Stack::server("api")
         .deadline(LIMIT)
         .map_trace(|trace| trace.attach(false))
+        .map_bulkhead(|bulkhead| bulkhead.attach(false))
         .map_deadline(|deadline| deadline.attach(false).cover(cover()));
     let nothing = MapRequestLayer::new(|request: Request| request);
     vec![

@@ -25,6 +25,7 @@ use super::{Answer, Answers, Respond};
 /// | `KeyMissing`, `KeyMalformed`, `ScopeMissing`, `BodyFailed`, `TokenMissing`, `TokenMalformed` | 400 |
 /// | `InFlight`, `OutcomeUnknown`, `ResultUnavailable`, `StaleToken` | 409 |
 /// | `CostTooHigh` | 400 |
+/// | `BodyStalled` | 408 |
 /// | `BodyTooLarge` | 413 |
 /// | `KeyReused` | 422 |
 /// | `RateLimited` | 429 |

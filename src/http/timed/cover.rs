@@ -50,6 +50,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
 
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
+        let response = crate::http::limit_permits(response, &limits);
         let tally = Tally::new(&self.bodies);
         response.map(|body| TimedBody::counted(body, limits, tally))
     }

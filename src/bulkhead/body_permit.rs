@@ -1,0 +1,40 @@
+//! Releases the permit of a response body at its time limit, also if the body is never polled.
+
+use std::sync::{Arc, Weak};
+use std::task::{Context, Wake, Waker};
+
+use tokio::runtime::Handle;
+
+use crate::time::{Instant, Timer};
+
+use super::lease::Lease;
+
+/// Refers to the permit that a response body holds.
+#[derive(Clone, Debug)]
+pub(crate) struct BodyPermit(pub(super) Weak<Lease>);
+
+impl BodyPermit {
+    /// Releases the permit at `at` at the latest. A server polls no body of a blocked connection,
+    /// so the timer's waker releases it. That needs no task, and the timer ends with the permit.
+    pub(crate) fn release_at(&self, at: Instant) {
+        let Some(lease) = self.0.upgrade().filter(|_| Handle::try_current().is_ok()) else {
+            return;
+        };
+        let mut timer = Box::pin(Timer::at("bulkhead", at));
+        let waker = Waker::from(Arc::new(self.clone()));
+        let mut cx = Context::from_waker(&waker);
+        if timer.as_mut().poll_fired(&mut cx).is_ready() {
+            lease.end_call();
+        } else {
+            lease.keep_timer(timer);
+        }
+    }
+}
+
+impl Wake for BodyPermit {
+    fn wake(self: Arc<Self>) {
+        if let Some(lease) = self.0.upgrade() {
+            lease.end_call();
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Measures the lag of the runtime: how long a task that is ready waits for its thread.
+//!
+//! Each thread measures its own queue. While calls arrive, it sends a probe, an empty task, to the
+//! back of that queue. There is no timer, so an idle server runs nothing.
+//!
+//! A thread works in rounds: it reads its sockets, and runs all tasks that are ready. A handler
+//! that computes at once delays the later calls of its round. A handler that computes after a wait
+//! can come last in its round, and then delays the calls of the next round in the kernel.
+//!
+//! # Invariants
+//! - I1: the lag is zero after the thread was idle.
+//! - I2: the lag is the age of this round, or the part of the round before that no call has seen.
+//! - I3: a single stall, such as a suspended process, adds at most [`STALL`] to the lag.
+//! - I4: a task that makes many calls without yielding adds no lag. It is not behind itself.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::mem;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task;
+
+use crate::sync::Lock;
+use crate::time::{self, Instant};
+
+/// The shortest time between two probes of a thread.
+const PERIOD: Duration = Duration::from_millis(10);
+
+/// A longer time between two tasks is a stall, unless it happens again within [`STALL_MEMORY`].
+pub(super) const STALL: Duration = Duration::from_millis(50);
+const STALL_MEMORY: Duration = Duration::from_secs(10);
+
+/// The number of calls over which their work is averaged.
+const RECENT_CALLS: u32 = 64;
+
+thread_local! {
+    static METER: RefCell<Meter> = RefCell::default();
+}
+
+/// Passes the lag of this thread to `rejects`, for a call that arrives at `now`, and returns its
+/// result. Returns false outside of a tokio task.
+pub(super) fn judge(now: Instant, rejects: impl FnOnce(Reading) -> bool) -> bool {
+    with_meter(|meter, is_same_task| {
+        let (reading, probe) = meter.lag.arrive(now, is_same_task, *meter.answer.lock());
+        meter.send(probe);
+        let is_rejected = rejects(reading);
+        if !is_rejected {
+            meter.lag.admit();
+        }
+        is_rejected
+    })
+}
+
+/// Records that an admitted call continues on this thread.
+pub(super) fn resume() {
+    with_meter(|meter, is_same_task| {
+        if !is_same_task {
+            let now = time::now();
+            let probe = meter.lag.run(now, false, *meter.answer.lock());
+            meter.send(probe);
+        }
+    });
+}
+
+/// Calls `then` with this thread's meter, and with true if the same task has used it last.
+fn with_meter<T: Default>(then: impl FnOnce(&mut Meter, bool) -> T) -> T {
+    let Some(task) = task::try_id() else {
+        return T::default();
+    };
+    let result = METER.try_with(|meter| {
+        let mut meter = meter.try_borrow_mut().ok()?;
+        let is_same_task = meter.last_task.replace(task) == Some(task);
+        Some(then(&mut meter, is_same_task))
+    });
+    result.ok().flatten().unwrap_or_default()
+}
+
+#[derive(Debug, Default)]
+struct Meter {
+    lag: Lag,
+    last_task: Option<task::Id>,
+    answer: Arc<Lock<Answer>>,
+}
+
+impl Meter {
+    fn send(&self, stamp: Option<Duration>) {
+        if let Some(stamp) = stamp {
+            let answer = Arc::clone(&self.answer);
+            Probe { stamp, answer }.send();
+        }
+    }
+}
+
+/// The newest probe that has run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Answer {
+    pub(super) stamp: Duration,
+    pub(super) at: Option<Instant>,
+}
+
+/// Answers on drop, so that a runtime that shuts down leaves no lag for the next one.
+struct Probe {
+    stamp: Duration,
+    answer: Arc<Lock<Answer>>,
+}
+
+impl Probe {
+    fn send(self) {
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+        // A worker of the multi-threaded runtime runs a new task next. A task that wakes itself
+        // goes to the back of the queue.
+        let mut is_first = runtime.runtime_flavor() != RuntimeFlavor::CurrentThread;
+        let back_of_queue = poll_fn(move |cx| {
+            if mem::take(&mut is_first) {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            Poll::Ready(())
+        });
+        runtime.spawn(async move {
+            back_of_queue.await;
+            drop(self);
+        });
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        let at = Some(time::now());
+        let mut answer = self.answer.lock();
+        let stamp = answer.stamp.max(self.stamp);
+        *answer = Answer { stamp, at };
+    }
+}
+
+/// The lag of one thread, as a new call finds it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reading {
+    /// The time since this round began.
+    pub(super) age: Duration,
+    /// The work after the last call of the round before, if there was no pause since.
+    pub(super) unseen: Duration,
+    /// The expected work of the calls that this round has admitted.
+    pub(super) admitted: Duration,
+}
+
+/// The lag of one thread. Its durations are read from a clock that leaves stalls out.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    last_task: Option<Instant>,
+    clock: Duration,
+    /// The stamp of the newest probe.
+    sent: Duration,
+    /// The running task became ready after this time.
+    since: Duration,
+    last_call: Duration,
+    /// The work after the last call of the round before, and the probe that ends this round.
+    unseen: (Duration, Duration),
+    /// The busy time and the number of the recent calls, for their mean work.
+    recent: (Duration, u32),
+    mean_work: Duration,
+    admitted: u32,
+    /// The end and the length of the last stall.
+    last_stall: Option<(Instant, Duration)>,
+}
+
+impl Lag {
+    /// Records a new call. Returns its lag, and the stamp of a probe if one must be sent.
+    pub(super) fn arrive(
+        &mut self,
+        now: Instant,
+        is_same_task: bool,
+        answer: Answer,
+    ) -> (Reading, Option<Duration>) {
+        let probe = self.run(now, is_same_task, answer);
+        self.last_call = self.clock;
+        let (unseen, until) = self.unseen;
+        let reading = Reading {
+            age: self.clock.saturating_sub(self.since),
+            unseen: if answer.stamp < until {
+                unseen
+            } else {
+                Duration::ZERO
+            },
+            admitted: self.mean_work.saturating_mul(self.admitted),
+        };
+        (reading, probe)
+    }
+
+    pub(super) fn admit(&mut self) {
+        self.admitted = self.admitted.saturating_add(1);
+    }
+
+    /// Records that a task runs. Returns the stamp of a probe if one must be sent.
+    pub(super) fn run(
+        &mut self,
+        now: Instant,
+        is_same_task: bool,
+        answer: Answer,
+    ) -> Option<Duration> {
+        let gap = match self.last_task.replace(now) {
+            None => PERIOD,
+            Some(_) if is_same_task => Duration::ZERO,
+            Some(last) => now.saturating_duration_since(last),
+        };
+        if answer.stamp >= self.sent {
+            self.start_round(now, gap, answer);
+        } else {
+            let busy = self.without_stall(gap, now);
+            self.clock = self.clock.saturating_add(busy);
+            self.recent.0 = self.recent.0.saturating_add(busy);
+            self.since = self.since.max(answer.stamp);
+        }
+        (self.clock.saturating_sub(self.sent) >= PERIOD).then(|| {
+            self.sent = self.clock;
+            self.sent
+        })
+    }
+
+    fn start_round(&mut self, now: Instant, gap: Duration, answer: Answer) {
+        let unseen = self.clock.saturating_sub(self.since.max(self.last_call));
+        let was_busy = (answer.at).is_some_and(|at| now.saturating_duration_since(at) < PERIOD);
+        if was_busy && unseen > PERIOD {
+            // A whole period, so that the probe is sent.
+            self.clock = self.clock.saturating_add(PERIOD);
+            self.unseen = (unseen, self.clock);
+        } else {
+            self.clock = self.clock.saturating_add(gap.min(PERIOD));
+        }
+        self.since = self.clock;
+
+        let (busy, calls) = self.recent;
+        self.mean_work = busy.checked_div(calls).unwrap_or_default();
+        if calls > RECENT_CALLS {
+            self.recent = (self.mean_work.saturating_mul(RECENT_CALLS), RECENT_CALLS);
+        }
+        self.recent.1 = self.recent.1.saturating_add(mem::take(&mut self.admitted));
+    }
+
+    /// Returns the part of a busy time that counts: no more than the stall before it.
+    fn without_stall(&mut self, gap: Duration, now: Instant) -> Duration {
+        if gap <= STALL {
+            return gap;
+        }
+        match self.last_stall.replace((now, gap)) {
+            Some((end, before)) if now.saturating_duration_since(end) <= STALL_MEMORY => {
+                gap.min(before)
+            }
+            _ => STALL,
+        }
+    }
+}

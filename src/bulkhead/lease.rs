@@ -1,0 +1,119 @@
+//! A permit with several owners: the call, its request, and the timer of its response body.
+
+use std::mem;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::context::CallerKey;
+use crate::sync::{Lock, ShardedRef};
+use crate::time::Timer;
+
+use super::layer::Shared;
+
+/// The permit of a request, in its extensions. A handler keeps it for work that outlives the call.
+///
+/// | The call | The permit is released |
+/// |---|---|
+/// | gets a response | as without this value |
+/// | times out, fails or is cancelled | when the request and all clones of this value are dropped |
+/// | ends in any way, after [`keep`](Self::keep) | when all clones are dropped |
+///
+/// The stacks of servers attach it. For other bulkheads, see
+/// [`BulkheadLayer::attach`](super::BulkheadLayer::attach).
+///
+/// ```
+/// use axum::Extension;
+/// use mainstay::bulkhead::SharedPermit;
+///
+/// async fn resize(Extension(permit): Extension<SharedPermit>) {
+///     let permit = permit.keep();
+///     tokio::task::spawn_blocking(move || {
+///         // The work, which continues after the response or a timeout.
+///         drop(permit);
+///     });
+/// }
+/// ```
+#[derive(Clone, Debug)]
+pub struct SharedPermit(pub(super) Arc<Lease>);
+
+impl SharedPermit {
+    /// Holds the permit until all clones of this value are dropped, also after the response. Call
+    /// it before the handler responds: a permit that is released stays so.
+    #[must_use = "the permit is kept only while this value exists"]
+    pub fn keep(self) -> Self {
+        self.0.state.lock().is_kept = true;
+        self
+    }
+}
+
+/// The permit of one call and its place in the count of its key. Both are released on drop.
+#[derive(Debug)]
+pub(super) struct Lease {
+    shared: ShardedRef<Shared>,
+    state: Lock<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    has_permit: bool,
+    key: Option<CallerKey>,
+    has_response: bool,
+    is_kept: bool,
+    /// One for each time limit of the response body. They wake no task: see `BodyPermit`.
+    timers: Vec<Pin<Box<Timer>>>,
+}
+
+impl Lease {
+    /// Creates the lease of a call that has no permit yet. `key` is counted already.
+    pub(super) fn new(shared: ShardedRef<Shared>, key: Option<CallerKey>) -> Arc<Self> {
+        let state = Lock::new(State {
+            has_permit: false,
+            key,
+            has_response: false,
+            is_kept: false,
+            timers: Vec::new(),
+        });
+        Arc::new(Self { shared, state })
+    }
+
+    pub(super) fn set_permit(&self) {
+        self.state.lock().has_permit = true;
+    }
+
+    pub(super) fn set_response(&self) {
+        self.state.lock().has_response = true;
+    }
+
+    #[cfg(feature = "http")]
+    pub(super) fn keep_timer(&self, timer: Pin<Box<Timer>>) {
+        self.state.lock().timers.push(timer);
+    }
+
+    /// Ends the part of the call. Without a response, work may still run with the request.
+    pub(super) fn end_call(&self) {
+        self.release_if(|state| state.has_response && !state.is_kept);
+    }
+
+    fn release_if(&self, is_due: impl FnOnce(&State) -> bool) {
+        let mut state = self.state.lock();
+        if !is_due(&state) {
+            return;
+        }
+        let (key, has_permit) = (state.key.take(), mem::take(&mut state.has_permit));
+        let timers = mem::take(&mut state.timers);
+        // A release wakes other tasks, which may use this lease.
+        drop((state, timers));
+        if let Some(key) = key {
+            self.shared.shedder.leave(key);
+        }
+        if has_permit {
+            self.shared.release();
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.release_if(|_| true);
+    }
+}

@@ -1,0 +1,301 @@
+//! Rejects a call before it asks for a permit: by the lag of the runtime, by its priority or by its
+//! key.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use crate::context::{CallerKey, Deadline, Priority};
+use crate::error::Kind;
+use crate::sync::{Lock, Settings, Switch};
+use crate::telemetry::{Counter, Scope, warning};
+use crate::time::{self, Instant};
+
+use super::lag::Reading;
+use super::semaphore::Semaphore;
+use super::{BulkheadConfig, lag};
+
+/// The default of `max_lag` in the stack of a server.
+const SERVER_LAG: Duration = Duration::from_secs(2);
+
+/// A deadline does not lower the limit below this. A healthy runtime has shorter lags all the time.
+const LEAST_LAG: Duration = Duration::from_millis(100);
+
+/// The shortest time for which the limit stays halved after a rejection.
+const OVERLOAD_LASTS: Duration = Duration::from_secs(1);
+
+/// The time for which the status page shows a rejection by lag.
+const SHOWN_FOR: Duration = Duration::from_secs(10);
+
+/// Why a call is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shed {
+    Lag,
+    Priority,
+    Key,
+}
+
+impl Shed {
+    pub(super) const fn kind(self) -> Kind {
+        match self {
+            Self::Lag | Self::Priority => Kind::BulkheadFull,
+            Self::Key => Kind::RateLimited,
+        }
+    }
+
+    pub(super) const fn message(self) -> &'static &'static str {
+        match self {
+            Self::Lag => &"the runtime is behind",
+            Self::Priority => &"the free permits are kept for calls of a higher priority",
+            Self::Key => &"too many calls with this key are in flight",
+        }
+    }
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Lag => "lag",
+            Self::Priority => "priority",
+            Self::Key => "key",
+        }
+    }
+}
+
+/// The state of these rules for one layer.
+#[derive(Debug)]
+pub(super) struct Shedder {
+    /// True if a rule applies to calls without a key. Otherwise they read nothing else.
+    is_active: Switch,
+    is_server: Switch,
+    measures_lag: Switch,
+    /// A copy of the semaphore's settings that needs no lock.
+    config: Settings<BulkheadConfig>,
+    overload: Lock<Overload>,
+    keys: Lock<Keys>,
+    has_warned_of_keys: Switch,
+    counters: OnceLock<Box<[Counter; 3]>>,
+}
+
+impl Shedder {
+    pub(super) fn new(config: &BulkheadConfig) -> Self {
+        Self {
+            is_active: Switch::new(config.sheds()),
+            is_server: Switch::new(false),
+            measures_lag: Switch::new(max_lag(config, false).is_some()),
+            config: Settings::new(config.clone()),
+            overload: Lock::default(),
+            keys: Lock::default(),
+            has_warned_of_keys: Switch::new(false),
+            counters: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn configure(&self, config: &BulkheadConfig) {
+        self.config.set(config.clone());
+        let measures_lag = max_lag(config, self.is_server.is_on()).is_some();
+        self.measures_lag.turn(measures_lag);
+        self.is_active.turn(config.sheds() || measures_lag);
+    }
+
+    /// Gives `max_lag` the default of a server.
+    #[cfg(feature = "stack")]
+    pub(super) fn set_server(&self) {
+        self.is_server.turn(true);
+        self.configure(&self.config.get());
+    }
+
+    #[inline]
+    pub(super) fn measures_lag(&self) -> bool {
+        self.measures_lag.is_on()
+    }
+
+    #[inline]
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active.is_on()
+    }
+
+    /// Decides about a call. If it passes, its key is counted until [`leave`](Self::leave).
+    pub(super) fn check(
+        &self,
+        call: &Call<impl Fn() -> Priority>,
+        semaphore: &Semaphore,
+        scope: &Scope,
+    ) -> Result<(), (Shed, Duration)> {
+        let config = self.config.get();
+        let shed = if self.is_behind(&config, call) {
+            Shed::Lag
+        } else if config.keeps_permits() && semaphore.is_reserved_above((call.priority)()) {
+            Shed::Priority
+        } else if let Some(key) = call.key {
+            if self.keys.lock().enter(key, &config) {
+                return Ok(());
+            }
+            Shed::Key
+        } else {
+            if config.key_concurrency.is_some() && !self.has_warned_of_keys.is_on() {
+                self.has_warned_of_keys.turn(true);
+                let remedy = format_args!("the key comes from a rate limit around the bulkhead");
+                warning(
+                    scope,
+                    "`key_concurrency` does not apply to a call without a key",
+                    remedy,
+                );
+            }
+            return Ok(());
+        };
+        self.count(shed, scope);
+        Err((shed, config.retry_hint))
+    }
+
+    /// Counts the end of a call with this key.
+    pub(super) fn leave(&self, key: CallerKey) {
+        self.keys.lock().leave(key);
+    }
+
+    /// Returns the lag at which the last call was rejected, if that was recently.
+    pub(super) fn recent_lag(&self, now: Instant) -> Option<Duration> {
+        let (at, lag) = self.overload.lock().last?;
+        (now.saturating_duration_since(at) < SHOWN_FOR).then_some(lag)
+    }
+
+    /// Returns the highest number of calls that one key has in flight or in the queue.
+    pub(super) fn most_of_one_key(&self) -> Option<u32> {
+        self.keys.lock().calls.values().copied().max()
+    }
+
+    fn is_behind(&self, config: &BulkheadConfig, call: &Call<impl Fn() -> Priority>) -> bool {
+        let Some(max_lag) = max_lag(config, self.is_server.is_on()) else {
+            return false;
+        };
+        let now = time::now();
+        lag::judge(now, |lag| {
+            let limit = lag_limit(max_lag, call.deadline.remaining(now));
+            // No call is rejected below a quarter of its limit, so healthy calls take no lock.
+            lag.age.max(lag.unseen).max(lag.admitted) > quarters(limit, 1)
+                && (self.overload.lock()).rejects(now, lag, limit, (call.priority)())
+        })
+    }
+
+    #[cold]
+    fn count(&self, shed: Shed, scope: &Scope) {
+        let counter = |shed: Shed| {
+            scope.counter_by(
+                "mainstay_bulkhead_shed_total",
+                "Calls that a bulkhead rejected before they asked for a permit, by reason.",
+                &[("reason", shed.label())],
+            )
+        };
+        let all = || Box::new([Shed::Lag, Shed::Priority, Shed::Key].map(counter));
+        let [lag, priority, key] = &**self.counters.get_or_init(all);
+        match shed {
+            Shed::Lag => lag.increment(1),
+            Shed::Priority => priority.increment(1),
+            Shed::Key => key.increment(1),
+        }
+    }
+}
+
+/// A call that arrives. Its priority is read only if it matters.
+pub(super) struct Call<P> {
+    pub(super) deadline: Deadline,
+    pub(super) key: Option<CallerKey>,
+    pub(super) priority: P,
+}
+
+/// Returns the limit of the lag, or `None` if the layer does not measure it.
+fn max_lag(config: &BulkheadConfig, is_server: bool) -> Option<Duration> {
+    let max_lag = config.max_lag.or(is_server.then_some(SERVER_LAG))?;
+    (config.enabled && max_lag != Duration::MAX).then_some(max_lag)
+}
+
+/// Returns the lag at which shedding starts for a call of normal priority. A request waits about as
+/// long in the kernel as in the runtime, so a lag of half its time makes it late.
+fn lag_limit(max_lag: Duration, time_left: Duration) -> Duration {
+    max_lag.min(quarters(time_left, 2).max(LEAST_LAG))
+}
+
+fn quarters(time: Duration, count: u32) -> Duration {
+    let quarter = time.checked_div(4).unwrap_or_default();
+    quarter.saturating_mul(count)
+}
+
+/// Whether the runtime is overloaded. A burst may reach the whole limit. Under an overload, every
+/// call waits for about the limit, so it is halved.
+#[derive(Debug, Default)]
+struct Overload {
+    /// The time and the lag of the last rejection.
+    last: Option<(Instant, Duration)>,
+}
+
+impl Overload {
+    fn rejects(&mut self, now: Instant, lag: Reading, limit: Duration, level: Priority) -> bool {
+        let lasts = OVERLOAD_LASTS.max(limit.saturating_mul(2));
+        let is_recent = |(at, _)| now.saturating_duration_since(at) < lasts;
+        let (lag, limit) = if self.last.is_some_and(is_recent) {
+            // An estimate rejects calls only in an overload that was measured.
+            let unseen = quarters(lag.unseen, 2);
+            (lag.age.max(lag.admitted).max(unseen), quarters(limit, 2))
+        } else {
+            (lag.age.max(lag.unseen), limit)
+        };
+        let share = match level {
+            Priority::Critical => 12,
+            Priority::Normal => 4,
+            Priority::Low => 3,
+            Priority::Background => 2,
+        };
+        let rejects = lag > quarters(limit, share);
+        if rejects {
+            self.last = Some((now, lag));
+        }
+        rejects
+    }
+}
+
+/// The calls of each key that are in flight or wait. A key without calls has no entry.
+#[derive(Debug, Default)]
+struct Keys {
+    calls: HashMap<CallerKey, u32>,
+    seen: Seen,
+}
+
+/// The keys that the layer has seen. A single key has no others to leave room for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Seen {
+    #[default]
+    None,
+    One(CallerKey),
+    Several,
+}
+
+impl Keys {
+    /// Counts a call, unless its key is at its limit. Returns whether it did.
+    fn enter(&mut self, key: CallerKey, config: &BulkheadConfig) -> bool {
+        let is_only = self.seen == Seen::None || self.seen == Seen::One(key);
+        self.seen = if is_only {
+            Seen::One(key)
+        } else {
+            Seen::Several
+        };
+        let calls = self.calls.entry(key).or_default();
+        // A limit is at least 1, so a rejected key had its entry before.
+        let has_room = *calls < config.key_limit(is_only);
+        if has_room {
+            *calls = calls.saturating_add(1);
+        }
+        has_room
+    }
+
+    fn leave(&mut self, key: CallerKey) {
+        if let Entry::Occupied(mut calls) = self.calls.entry(key) {
+            *calls.get_mut() = calls.get().saturating_sub(1);
+            if *calls.get() == 0 {
+                calls.remove();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "shedder_tests.rs"]
+mod tests;

@@ -1,0 +1,253 @@
+//! The lag and its limit, in generated traffic on a model of one thread of tokio.
+
+use std::collections::VecDeque;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::lag::{Answer, Lag, STALL};
+use super::*;
+
+const MS: Duration = Duration::from_millis(1);
+
+/// The number of tasks after which tokio reads its sockets, if its queue is not empty before.
+const EVENT_INTERVAL: u32 = 61;
+const ADMISSION: Duration = Duration::from_micros(20);
+
+struct Request {
+    sent: Duration,
+    work: Duration,
+    priority: Priority,
+}
+
+enum Task {
+    Call(Request),
+    Resume(Request),
+    Probe(Duration),
+}
+
+/// Each request with the time of its response, or `None` if it was rejected.
+type Results = Vec<(Request, Option<Duration>)>;
+
+/// Returns 2,000 requests at random times. A tenth is critical, and a tenth is background.
+fn traffic(seed: u64, work: Duration, load: f64) -> Vec<Request> {
+    let (mut rng, mut sent) = (StdRng::seed_from_u64(seed), Duration::ZERO);
+    let request = |_| {
+        sent += work.mul_f64(-(1.0 - rng.random::<f64>()).ln() / load);
+        let priority = match rng.random_range(0..10) {
+            0 => Priority::Critical,
+            1 => Priority::Background,
+            _ => Priority::Normal,
+        };
+        let work = work.mul_f64(rng.random_range(0.5..1.5));
+        Request {
+            sent,
+            work,
+            priority,
+        }
+    };
+    (0..2000).map(request).collect()
+}
+
+/// Each handler computes after `wait`, or at once if that is `None`.
+fn serve(requests: Vec<Request>, limit: Duration, wait: Option<Duration>) -> Results {
+    let (start, mut now) = (time::now(), Duration::ZERO);
+    let (mut sockets, mut queue) = (VecDeque::from(requests), VecDeque::new());
+    let mut timers = VecDeque::<(Duration, Request)>::new();
+    let (mut lag, mut overload) = (Lag::default(), Overload::default());
+    let (mut answer, mut results) = (Answer::default(), Vec::new());
+    for tick in 0.. {
+        if queue.is_empty() {
+            let next = sockets.front().map(|request| request.sent);
+            let next = next.into_iter().chain(timers.front().map(|(at, _)| *at));
+            let Some(next) = next.min() else { break };
+            now = now.max(next);
+        }
+        if queue.is_empty() || tick % EVENT_INTERVAL == 0 {
+            let arrived = sockets.partition_point(|request| request.sent <= now);
+            queue.extend(sockets.drain(..arrived).map(Task::Call));
+            let due = timers.partition_point(|(at, _)| *at <= now);
+            queue.extend(timers.drain(..due).map(|(_, call)| Task::Resume(call)));
+        }
+        let at = start + now;
+        match queue.pop_front().unwrap() {
+            Task::Probe(stamp) => (answer.stamp, answer.at) = (stamp, Some(at)),
+            Task::Call(request) => {
+                let (reading, probe) = lag.arrive(at, false, answer);
+                queue.extend(probe.map(Task::Probe));
+                now += ADMISSION;
+                if overload.rejects(at, reading, limit, request.priority) {
+                    results.push((request, None));
+                    continue;
+                }
+                lag.admit();
+                if let Some(wait) = wait {
+                    timers.push_back((now + wait, request));
+                } else {
+                    now += request.work;
+                    results.push((request, Some(now)));
+                }
+            }
+            Task::Resume(request) => {
+                queue.extend(lag.run(at, false, answer).map(Task::Probe));
+                now += request.work;
+                results.push((request, Some(now)));
+            }
+        }
+    }
+    results
+}
+
+/// Checks that 90 % of the responses are in time, and use 80 % of the capacity.
+fn assert_served_well(results: &Results, time: Duration, case: &str) {
+    let served = results
+        .iter()
+        .filter_map(|(call, end)| Some((call, (*end)?)));
+    let timely = served
+        .clone()
+        .filter(|(call, end)| *end <= call.sent + time);
+    let share = 100 * timely.clone().count() / served.clone().count();
+    let used: Duration = timely.map(|(call, _)| call.work).sum();
+    let used = used.div_duration_f64(served.map(|(_, end)| end).max().unwrap());
+    assert!(share >= 90 && used >= 0.8, "{case}: {share} %, {used}");
+}
+
+fn percent(results: &Results, level: Priority) -> usize {
+    let own = results.iter().filter(|(own, _)| own.priority == level);
+    100 * own.clone().filter(|(_, end)| end.is_some()).count() / own.count()
+}
+
+/// The work of a call and the time of its caller.
+const KINDS: [(u32, u32); 4] = [(1, 200), (5, 300), (20, 500), (200, 5000)];
+
+#[test]
+fn overload_is_served_in_time_and_by_priority() {
+    for seed in 100..105 {
+        for (work, time) in KINDS.map(|(work, time)| (work * MS, time * MS)) {
+            for (load, critical) in [(1.3, 95), (2.0, 95), (4.0, 80)] {
+                let case = format!("seed {seed}, {work:?}, load {load}");
+                let results = serve(traffic(seed, work, load), lag_limit(SERVER_LAG, time), None);
+                assert_served_well(&results, time, &case);
+                assert!(percent(&results, Priority::Critical) >= critical, "{case}");
+                let background = percent(&results, Priority::Background);
+                assert!(background < percent(&results, Priority::Normal), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn overload_after_a_wait_is_served_in_time() {
+    for seed in 100..105 {
+        // With shorter work, the run would end soon after the start of the overload.
+        for (work, time) in [(20 * MS, 500 * MS), (200 * MS, 5000 * MS)] {
+            for wait in [Duration::ZERO, MS, 30 * MS] {
+                let limit = lag_limit(SERVER_LAG, time);
+                let results = serve(traffic(seed, work, 2.0), limit, Some(wait));
+                assert_served_well(&results, time, &format!("seed {seed}, {work:?}, {wait:?}"));
+            }
+        }
+    }
+}
+
+#[test]
+fn half_the_capacity_loses_no_normal_call() {
+    for seed in 100..110 {
+        for (work, time) in KINDS.map(|(work, time)| (work * MS, time * MS)) {
+            let mut requests = traffic(seed, work, 0.5);
+            for request in &mut requests {
+                request.priority = Priority::Normal;
+            }
+            let results = serve(
+                requests,
+                lag_limit(SERVER_LAG, time),
+                (seed % 2 == 0).then_some(MS),
+            );
+            assert_eq!(
+                percent(&results, Priority::Normal),
+                100,
+                "seed {seed}, {work:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn single_stall_rejects_nothing() {
+    for seed in 100..110 {
+        for stall in [300 * MS, 5000 * MS, 3_600_000 * MS] {
+            // The calls that gather during the stall are little work.
+            let mut requests = traffic(seed, MS / 100, 0.01);
+            requests[1000].work = stall;
+            let results = serve(
+                requests,
+                lag_limit(SERVER_LAG, 500 * MS),
+                (seed % 2 == 0).then_some(MS),
+            );
+            assert!(
+                results.iter().all(|(_, end)| end.is_some()),
+                "seed {seed}, {stall:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn stall_counts_only_if_it_repeats() {
+    let (start, mut lag) = (time::now(), Lag::default());
+    let mut at = |millis| {
+        lag.arrive(start + millis * MS, false, Answer::default())
+            .0
+            .age
+    };
+    assert_eq!(at(0), Duration::ZERO);
+    assert_eq!(at(1000), STALL);
+    assert_eq!(at(4000), STALL + 1000 * MS);
+    assert_eq!(at(60_000), 2 * STALL + 1000 * MS);
+}
+
+#[test]
+fn task_that_never_yields_has_no_lag() {
+    let (start, mut lag) = (time::now(), Lag::default());
+    for call in 0..100 {
+        let (lag, probe) = lag.arrive(start + call * 20 * MS, call > 0, Answer::default());
+        assert_eq!((lag.age, probe.is_some()), (Duration::ZERO, call == 0));
+    }
+}
+
+#[test]
+fn deadline_lowers_the_limit_to_half_its_time() {
+    for (time, limit) in [(0, 100), (150, 100), (500, 250), (60_000, 2000)] {
+        assert_eq!(lag_limit(SERVER_LAG, time * MS), limit * MS);
+    }
+    assert_eq!(lag_limit(SERVER_LAG, Duration::MAX), SERVER_LAG);
+    assert_eq!(lag_limit(20 * MS, 500 * MS), 20 * MS);
+}
+
+#[test]
+fn limit_is_whole_again_after_an_overload() {
+    let (start, mut overload) = (time::now(), Overload::default());
+    let mut rejects = |at, age| {
+        let lag = Reading {
+            age: age * MS,
+            ..Reading::default()
+        };
+        overload.rejects(start + at * MS, lag, 200 * MS, Priority::Normal)
+    };
+    assert!(!rejects(0, 200) && rejects(0, 201));
+    assert!(!rejects(999, 100) && rejects(999, 101));
+    assert!(!rejects(1999, 200));
+}
+
+#[test]
+fn keys_without_calls_take_no_memory() {
+    let (mut keys, config) = (
+        Keys::default(),
+        BulkheadConfig::default().key_concurrency(1),
+    );
+    for key in (0..100).map(CallerKey) {
+        assert!(keys.enter(key, &config) && !keys.enter(key, &config));
+        keys.leave(key);
+    }
+    assert!(keys.calls.is_empty());
+}
