@@ -1,13 +1,15 @@
 //! Each kind of stack counts a call once, as its caller sees it.
 
-use std::future::pending;
+use std::future::{pending, ready};
 use std::io;
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Body;
-use http::{Request, Response};
+use axum::routing::post;
+use http::{Request, Response, StatusCode};
 use mainstay::rate::{Rate, RateLayer};
-use mainstay::stack::{Registry, Stack};
+use mainstay::stack::{Registry, SendWith, Stack};
 use mainstay::{Attempt, Outcome};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::{Value, json};
@@ -15,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use crate::reader::{Reader, answer, send};
+use crate::server::Server;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -184,5 +187,38 @@ async fn default_stacks_fill_the_histogram_of_durations() -> Result<(), BoxError
         r#"{layer="retry",name="a"} 30"#,
     ];
     assert_eq!(counts, expected);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_of_functions_are_counted() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let reader = Reader::new(&registry);
+    let stack = Stack::plain_client("db").registry(&registry).build()?;
+    let is_transient = |error: &&str| *error == "lost";
+    for result in [Ok(()), Err("no such row"), Err("lost")] {
+        drop(stack.run_if(is_transient, || ready(result)).await);
+    }
+    let recent = reader.recent().await;
+    assert_eq!(recent["calls"], 3);
+    assert_eq!(recent["reasons"], json!({"error": 1}));
+    Ok(())
+}
+
+#[tokio::test]
+async fn calls_of_reqwest_are_counted() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let reader = Reader::new(&registry);
+    let stack = Stack::client("api").registry(&registry).build()?;
+    let fails = post(async || StatusCode::BAD_GATEWAY);
+    let server = Server::of(Router::new().route("/", fails)).await;
+    let client = reqwest::Client::builder().no_proxy().build()?;
+    client.post(&server.address).send_with(&stack).await?;
+    let client = reqwest_middleware::ClientBuilder::new(client);
+    let client = client.with(stack.clone()).build();
+    client.post(&server.address).send().await?;
+    let recent = reader.recent().await;
+    assert_eq!(recent["calls"], 2);
+    assert_eq!(recent["reasons"], json!({"status_502": 2}));
     Ok(())
 }

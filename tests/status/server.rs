@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 
 /// The address of a server that ends with its test.
 pub(crate) struct Server {
-    address: String,
+    pub(crate) address: String,
     task: AbortHandle,
 }
 
