@@ -66,7 +66,7 @@ async fn unsteady(_: Request<String>) -> Result<Response<String>, BoxError> {
     Ok(response)
 }
 
-/// Makes calls until `done`, with a new host after 200 calls. Returns their number.
+/// Makes calls until `done`, with a new host after 500 calls. Returns their number.
 fn call<S, B>(service: S, done: &AtomicBool) -> u32
 where
     S: Service<Request<String>, Response = Response<B>, Error: Debug> + Clone,
@@ -75,7 +75,7 @@ where
     runtime.enable_time().build().unwrap().block_on(async {
         let mut calls = 0;
         while !done.load(Ordering::Relaxed) {
-            let uri = format!("http://host-{}/", calls / 200);
+            let uri = format!("http://host-{}/", calls / 500);
             let request = Request::get(uri).body(String::new()).unwrap();
             let response = service.clone().oneshot(request).await;
             let response = response.expect("no call fails because of a change");

@@ -5,6 +5,8 @@ pub mod support;
 
 mod builder;
 mod defaults;
+mod effects;
+mod effects_of_files;
 #[path = "../support/events.rs"]
 #[expect(clippy::missing_panics_doc, reason = "a test may panic")]
 pub mod events;

@@ -1,0 +1,284 @@
+//! Each setting takes effect, in each of the ways in which it can be set.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fs;
+use std::path::Path;
+
+use http::{Request, Response};
+use mainstay::quota::QuotaLayer;
+use mainstay::rate::RateLayer;
+use mainstay::stack::{PartConfig, PerKeyLayer, Registry, Stack, StackHandle};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use tower::{Layer as _, ServiceExt as _, service_fn};
+
+use crate::file::{Folder, settings};
+use crate::file_generated::{parse, tables};
+use crate::file_sample::stacks;
+
+/// Each setting, the test that shows its effect, and a value that is not its default.
+const EFFECTS: &str = r#"
+deadline.enabled                deadline_that_is_off_ends_no_call                           false
+deadline.total                  deadline_ends_the_whole_call                                "5s"
+timeout.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls            false
+timeout.limit                   earlier_of_limit_and_deadline_ends_call                     "5s"
+retry.enabled                   layer_that_is_off_neither_ends_nor_repeats_calls            false
+retry.attempts                  waits_double_from_base_up_to_max_delay                      5
+retry.base_delay                waits_follow_both_bases_and_the_factor                      "1s"
+retry.base_overload             waits_follow_both_bases_and_the_factor                      "3s"
+retry.factor                    waits_follow_both_bases_and_the_factor                      1.5
+retry.max_delay                 waits_double_from_base_up_to_max_delay                      "5s"
+retry.jitter                    waits_follow_both_bases_and_the_factor                      "none"
+retry.max_elapsed               max_elapsed_counts_from_call_and_ends_no_attempt            "5s"
+retry.ready_max                 largest_ready_max_waits_indefinitely                        "5s"
+retry.nested                    nested_layer_retries_if_configured                          "retry"
+retry.max_waiting               waiting_calls_are_bounded_and_dropped_ones_leave            5
+retry.resend                    post_is_sent_again_only_as_the_setting_allows               "rejected"
+hedge.enabled                   new_settings_apply_to_the_next_call                         false
+hedge.share                     share_and_window_set_the_delay_of_a_hedge                   "10%"
+hedge.min_delay                 new_settings_apply_to_the_next_call                         "5s"
+hedge.min_calls                 new_settings_apply_to_the_next_call                         5
+hedge.window                    share_and_window_set_the_delay_of_a_hedge                   "5s"
+throttle.enabled                throttle_that_is_turned_off_rejects_nothing                 false
+throttle.accept_ratio           probability_follows_the_formula_beyond_bad_luck             "80%"
+throttle.max_rejected           throttle_keeps_to_its_maximum_and_its_window                "50%"
+throttle.padding                probability_follows_the_formula_beyond_bad_luck             1
+throttle.window                 throttle_keeps_to_its_maximum_and_its_window                "5s"
+throttle.count_rate_limits      probability_follows_the_formula_beyond_bad_luck             true
+quota.enabled                   layer_that_is_off_neither_ends_nor_repeats_calls            false
+quota.requests                  long_wait_is_rejected_at_once_and_costs_nothing             [{count=5,period="1s"}]
+quota.tokens                    long_prompt_can_use_the_tokens_of_a_whole_minute            [{count=5,period="1s"}]
+quota.input_tokens              dimensions_are_counted_apart                                [{count=5,period="1s"}]
+quota.output_tokens             dimensions_are_counted_apart                                [{count=5,period="1s"}]
+quota.clients                   clients_of_one_account_use_its_quota_without_a_429          5
+quota.max_wait                  long_wait_is_rejected_at_once_and_costs_nothing             "5s"
+quota.queue                     long_wait_is_rejected_at_once_and_costs_nothing             5
+quota.max_report_age            report_is_forgotten_at_the_age_that_is_set                  "1m"
+breaker.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls            false
+breaker.window                  count_window_keeps_only_latest_calls                        {count={calls=5}}
+breaker.min_calls               count_window_keeps_only_latest_calls                        5
+breaker.failure_ratio           set_ratio_opens_in_steady_traffic_of_slow_successes         "50%"
+breaker.slow_ratio              slow_calls_open_circuit_only_with_slow_ratio                "50%"
+breaker.slow_duration           slow_probe_fails_with_slow_ratio                            "1s"
+breaker.consecutive_failures    consecutive_failures_open_circuit_below_min_calls           5
+breaker.open_base               rejection_carries_remaining_open_duration                   "5s"
+breaker.open_max                requested_time_is_cut_unless_open_max_is_set                "100ms"
+breaker.jitter                  seeded_jitter_only_shortens_open_duration                   "50%"
+breaker.pushback                pushback_can_extend_or_be_ignored                           "trip"
+breaker.probes                  half_open_circuit_follows_its_settings_of_probes            5
+breaker.probe_successes         half_open_circuit_follows_its_settings_of_probes            3
+breaker.probe_lease             half_open_circuit_follows_its_settings_of_probes            "5s"
+breaker.ramp                    ramp_admits_growing_share_after_closing                     "5s"
+breaker.ramp_floor              ramp_starts_at_the_floor_that_is_set                        "50%"
+breaker.cancelled               cancelled_probe_fails_if_cancelled_is_failure               "failure"
+breaker.overdue_factor          overdue_factor_zero_ignores_cancelled_calls                 0
+bulkhead.enabled                layer_that_is_off_neither_ends_nor_repeats_calls            false
+bulkhead.concurrency            call_above_the_limit_is_rejected_immediately                50
+bulkhead.adaptive               only_overloads_lower_the_limit_and_it_recovers              true
+bulkhead.min_concurrency        new_settings_keep_the_limit_and_the_gauge_follows_it        20
+bulkhead.queue                  call_above_the_queue_length_is_rejected_immediately         5
+bulkhead.max_wait               wait_ends_exactly_at_max_wait                               "5s"
+bulkhead.order                  lifo_under_backlog_serves_newest_call_first                 {lifo_under_backlog=0.5}
+bulkhead.retry_hint             call_above_the_limit_is_rejected_immediately                "5s"
+bulkhead.by_priority            highest_priority_runs_first_only_if_asked                   true
+bulkhead.backlog_wait           call_in_a_backlog_waits_only_briefly                        "5ms"
+bulkhead.backlog_after          backlog_begins_after_the_time_that_is_set                   "10ms"
+body_timeout.enabled            layer_that_is_off_neither_ends_nor_repeats_calls            false
+body_timeout.first              random_bodies_match_the_model                               "5s"
+body_timeout.idle               random_bodies_match_the_model                               "5s"
+body_timeout.total              slow_upload_is_ended_by_total                               "1m"
+deadline_client.enabled         layer_that_is_off_neither_ends_nor_repeats_calls            false
+deadline_client.margin          i3_call_ends_one_margin_after_the_given_time                "1s"
+deadline_client.max             layer_without_formats_still_limits_the_call                 "5s"
+deadline_client.min             call_without_enough_time_is_rejected_and_not_made           "1s"
+deadline_client.send_priority   priority_travels_through_a_service_in_between               true
+trace.enabled                   trace_layer_that_is_off_sends_no_context                    false
+deadline_server.enabled         layer_that_is_off_neither_ends_nor_repeats_calls            false
+deadline_server.max             shortest_of_header_maximum_and_existing_deadline_applies    "5s"
+deadline_server.default_time    default_time_ends_a_hanging_handler_but_no_stream           "5s"
+deadline_server.expired         admitted_expired_request_is_treated_as_without_a_time       "observe"
+deadline_server.refusals_max    rejections_stay_within_the_share_of_arrivals                "50%"
+deadline_server.trust_priority  server_reads_the_priority_only_if_it_trusts_callers         true
+rate.enabled                    layer_that_is_off_neither_ends_nor_repeats_calls            false
+rate.limits                     rejected_call_passes_after_exactly_its_wait                 [{count=5,period="1s"}]
+rate.max_wait                   waits_keep_the_rate                                         "5s"
+rate.keys                       without_room_for_keys_all_of_them_share_the_limits          5
+idempotency.enabled             off_layer_runs_duplicates_and_stores_nothing                false
+idempotency.lease               claim_granted_after_its_lease_does_not_run                  "5s"
+idempotency.ceiling             heartbeat_keeps_the_key_for_ten_leases                      "1m"
+idempotency.retention           result_is_replayed_until_its_retention_ends                 "1h"
+idempotency.store_timeout       slow_release_is_not_a_lost_lease                            "5s"
+idempotency.on_lapse            on_lapse_decides_after_the_lease_of_a_dead_process          "take_over"
+idempotency.store_down          store_down_run_bypasses_the_claim_and_marks_the_response    "run"
+idempotency.strict_finish       strict_finish_rejects_and_stores_the_result_later           true
+idempotency.duplicates          waiting_duplicates_are_limited_per_key_and_in_total         {wait={max="5s"}}
+idempotency.waiters_per_key     waiting_duplicates_are_limited_per_key_and_in_total         5
+idempotency.waiters             waiting_duplicates_are_limited_per_key_and_in_total         5
+idempotency.executions          rejected_execution_frees_its_key                            5
+leader.enabled                  follower_forwards_calls_while_layer_is_off                  false
+leader.min_remaining            call_is_rejected_below_min_remaining                        "50ms"
+"#;
+
+struct Row {
+    setting: &'static str,
+    test: &'static str,
+    value: &'static str,
+}
+
+fn rows() -> impl Iterator<Item = Row> {
+    EFFECTS.trim().lines().map(|line| {
+        let (setting, rest) = line.split_once(' ').unwrap();
+        let (test, value) = rest.trim().split_once(' ').unwrap();
+        let value = value.trim();
+        Row {
+            setting,
+            test,
+            value,
+        }
+    })
+}
+
+/// Collects the names of all tests in a folder.
+fn tests_in(folder: &Path, names: &mut BTreeSet<String>) {
+    for path in fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
+        if path.is_dir() {
+            tests_in(&path, names);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(&path)
+                .unwrap()
+                .replace("#[tokio::test", "#[test");
+            let name = |test: &str| Some(test.split_once("fn ")?.1.split_once('(')?.0.to_owned());
+            names.extend(text.split("#[test").skip(1).filter_map(name));
+        }
+    }
+}
+
+#[test]
+fn each_setting_names_a_test_of_its_effect() {
+    let mut all = BTreeSet::new();
+    for table in tables() {
+        let names = table.settings.iter().map(|setting| &setting.name);
+        all.extend(names.map(|name| format!("{}.{name}", table.kind)));
+    }
+    let mut tests = BTreeSet::new();
+    for folder in ["src", "tests"] {
+        tests_in(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(folder),
+            &mut tests,
+        );
+    }
+    for Row { setting, test, .. } in rows() {
+        assert!(all.remove(setting), "docs/stacks.toml has no {setting}");
+        assert!(tests.contains(test), "{setting}: there is no test {test}");
+    }
+    assert!(all.is_empty(), "add a row for each of {all:?}");
+}
+
+/// Builds a stack with these settings, through the method that the builder has for them.
+fn in_code(config: PartConfig) -> StackHandle {
+    macro_rules! built {
+        ($stack:expr) => {
+            $stack.build().unwrap().handle().clone()
+        };
+    }
+    let (client, server) = (Stack::client("a"), Stack::server("a"));
+    match config {
+        PartConfig::Timeout(config) => built!(client.timeout(config)),
+        PartConfig::Retry(config) => built!(client.retry(config)),
+        PartConfig::Breaker(config) => built!(client.breaker(config)),
+        PartConfig::Bulkhead(config) => built!(client.bulkhead(config)),
+        PartConfig::BodyTimeout(config) => built!(client.body_timeout(config)),
+        PartConfig::Hedge(config) => built!(client.hedge(config)),
+        PartConfig::Throttle(config) => built!(client.throttle(config)),
+        PartConfig::Quota(config) => built!(client.quota(QuotaLayer::http("a", config).unwrap())),
+        PartConfig::Deadline(config) => built!(client.deadline(config)),
+        PartConfig::DeadlineClient(config) => built!(client.send_deadline(config)),
+        PartConfig::DeadlineServer(config) => built!(server.deadline(config)),
+        PartConfig::Trace(config) => built!(server.trace(config)),
+        PartConfig::Rate(config) => built!(server.rate(RateLayer::http("a", config).unwrap())),
+        // The user makes such a layer, and adds it to the stack.
+        other => {
+            let stack = with_part(&stacks(&Registry::new()), other.kind());
+            let part = stack
+                .parts()
+                .iter()
+                .find(|part| part.kind() == other.kind());
+            part.unwrap().reconfigure(other).unwrap();
+            built!(client.part(part.unwrap().clone()))
+        }
+    }
+}
+
+fn with_part(stacks: &[StackHandle], kind: &str) -> StackHandle {
+    let has_part = |stack: &&StackHandle| stack.parts().iter().any(|part| part.kind() == kind);
+    stacks.iter().find(has_part).expect(kind).clone()
+}
+
+/// Loads a line for the keys `old` and `new`. Returns their stacks and that of another key.
+async fn for_keys(kind: &'static str, line: &str) -> [StackHandle; 3] {
+    let keys = PerKeyLayer::per_host("hosts", move |host| {
+        let client = Stack::client(host).without_timeout().without_body_timeout();
+        let client = client.without_retry().without_breaker().without_bulkhead();
+        let stack = with_part(&stacks(&Registry::new()), kind);
+        let part = stack.parts().iter().find(|part| part.kind() == kind);
+        client.part(part.unwrap().clone()).build()
+    });
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let keys = keys.unwrap().registry(&registry);
+    let ok = async |_: Request<String>| Ok::<_, Infallible>(Response::new(String::new()));
+    let client = keys.layer(service_fn(ok));
+    let stack_of = async |host: &str| {
+        let request = Request::get(format!("http://{host}/")).body(String::new());
+        client.clone().oneshot(request.unwrap()).await.unwrap();
+        let mut all = keys.handle().keys().into_iter();
+        all.find(|(key, _)| **key == *host).unwrap().1
+    };
+    let old = stack_of("old").await;
+    let file = format!("hosts.keys.old.{line}\nhosts.keys.new.{line}");
+    registry.load(folder.write(file)).unwrap();
+    [old, stack_of("new").await, stack_of("other").await]
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_setting_alone_is_seen_however_it_is_set() {
+    for Row { setting, value, .. } in rows() {
+        let (kind, name) = setting.split_once('.').unwrap();
+        let read = |keys: Value| PartConfig::deserialize(json!({ kind: keys })).expect(setting);
+        let (default, config) = (read(json!({})), read(json!({ name: parse(value) })));
+        // Settings are written under their former names, and some defaults are left out.
+        let (default, written) = (json!(default), json!(config));
+        let mut keys = written[kind].as_object().unwrap().iter();
+        let (key, expected) = keys
+            .find(|(key, new)| default[kind][key] != **new)
+            .expect(setting);
+        let seen = |stack: &StackHandle| json!(settings(stack, kind))[kind][key].clone();
+
+        let by_handle = with_part(&stacks(&Registry::new()), kind);
+        assert_ne!(seen(&by_handle), *expected, "{setting} at first");
+        by_handle.reconfigure([config.clone()]).expect(setting);
+
+        let (folder, registry) = (Folder::new(), Registry::new());
+        let by_file = with_part(&stacks(&registry), kind);
+        let line = format!("{setting} = {value}");
+        registry
+            .load(folder.write(format!("{}.{line}", by_file.name())))
+            .unwrap();
+        assert_eq!(settings(&by_file, kind), settings(&by_handle, kind));
+
+        let [old, new, other] = for_keys(kind, &line).await;
+        assert_ne!(seen(&other), *expected, "{setting} of another key");
+        for (way, stack) in [
+            ("in code", in_code(config)),
+            ("by handle", by_handle),
+            ("by file", by_file),
+            ("for a key in use", old),
+            ("for a new key", new),
+        ] {
+            assert_eq!(seen(&stack), *expected, "{setting} {way}");
+        }
+    }
+}
