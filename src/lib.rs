@@ -168,6 +168,11 @@ struct Layers;
 #[doc = include_str!("../docs/limits.md")]
 struct Limits;
 
+/// The same for the page on operations.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/operations.md")]
+struct Operations;
+
 /// The same for the page on health checks.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/status.md")]

@@ -109,13 +109,14 @@
 //! # Each table has the name of a stack. A setting that is left out stays as the code has it.
 //! [payments]
 //! preset = "interactive"
-//! timeout.limit = "800ms"
+//! timeout = "800ms"
 //!
 //! [payments.retry]
 //! attempts = 4
 //! ```
 //!
-//! See `Registry::load` and `Registry::watch`.
+//! Several files and environment variables add up, and a stack that is built later gets its table
+//! too. See `Registry::load`, `Registry::load_env`, `Registry::watch` and `docs/operations.md`.
 //!
 //! # Telemetry
 //! Each layer has its own metrics, under the name of the stack. In addition:

@@ -53,6 +53,11 @@ impl Client {
         table[kind] = settings;
         registry.apply(json!({ "a": table })).unwrap();
         let service = stack.boxed(service_fn(transport)).map_err(BoxError::from);
+        // The server's layer starts a trace, and writes it into the request.
+        let service = service.map_request(|mut request: Request<String>| {
+            request.headers_mut().clear();
+            request
+        });
         let service = service.map_response(|response| response.status().as_u16());
         Self {
             service: BoxCloneSyncService::new(TraceServerLayer::new("a").layer(service)),
@@ -171,16 +176,10 @@ async fn half_open_circuit_follows_its_settings_of_probes() {
         client.call(1, 200).await;
         assert_eq!(client.passed(10, 1, 200).await, after_one);
     }
-    for (lease, status) in [("2s", 200), ("1m", REJECTED)] {
-        let client =
-            Client::half_open(json!({ "probe_lease": lease, "failure_ratio": "50%" })).await;
-        let later = async {
-            sleep(2100 * MS).await;
-            client.call(0, 200).await;
-            sleep(SECOND).await;
-            client.call(0, 200).await.0
-        };
-        assert_eq!(tokio::join!(client.call(20_000, 200), later).1, status);
+    for (lease, is_closed) in [("2s", false), ("1m", true)] {
+        let client = Client::half_open(json!({ "probe_lease": lease })).await;
+        client.call(5000, 200).await;
+        assert_eq!(client.passed(10, 1, 200).await == 10, is_closed);
     }
 }
 

@@ -43,7 +43,8 @@ fn files_add_up_and_keep_their_order_when_reloaded() {
 
     load(&second, "mail.bulkhead = 5");
     assert_eq!(summary(&mail), json!([6, "2s", 5]));
-    registry.unload(loser).unwrap();
+    registry.unload(&loser).unwrap();
+    registry.unload(&loser).unwrap_err();
     assert_eq!(summary(&mail), json!([2, "30s", 5]));
 }
 

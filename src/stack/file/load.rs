@@ -67,7 +67,8 @@ impl Registry {
     /// Removes the settings of a file that was loaded. Drop its [`FileWatch`] first.
     ///
     /// # Errors
-    /// If the settings that remain contradict each other. Then nothing has changed.
+    /// If the file is not loaded, or if the settings that remain contradict each other. Then
+    /// nothing has changed.
     pub fn unload(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         let origin = Origin::File(path.as_ref().to_owned());
         let result = self.sources.lock().unload(&origin, &self.stacks());

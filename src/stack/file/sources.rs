@@ -97,6 +97,9 @@ impl SourceList {
         origin: &Origin,
         stacks: &[StackHandle],
     ) -> Result<Applied, SettingsError> {
+        if self.get(origin).is_none() {
+            return Err(SettingsError::unreadable(format!("{origin} is not loaded")));
+        }
         let id = origin.id();
         let applied = self.replace(&id, None, stacks)?;
         self.0.retain(|source| source.id != id);
