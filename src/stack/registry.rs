@@ -6,6 +6,8 @@ use crate::sync::Lock;
 use crate::time::Instant;
 use crate::value::Name;
 
+#[cfg(feature = "stack-file")]
+use super::file::SourceList;
 use super::handle::WeakStack;
 use super::{Part, StackHandle};
 
@@ -33,8 +35,7 @@ use super::{Part, StackHandle};
 pub struct Registry {
     stacks: Arc<Lock<Vec<WeakStack>>>,
     /// Locked while settings are applied, and while a stack is added.
-    #[cfg(feature = "stack-file")]
-    pub(super) sources: Arc<Lock<super::file::SourceList>>,
+    pub(super) sources: Arc<Lock<SourceList>>,
     /// True once a status page shows the stacks.
     pub(crate) is_shown: Arc<Lock<bool>>,
 }
@@ -96,23 +97,14 @@ impl Registry {
     }
 
     /// Returns the sources of settings, in their order.
-    #[cfg_attr(
-        not(feature = "stack-file"),
-        expect(clippy::unused_self, reason = "there are none")
-    )]
     pub(crate) fn sources(&self) -> Vec<SourceState> {
-        #[cfg(feature = "stack-file")]
-        return self.sources.lock().states();
-        #[cfg(not(feature = "stack-file"))]
-        Vec::new()
+        self.sources.lock().states()
     }
 
     /// Lists a stack, and applies the settings that were loaded for it.
     pub(super) fn join(&self, stack: &StackHandle) {
-        #[cfg(feature = "stack-file")]
         let mut sources = self.sources.lock();
         self.list(stack);
-        #[cfg(feature = "stack-file")]
         if let Some(report) = sources.welcome(stack) {
             drop(sources);
             report();
@@ -129,5 +121,22 @@ impl Registry {
             stacks.retain(|listed| listed.upgrade().is_some());
         }
         stacks.push(stack.downgrade());
+    }
+}
+
+/// Without the feature `stack-file`, a registry has no sources.
+#[cfg(not(feature = "stack-file"))]
+#[derive(Debug, Default)]
+pub(super) struct SourceList;
+
+#[cfg(not(feature = "stack-file"))]
+#[expect(clippy::unused_self, reason = "the shape of the list with sources")]
+impl SourceList {
+    const fn states(&self) -> Vec<SourceState> {
+        Vec::new()
+    }
+
+    const fn welcome(&mut self, _stack: &StackHandle) -> Option<fn()> {
+        None
     }
 }

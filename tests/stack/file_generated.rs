@@ -1,7 +1,7 @@
 //! The schema and the parts in `docs/settings.toml` are generated from `docs/stacks.toml`.
 //!
-//! The sample gives the names, defaults and descriptions. The forms that a setting accepts are found
-//! by trying them. After a change, run this test with `MAINSTAY_OVERWRITE=1`.
+//! The sample gives the names, defaults and descriptions. The forms that a setting accepts are
+//! found by trying them. After a change, run this test with `MAINSTAY_OVERWRITE=1`.
 
 use std::fmt::Write as _;
 use std::path::Path;

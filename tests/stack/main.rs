@@ -7,9 +7,6 @@ mod builder;
 mod defaults;
 mod effects;
 mod effects_of_files;
-#[path = "../support/events.rs"]
-#[expect(clippy::missing_panics_doc, reason = "a test may panic")]
-pub mod events;
 mod file;
 mod file_errors;
 mod file_forms;

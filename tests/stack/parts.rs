@@ -10,9 +10,9 @@ use serde::Deserialize as _;
 use serde_json::json;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::events::Events;
 use crate::file_sample::stacks;
 use crate::layers::once;
+use crate::support::Events;
 
 /// Returns the parts of the sample's stacks.
 fn parts() -> Vec<Part> {

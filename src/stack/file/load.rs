@@ -142,7 +142,7 @@ impl Registry {
         FileWatch::start(self.clone(), path)
     }
 
-    /// Applies the contents of a watched file. The same error of the same contents is reported once.
+    /// Applies the contents of a watched file. Reports each of their errors once.
     pub(super) fn reload(&self, path: &Path, contents: Contents) {
         let (origin, mut sources) = (Origin::File(path.to_owned()), self.sources.lock());
         sources.reserve(&origin);
