@@ -106,118 +106,86 @@ impl From<u32> for BulkheadConfig {
 }
 
 impl BulkheadConfig {
-    /// The maximum number of calls in flight. Default: 1000. Range: at least 1.
-    ///
-    /// The default limits what a hanging dependency can occupy, and rejects nothing at normal load.
-    /// Set it to the concurrency at which the dependency still responds well.
-    ///
-    /// By Little's law, a dependency that handles `r` calls a second in `t` seconds each has `r *
-    /// t` of them in flight.
-    pub const fn concurrency(mut self, concurrency: u32) -> Self {
-        self.concurrency = Defaulted::set(concurrency);
-        self
-    }
+    crate::settings::setters! {
+        /// The maximum number of calls in flight. Default: 1000. Range: at least 1.
+        ///
+        /// The default limits what a hanging dependency can occupy, and rejects nothing at normal
+        /// load. Set it to the concurrency at which the dependency still responds well.
+        ///
+        /// By Little's law, a dependency that handles `r` calls a second in `t` seconds each has
+        /// `r * t` of them in flight.
+        pub const fn concurrency(concurrency: u32) = Defaulted::set;
 
-    /// Whether the limit [follows the capacity](super#adaptive-limit) of the service.
-    /// [`concurrency`](Self::concurrency) is then its maximum. Default: `false`.
-    pub const fn adaptive(mut self, adaptive: bool) -> Self {
-        self.adaptive = adaptive;
-        self
-    }
+        /// Whether the limit [follows the capacity](super#adaptive-limit) of the service.
+        /// [`concurrency`](Self::concurrency) is then its maximum. Default: `false`.
+        pub const fn adaptive(adaptive: bool);
 
-    /// The lowest value of an adaptive limit, unless `concurrency` is lower. Default: 8. Range: at
-    /// least 1.
-    pub const fn min_concurrency(mut self, min_concurrency: u32) -> Self {
-        self.min_concurrency = min_concurrency;
-        self
-    }
+        /// The lowest value of an adaptive limit, unless `concurrency` is lower. Default: 8. Range:
+        /// at least 1.
+        pub const fn min_concurrency(min_concurrency: u32);
 
-    /// The maximum number of calls that wait for a permit. Default: 0, which rejects calls
-    /// immediately if no permit is free.
-    ///
-    /// If you set [`max_wait`](Self::max_wait), [`backlog_wait`](Self::backlog_wait) or
-    /// [`order`](Self::order) but no queue, as many calls may wait as `concurrency` allows to run.
-    pub const fn queue(mut self, queue: u32) -> Self {
-        self.queue = Defaulted::set(queue);
-        self
-    }
+        /// The maximum number of calls that wait for a permit. Default: 0, which rejects calls
+        /// immediately if no permit is free.
+        ///
+        /// If you set [`max_wait`](Self::max_wait), [`backlog_wait`](Self::backlog_wait) or
+        /// [`order`](Self::order) but no queue, as many calls may wait as `concurrency` allows to
+        /// run.
+        pub const fn queue(queue: u32) = Defaulted::set;
 
-    /// The longest wait for a permit. It ends earlier if the call's [`Deadline`](crate::Deadline)
-    /// is earlier. Default: 1 s. Range: above zero. [`Duration::MAX`] means no limit, and is
-    /// allowed only with [`Order::Fifo`] and without [`by_priority`](Self::by_priority).
-    pub const fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = Defaulted::set(max_wait);
-        self
-    }
+        /// The longest wait for a permit. It ends earlier if the call's
+        /// [`Deadline`](crate::Deadline) is earlier. Default: 1 s. Range: above zero.
+        /// [`Duration::MAX`] means no limit, and is allowed only with [`Order::Fifo`] and without
+        /// [`by_priority`](Self::by_priority).
+        pub const fn max_wait(max_wait: Duration) = Defaulted::set;
 
-    /// Which waiting call gets the next permit. Default: [`Order::Fifo`].
-    pub const fn order(mut self, order: Order) -> Self {
-        self.order = order;
-        self
-    }
+        /// Which waiting call gets the next permit. Default: [`Order::Fifo`].
+        pub const fn order(order: Order);
 
-    /// After which time a rejected caller is asked to retry. Default: 1 s. Range: above zero.
-    pub const fn retry_hint(mut self, retry_hint: Duration) -> Self {
-        self.retry_hint = retry_hint;
-        self
-    }
+        /// After which time a rejected caller is asked to retry. Default: 1 s. Range: above zero.
+        pub const fn retry_hint(retry_hint: Duration);
 
-    /// Whether the bulkhead prefers calls with a higher [`Priority`]. Default: `false`.
-    ///
-    /// With a queue, a permit goes to the waiting call with the highest priority. A call may join
-    /// the queue only while fewer calls wait than its level's share of the [queue](Self::queue),
-    /// rounded up. Without a queue, the same holds for the permits.
-    ///
-    /// | Share of | [`Critical`](Priority::Critical) | [`Normal`](Priority::Normal) | [`Low`](Priority::Low) | [`Background`](Priority::Background) |
-    /// |---|---|---|---|---|
-    /// | the queue | 100 % | 75 % | 50 % | 25 % |
-    /// | the permits, without a queue | 100 % | 90 % | 75 % | 50 % |
-    ///
-    /// A queue shorter than 4 keeps no place free for critical calls, and fewer than 10 permits
-    /// keep no permit free.
-    pub const fn by_priority(mut self, by_priority: bool) -> Self {
-        self.by_priority = by_priority;
-        self
-    }
+        /// Whether the bulkhead prefers calls with a higher [`Priority`]. Default: `false`.
+        ///
+        /// With a queue, a permit goes to the waiting call with the highest priority. A call may
+        /// join the queue only while fewer calls wait than its level's share of the
+        /// [queue](Self::queue), rounded up. Without a queue, the same holds for the permits.
+        ///
+        /// | Share of | [`Critical`](Priority::Critical) | [`Normal`](Priority::Normal) | [`Low`](Priority::Low) | [`Background`](Priority::Background) |
+        /// |---|---|---|---|---|
+        /// | the queue | 100 % | 75 % | 50 % | 25 % |
+        /// | the permits, without a queue | 100 % | 90 % | 75 % | 50 % |
+        ///
+        /// A queue shorter than 4 keeps no place free for critical calls, and fewer than 10 permits
+        /// keep no permit free.
+        pub const fn by_priority(by_priority: bool);
 
-    /// The longest wait of a call that joins the queue during a backlog, if it is shorter than
-    /// [`max_wait`](Self::max_wait). Default: [`Duration::MAX`], which changes nothing. Range:
-    /// above zero.
-    ///
-    /// A short wait keeps the latency low under overload: calls are rejected early instead of
-    /// waiting long. Set it to the usual duration of a call, and
-    /// [`backlog_after`](Self::backlog_after) to 20 times that. Shorter times also reject calls of
-    /// a healthy server that is busy.
-    pub const fn backlog_wait(mut self, backlog_wait: Duration) -> Self {
-        self.backlog_wait = backlog_wait;
-        self
-    }
+        /// The longest wait of a call that joins the queue during a backlog, if it is shorter than
+        /// [`max_wait`](Self::max_wait). Default: [`Duration::MAX`], which changes nothing. Range:
+        /// above zero.
+        ///
+        /// A short wait keeps the latency low under overload: calls are rejected early instead of
+        /// waiting long. Set it to the usual duration of a call, and
+        /// [`backlog_after`](Self::backlog_after) to 20 times that. Shorter times also reject calls
+        /// of a healthy server that is busy.
+        pub const fn backlog_wait(backlog_wait: Duration);
 
-    /// How long the queue must not have been empty to be a backlog. Default: 100 ms, which suits
-    /// calls of 5 ms.
-    ///
-    /// With [`by_priority`](Self::by_priority), a call ignores waiting calls of lower priority,
-    /// because it does not wait for them.
-    pub const fn backlog_after(mut self, backlog_after: Duration) -> Self {
-        self.backlog_after = backlog_after;
-        self
-    }
+        /// How long the queue must not have been empty to be a backlog. Default: 100 ms, which
+        /// suits calls of 5 ms.
+        ///
+        /// With [`by_priority`](Self::by_priority), a call ignores waiting calls of lower priority,
+        /// because it does not wait for them.
+        pub const fn backlog_after(backlog_after: Duration);
 
-    /// The [lag of the runtime](super#a-runtime-that-is-behind) above which calls are rejected. For
-    /// a call with a deadline, the limit is at most half of its time, but not below 100 ms for that
-    /// reason. Default: 2 s in the stack of a server, otherwise no limit. Range: above zero.
-    /// [`Duration::MAX`] turns the measurement off.
-    pub const fn max_lag(mut self, max_lag: Duration) -> Self {
-        self.max_lag = Some(max_lag);
-        self
-    }
+        /// The [lag of the runtime](super#a-runtime-that-is-behind) above which calls are rejected.
+        /// For a call with a deadline, the limit is at most half of its time, but not below 100 ms
+        /// for that reason. Default: 2 s in the stack of a server, otherwise no limit. Range: above
+        /// zero. [`Duration::MAX`] turns the measurement off.
+        pub const fn max_lag(max_lag: Duration) = Some;
 
-    /// The maximum number of calls that [one key](super#calls-of-one-key) has in flight or in the
-    /// queue. The key is that of a rate limit around the bulkhead. Default: three quarters of
-    /// `concurrency` and `queue` together, once a second key has called. Range: at least 1.
-    pub const fn key_concurrency(mut self, key_concurrency: u32) -> Self {
-        self.key_concurrency = Some(key_concurrency);
-        self
+        /// The maximum number of calls that [one key](super#calls-of-one-key) has in flight or in
+        /// the queue. The key is that of a rate limit around the bulkhead. Default: three quarters
+        /// of `concurrency` and `queue` together, once a second key has called. Range: at least 1.
+        pub const fn key_concurrency(key_concurrency: u32) = Some;
     }
 
     /// Former name of [`max_wait`](Self::max_wait).

@@ -64,37 +64,28 @@ impl RateConfig {
         self
     }
 
-    /// How long a request may wait for its turn. A request that would wait longer, or past its
-    /// [`Deadline`](crate::Deadline), is rejected at once. Default: zero. [`Duration::MAX`] means
-    /// no limit.
-    ///
-    /// Keep it well below the callers' deadlines. During a backlog, every request waits this long
-    /// before it runs.
-    pub const fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = max_wait;
-        self
-    }
+    crate::settings::setters! {
+        /// How long a request may wait for its turn. A request that would wait longer, or past its
+        /// [`Deadline`](crate::Deadline), is rejected at once. Default: zero. [`Duration::MAX`]
+        /// means no limit.
+        ///
+        /// Keep it well below the callers' deadlines. During a backlog, every request waits this
+        /// long before it runs.
+        pub const fn max_wait(max_wait: Duration);
 
-    /// The most calls of all keys that wait for their turn. A further call that would have to wait
-    /// is rejected. Default: 10,000. Range: at least 1; needs a [`max_wait`](Self::max_wait).
-    pub const fn queue(mut self, queue: u32) -> Self {
-        self.queue = queue;
-        self
-    }
+        /// The most calls of all keys that wait for their turn. A further call that would have to
+        /// wait is rejected. Default: 10,000. Range: at least 1; needs a
+        /// [`max_wait`](Self::max_wait).
+        pub const fn queue(queue: u32);
 
-    /// The size of the [table of keys](super#the-table-of-keys). Default: 100,000. A key takes
-    /// about 200 bytes until its limits are full again. With 0, all keys share their limits, and
-    /// the layer logs a warning.
-    pub const fn keys(mut self, keys: u32) -> Self {
-        self.keys = keys;
-        self
-    }
+        /// The size of the [table of keys](super#the-table-of-keys). Default: 100,000. A key takes
+        /// about 200 bytes until its limits are full again. With 0, all keys share their limits,
+        /// and the layer logs a warning.
+        pub const fn keys(keys: u32);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as [`RateLayer::new`](super::RateLayer::new) does.

@@ -63,55 +63,41 @@ impl From<Duration> for DeadlineServerConfig {
 }
 
 impl DeadlineServerConfig {
-    /// The longest time that any request has. Default: [`Duration::MAX`], which is no limit. Range:
-    /// above zero.
-    ///
-    /// It also shortens a deadline that the caller sent, for the body as well.
-    pub const fn max(mut self, max: Duration) -> Self {
-        self.max = max;
-        self
-    }
+    crate::settings::setters! {
+        /// The longest time that any request has. Default: [`Duration::MAX`], which is no limit.
+        /// Range: above zero.
+        ///
+        /// It also shortens a deadline that the caller sent, for the body as well.
+        pub const fn max(max: Duration);
 
-    /// The time of a request that carries no valid deadline. Default: [`Duration::MAX`], which is
-    /// no limit except [`max`](Self::max). Range: above zero.
-    ///
-    /// A time above `max` is cut to `max`, and a stack logs a warning.
-    pub const fn default_time(mut self, default_time: Duration) -> Self {
-        self.default_time = default_time;
-        self
-    }
+        /// The time of a request that carries no valid deadline. Default: [`Duration::MAX`], which
+        /// is no limit except [`max`](Self::max). Range: above zero.
+        ///
+        /// A time above `max` is cut to `max`, and a stack logs a warning.
+        pub const fn default_time(default_time: Duration);
 
-    /// How to handle a request that has no time left when it arrives. Default: [`Expired::Refuse`].
-    pub const fn expired(mut self, expired: Expired) -> Self {
-        self.expired = expired;
-        self
-    }
+        /// How to handle a request that has no time left when it arrives. Default:
+        /// [`Expired::Refuse`].
+        pub const fn expired(expired: Expired);
 
-    /// The largest share of the requests arriving in 10 s that may be rejected because they have no
-    /// time left. Other expired requests are admitted. Default: 1, which is all.
-    ///
-    /// Set a smaller share if peers may send wrong values: a peer that always sends nonsense is
-    /// then not rejected completely. A share between 0 and 1 costs every request a clock read and a
-    /// lock.
-    pub const fn refusals_max(mut self, refusals_max: Ratio) -> Self {
-        self.refusals_max = refusals_max;
-        self
-    }
+        /// The largest share of the requests arriving in 10 s that may be rejected because they
+        /// have no time left. Other expired requests are admitted. Default: 1, which is all.
+        ///
+        /// Set a smaller share if peers may send wrong values: a peer that always sends nonsense is
+        /// then not rejected completely. A share between 0 and 1 costs every request a clock read
+        /// and a lock.
+        pub const fn refusals_max(refusals_max: Ratio);
 
-    /// Whether each request gets the [`Priority`](crate::Priority) that its caller sent. Default:
-    /// `false`, which removes the field from the request.
-    ///
-    /// A caller can claim any priority. So turn it on only if all callers are your own services.
-    pub const fn trust_priority(mut self, trust_priority: bool) -> Self {
-        self.trust_priority = trust_priority;
-        self
-    }
+        /// Whether each request gets the [`Priority`](crate::Priority) that its caller sent.
+        /// Default: `false`, which removes the field from the request.
+        ///
+        /// A caller can claim any priority. So turn it on only if all callers are your own
+        /// services.
+        pub const fn trust_priority(trust_priority: bool);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     pub(crate) fn is_default_time_above_max(&self) -> bool {

@@ -40,25 +40,18 @@ impl From<Duration> for RequestBodyConfig {
 }
 
 impl RequestBodyConfig {
-    /// The longest wait for more data. Default: 10 s; in a stack, at most half of the timeout.
-    /// Range: above zero. [`Duration::MAX`] means no limit.
-    pub const fn idle(mut self, idle: Duration) -> Self {
-        self.idle = Defaulted::set(idle);
-        self
-    }
+    crate::settings::setters! {
+        /// The longest wait for more data. Default: 10 s; in a stack, at most half of the timeout.
+        /// Range: above zero. [`Duration::MAX`] means no limit.
+        pub const fn idle(idle: Duration) = Defaulted::set;
 
-    /// The lowest rate in bytes a second. A body is ended when it has fallen behind this rate by
-    /// [`idle`](Self::idle). Default: 500. With 0, any data is enough.
-    pub const fn min_rate(mut self, bytes_per_second: u32) -> Self {
-        self.min_rate = bytes_per_second;
-        self
-    }
+        /// The lowest rate in bytes a second. A body is ended when it has fallen behind this rate
+        /// by [`idle`](Self::idle). Default: 500. With 0, any data is enough.
+        pub const fn min_rate(bytes_per_second: u32);
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
-    pub const fn enabled(mut self, enabled: bool) -> Self {
-        self.enabled = enabled;
-        self
+        /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
+        /// there. Default: `true`.
+        pub const fn enabled(enabled: bool);
     }
 
     /// Checks the settings, as the layer does.
