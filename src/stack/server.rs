@@ -297,6 +297,7 @@ impl<F, G, H, X> RateLimits for RateLayer<F, G, H, X> {
     type With<N> = (Self, N);
 
     fn with<N>(self, inner: N) -> (Self, N) {
+        self.handle().set_has_inner_limit();
         (self, inner)
     }
 }

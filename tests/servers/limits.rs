@@ -64,7 +64,7 @@ async fn two_rate_limits_apply_and_do_not_use_each_other_up() {
 
     let off = RateConfig::default().enabled(false);
     parts[1].reconfigure(off.into()).unwrap();
-    for (client, left) in [(1, 0), (4, 3)] {
+    for (client, left) in [(1, 0), (2, 1), (3, 3)] {
         assert_eq!(passed(&app, client).await, left);
     }
 }
