@@ -16,7 +16,7 @@ step_examples() {
     example leader_folder
     example leader_peers
     example leader_worker --json
-    example storm --json | tee "$scratch/storm.txt"
+    example storm --json --svg "$scratch/storm.svg" | tee "$scratch/storm.txt"
     tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
     example soak --seconds 5 --json
     example payments --json | tee "$scratch/with.txt"

@@ -5,6 +5,7 @@ Arguments: a file with the output of `cargo metadata`, and one with the output o
 """
 
 import json
+import os
 import re
 import sys
 from pathlib import Path
@@ -55,6 +56,14 @@ for package in (packages[id] for id in sorted(linked(metadata))):
         faults.append(f"{package['name']} {package['version']} needs Rust {needs}, but our minimum is {ours}")
 faults += [f"{name} is missing; add it to `include` in Cargo.toml" for name in sorted(REQUIRED - packaged)]
 faults += [f"{name} must not be packaged; see `include`" for name in sorted(packaged) if name.startswith(KEPT_OUT)]
+for page in sorted(name for name in packaged if name.endswith(".md")):
+    for target in re.findall(r"\]\(([^):#]+)[)#]", Path(page).read_text(encoding="utf-8")):
+        path = os.path.normpath(Path(page).parent / target)
+        if not any(name == path or name.startswith(f"{path}/") for name in packaged):
+            faults.append(f"{page} links to {path}, which is not packaged; see `include`")
+for store in Path().glob("stores/*/README.md"):
+    licences = [store.with_name(name) for name in ("LICENSE-APACHE", "LICENSE-MIT")]
+    faults += [f"{path} is missing; link it to the file at the root" for path in licences if not path.is_file()]
 present = packages[metadata["resolve"]["root"]]["version"]
 logged = re.findall(r"^## \[(.+?)\]", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
 if logged[0] != present:

@@ -16,10 +16,13 @@
 //! ```text
 //! cargo run --release --example storm            # about 45 s
 //! cargo run --release --example storm -- --json  # the last line is one JSON object
+//! cargo run --release --example storm -- --svg docs/storm.svg  # the picture of the README
 //! ```
 
 #[path = "storm/clients.rs"]
 mod clients;
+#[path = "storm/picture.rs"]
+mod picture;
 #[path = "storm/record.rs"]
 mod record;
 #[path = "storm/report.rs"]
@@ -60,6 +63,11 @@ struct Contender {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let json = std::env::args().any(|argument| argument == "--json");
+    let mut svg = std::env::args().skip_while(|argument| argument != "--svg");
+    let svg = svg
+        .next()
+        .map(|_| svg.next().ok_or("--svg needs the name of a file"));
+    let svg = svg.transpose()?;
     let seconds: usize = PHASES.iter().map(|(_, _, seconds)| seconds).sum();
 
     let (naive_upstream, naive_uri) = Upstream::start().await?;
@@ -102,6 +110,11 @@ async fn main() -> Result<(), BoxError> {
         }
     }
     report.table(&transitions);
+    if let Some(path) = svg {
+        let mut text = String::new();
+        picture::draw(&mut text, contenders.each_ref().map(|one| &*one.record))?;
+        std::fs::write(path, text)?;
+    }
     if json {
         println!("{}", report.json());
     }

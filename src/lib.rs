@@ -1,5 +1,54 @@
-//! [`tower`] layers that keep a service working while its dependencies are slow, failing or
-//! overloaded.
+//! Keeps a service working while its dependencies are slow, failing or overloaded.
+//!
+//! **Start with [`Stack`](stack::Stack).** It builds the recommended [`tower`] layers of a client or
+//! a server, in the right order. The first program needs the feature `reqwest`.
+//!
+//! A call of **reqwest**, with a timeout, retries and a circuit breaker:
+//!
+//! ```no_run
+//! use mainstay::stack::{SendWith, Stack};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let (client, orders) = (reqwest::Client::new(), Stack::client("orders").build()?);
+//!     let response = client.get("http://127.0.0.1:3000/orders").send_with(&orders).await?;
+//!     println!("{}", response.error_for_status()?.text().await?);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The same for **any async function**:
+//!
+//! ```no_run
+//! use mainstay::stack::Stack;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let orders = Stack::plain_client("orders").build()?;
+//!     let stream = orders.run(|| tokio::net::TcpStream::connect("127.0.0.1:3000")).await?;
+//!     println!("connected to {}", stream.peer_addr()?);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The **axum server** that both call. It rejects excess load, and ends slow requests:
+//!
+//! ```no_run
+//! use axum::{Router, routing::get};
+//! use mainstay::stack::Stack;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let stack = Stack::server("orders").build()?;
+//!     let app = Router::new().route("/orders", get(async || "no orders")).layer(stack);
+//!     Ok(axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?)
+//! }
+//! ```
+//!
+//! Build a stack once for each dependency, and keep it: it holds the circuit. The module [`stack`]
+//! has its settings and presets. The manual is in the folder `docs` of the package.
+//!
+//! # Single layers
 //!
 //! | Module | What it does |
 //! |---|---|
@@ -182,3 +231,23 @@ struct Status;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/servers.md")]
 struct Servers;
+
+/// The same for the page on errors.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/errors.md")]
+struct Errors;
+
+/// The same for the page on idempotency keys.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/idempotency.md")]
+struct Keys;
+
+/// The same for the page on other crates.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/migrating.md")]
+struct Migrating;
+
+/// The same for the page on testing.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/testing.md")]
+struct Testing;
