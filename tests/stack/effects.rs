@@ -17,7 +17,8 @@ use crate::file::{Folder, settings};
 use crate::file_generated::{parse, tables};
 use crate::file_sample::stacks;
 
-/// Each setting, the test that shows its effect, and a value that is not its default.
+/// Each setting, the test that shows its effect, and a value that is not its default. A value
+/// that needs other settings is followed by them: `5, max_wait = "1s"`.
 const EFFECTS: &str = r#"
 deadline.enabled                deadline_that_is_off_ends_no_call                           false
 deadline.total                  deadline_ends_the_whole_call                                "5s"
@@ -84,6 +85,8 @@ bulkhead.retry_hint             call_above_the_limit_is_rejected_immediately    
 bulkhead.by_priority            highest_priority_runs_first_only_if_asked                   true
 bulkhead.backlog_wait           call_in_a_backlog_waits_only_briefly                        "5ms"
 bulkhead.backlog_after          backlog_begins_after_the_time_that_is_set                   "10ms"
+bulkhead.max_lag                max_lag_sets_the_limit_of_each_priority                     "400ms"
+bulkhead.key_concurrency        key_concurrency_bounds_each_key                             3
 body_timeout.enabled            layer_that_is_off_neither_ends_nor_repeats_calls            false
 body_timeout.first              random_bodies_match_the_model                               "5s"
 body_timeout.idle               random_bodies_match_the_model                               "5s"
@@ -103,7 +106,11 @@ deadline_server.trust_priority  server_reads_the_priority_only_if_it_trusts_call
 rate.enabled                    layer_that_is_off_neither_ends_nor_repeats_calls            false
 rate.limits                     rejected_call_passes_after_exactly_its_wait                 [{count=5,period="1s"}]
 rate.max_wait                   waits_keep_the_rate                                         "5s"
-rate.keys                       without_room_for_keys_all_of_them_share_the_limits          5
+rate.queue                      full_queue_rejects_only_calls_that_would_wait               5, max_wait = "1s"
+rate.keys                       flood_of_keys_resets_no_limit_and_takes_no_memory           5
+request_body.enabled            body_below_the_minimum_rate_gets_a_408                      false
+request_body.idle               body_that_stalls_gets_a_408_after_idle                      "4s"
+request_body.min_rate           body_below_the_minimum_rate_gets_a_408                      0
 idempotency.enabled             off_layer_runs_duplicates_and_stores_nothing                false
 idempotency.lease               claim_granted_after_its_lease_does_not_run                  "5s"
 idempotency.ceiling             heartbeat_keeps_the_key_for_ten_leases                      "1m"
@@ -248,7 +255,11 @@ async fn each_setting_alone_is_seen_however_it_is_set() {
     for Row { setting, value, .. } in rows() {
         let (kind, name) = setting.split_once('.').unwrap();
         let read = |keys: Value| PartConfig::deserialize(json!({ kind: keys })).expect(setting);
-        let (default, config) = (read(json!({})), read(json!({ name: parse(value) })));
+        let table = format!("{{ {name} = {value} }}");
+        let mut keys = parse(&table).expect(setting);
+        let config = read(keys.clone());
+        keys.as_object_mut().unwrap().remove(name);
+        let default = read(keys);
         // Settings are written under their former names, and some defaults are left out.
         let (default, written) = (json!(default), json!(config));
         let mut keys = written[kind].as_object().unwrap().iter();
@@ -263,7 +274,7 @@ async fn each_setting_alone_is_seen_however_it_is_set() {
 
         let (folder, registry) = (Folder::new(), Registry::new());
         let by_file = with_part(&stacks(&registry), kind);
-        let line = format!("{setting} = {value}");
+        let line = format!("{kind} = {table}");
         registry
             .load(folder.write(format!("{}.{line}", by_file.name())))
             .unwrap();

@@ -36,6 +36,14 @@ fn typed_forms_mean_the_same_as_the_full_ones() {
         ("deadline = '1 min'", "deadline.total = '60s'"),
         ("retry = 5", "retry.attempts = 5"),
         ("bulkhead = '250'", "bulkhead.concurrency = 250"),
+        (
+            "quota = '100/min'",
+            "quota.requests = [{ count = 100, period = '1m' }]",
+        ),
+        (
+            "quota.tokens = ['100 per second']",
+            "quota.tokens = [{ count = 100, period = '1s' }]",
+        ),
         ("hedge = '2%'", "hedge.share = 0.02"),
         ("breaker = 'OFF'", "breaker.enabled = false"),
         ("retry = false", "retry.enabled = false"),
@@ -138,6 +146,18 @@ fn other_forms_are_answered_with_a_right_one() {
     ] {
         let error = load(text).unwrap_err();
         assert!(error.ends_with(end), "{error}");
+    }
+}
+
+#[test]
+fn wrong_rate_is_named_with_its_setting() {
+    for limits in ["100", "[100]", "'often'", "['0/min']", "'off'"] {
+        let error = load(&format!("orders.rate.limits = {limits}")).unwrap_err();
+        assert!(error.contains(": orders.rate.limits is "), "{error}");
+        assert!(
+            !error.contains("struct") && !error.contains("valid:"),
+            "{error}"
+        );
     }
 }
 
