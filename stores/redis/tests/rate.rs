@@ -185,7 +185,8 @@ async fn higher_limit_with_a_smaller_burst_keeps_the_units_left() {
     let Some(redis) = redis(&[]).await else {
         return;
     };
-    let old = replica(&redis, Rate::per_day(100), HOUR).await;
+    // A process reports its known use less the timeout. A minute is far less than one unit.
+    let old = replica(&redis, Rate::per_day(100), HOUR / 60).await;
     old.clone().oneshot(93).await.unwrap();
     let higher = replica(&redis, Rate::per_day(200).burst(10), HOUR).await;
     assert_eq!(pass(&higher).await, 7);
