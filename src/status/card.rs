@@ -88,6 +88,7 @@ fn limits(f: &mut Formatter<'_>, part: &PartView, attempt_p99: Option<Latency>) 
         "deadline" => ("deadline", &["total"], "no limit"),
         "deadline_server" => ("deadline", &["default_time", "max"], "as callers send it"),
         "body_timeout" => ("body", &["first", "idle", "total"], "no limit"),
+        "request_body" => ("uploads", &["idle"], "no limit"),
         "deadline_client" => ("time left", &[], "sent with each attempt"),
         kind => (kind, &[], "on"),
     };

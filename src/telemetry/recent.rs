@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn middle_of_a_bucket_is_within_7_percent() {
         let mut micros = 1_u64;
-        while micros <= u64::from(u32::MAX) {
+        while u32::try_from(micros).is_ok() {
             let exact = Duration::from_micros(micros);
             let bucket = Bucket::of(exact);
             assert!(usize::from(bucket.0) < BUCKETS);
