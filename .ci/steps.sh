@@ -188,6 +188,13 @@ step_benches() {
     done
 }
 
+# The recipes of docs/sdks.md, with the real SDKs. They share no build with the other steps.
+step_sdks() {
+    part fmt rustfmt
+    cargo fmt --manifest-path sdks/Cargo.toml --check
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks cargo test --locked --quiet --manifest-path sdks/Cargo.toml
+}
+
 step_seeds() {
     local file tests=()
     export MAINSTAY_THOROUGH=1

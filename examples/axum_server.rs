@@ -16,12 +16,11 @@ use std::time::Duration;
 use axum::{Router, routing::get};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::DeadlineServerLayer;
-use mainstay::error;
-use mainstay::http::RespondLayer;
+use mainstay::http::route;
 use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::{TraceContext, TraceServerLayer};
 use tokio::net::TcpListener;
-use tower::{BoxError, ServiceBuilder};
+use tower::BoxError;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -33,19 +32,13 @@ async fn main() -> Result<(), BoxError> {
         .with_max_level(tracing::Level::DEBUG)
         .init();
 
-    let stack = ServiceBuilder::new()
-        // Outermost: turns rejections into `application/problem+json`, and the error into
-        // `Infallible`.
-        .layer(RespondLayer::new())
-        .layer(TraceServerLayer::new("api"))
-        .layer(DeadlineServerLayer::http("api", Duration::from_secs(30))?)
-        .layer(BulkheadLayer::http(
-            "api",
-            BulkheadConfig::default().concurrency(2),
-        )?)
-        .layer(TimeoutLayer::http("api", Duration::from_secs(1))?)
-        // Innermost: wraps the handlers' `Infallible` in an error type that can hold a rejection.
-        .layer(error::layer());
+    // The outermost layer comes first. `route` turns rejections into `application/problem+json`.
+    let stack = route((
+        TraceServerLayer::new("api"),
+        DeadlineServerLayer::http("api", Duration::from_secs(30))?,
+        BulkheadLayer::http("api", BulkheadConfig::default().concurrency(2))?,
+        TimeoutLayer::http("api", Duration::from_secs(1))?,
+    ));
 
     let router = Router::new()
         .route("/", get(hello))

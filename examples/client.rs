@@ -1,6 +1,6 @@
-//! A minimal client: a hyper client with retries within a budget, a circuit breaker, and time
-//! limits for each attempt and each response body. It calls its own test server, which fails two
-//! requests out of three.
+//! A minimal client: reqwest with retries within a budget, a circuit breaker, and time limits for
+//! each attempt and each response body. It calls its own test server, which fails two requests out
+//! of three.
 //!
 //! ```text
 //! cargo run --example client
@@ -10,52 +10,27 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::{Router, http::StatusCode, routing::get};
-use bytes::Bytes;
-use http::Request;
-use http_body_util::{BodyExt as _, Empty};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use mainstay::breaker::{BreakerConfig, BreakerLayer};
-use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
-use mainstay::retry::{RetryConfig, RetryLayer};
-use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-use mainstay::{Error, error};
-use tower::{BoxError, Service as _, ServiceBuilder, ServiceExt as _};
+use mainstay::stack::{SendWith, Stack};
+use tower::BoxError;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let uri = flaky_server().await?;
-
-    // Below the limit of an attempt, so that there is time to try the next address of a name.
-    let mut connector = HttpConnector::new();
-    connector.set_connect_timeout(Some(Duration::from_millis(300)));
-    let transport = Client::builder(TokioExecutor::new())
-        // Shorter than the server's idle timeout, so that no request uses a connection that is
-        // being closed.
-        .pool_idle_timeout(Duration::from_secs(30))
-        .pool_timer(TokioTimer::new())
-        .build::<_, Empty<Bytes>>(connector);
-    let limit = TimeoutConfig::default().limit(Duration::from_millis(500));
-    let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
-    let mut client = ServiceBuilder::new()
-        .layer(RetryLayer::http("greeter", RetryConfig::default())?)
-        .layer(BreakerLayer::http("greeter", BreakerConfig::default())?)
-        .layer(BodyTimeoutLayer::new("greeter", idle)?) // from the head to the last byte
-        .layer(TimeoutLayer::http("greeter", limit)?) // until the head
-        .layer(error::layer())
-        .service(transport);
+    let url = flaky_server().await?;
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        // Below the limit of an attempt, so that there is time to try the next address of a name.
+        .connect_timeout(Duration::from_millis(300))
+        .build()?;
+    let greeter = Stack::client("greeter").timeout(Duration::from_millis(500));
+    let greeter = greeter.build()?;
 
     for call in 1..=5 {
-        let request = Request::get(&uri).body(Empty::new())?;
-        match client.ready().await?.call(request).await {
+        match client.get(&url).send_with(&greeter).await {
             Ok(response) => {
                 let status = response.status();
-                let body = response.into_body().collect().await?.to_bytes();
-                println!("call {call}: {status} {}", String::from_utf8_lossy(&body));
+                println!("call {call}: {status} {}", response.text().await?);
             }
-            Err(Error::Rejected(rejection)) => println!("call {call}: rejected, {rejection}"),
-            Err(failed) => println!("call {call}: failed, {failed}"),
+            Err(error) => println!("call {call}: failed, {error}"),
         }
     }
     Ok(())

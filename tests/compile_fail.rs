@@ -14,7 +14,15 @@ use std::{env, fs};
 use serde_json::Value;
 
 /// The crates that the programs may use.
-const CRATES: [&str; 4] = ["axum", "mainstay", "tokio", "tower"];
+const CRATES: [&str; 7] = [
+    "anyhow",
+    "axum",
+    "mainstay",
+    "reqwest",
+    "reqwest_middleware",
+    "tokio",
+    "tower",
+];
 
 /// Returns the files of `tests/compile_fail` with an extension.
 fn files(extension: &str) -> Vec<PathBuf> {

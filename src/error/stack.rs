@@ -161,9 +161,10 @@ impl<E: fmt::Display> fmt::Display for Error<E> {
 
 /// The same as [`std::error::Error`], with a compiler message that names the remedy.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no `std::error::Error`; add `.map_err(|error| error.merge())` to the call, or `.own_error()` to the stack",
-    label = "add `.map_err(|error| error.merge())` before this",
-    note = "a tower service that fails with `BoxError` needs `.own_error()` on its stack, and no `error::layer()`"
+    message = "`{Self}` is not a `std::error::Error`; add `.map_err(|error| error.merge())` to the call, or `.own_error()` to the stack",
+    label = "the call needs `.map_err(|error| error.merge())`",
+    note = "`merge` is for `anyhow::Error` and boxed errors, and `own_error` for a tower service that fails with `BoxError`",
+    note = "for an error type of your own, implement `std::error::Error`"
 )]
 pub trait Cause: StdError {}
 

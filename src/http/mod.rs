@@ -87,6 +87,7 @@
 //! | `RecordResponse`, `ResultPolicy`, `Verdict` | store and replay responses | idempotency |
 //! | `PostAndPatch` | selects the requests that get a key | `IdempotencyKeyLayer` of a client |
 //! | [`RespondLayer`] | converts errors to `application/problem+json` | server, outermost |
+//! | [`route`] | puts a layer between `RespondLayer` and `error::layer()` | axum |
 //!
 //! # A client's stack
 //! Outermost first. The timeouts are innermost, for two reasons: they limit each attempt, and retry
@@ -109,43 +110,11 @@
 //! lost.** A [`Deadline::scope`](crate::Deadline::scope) around the call applies to every hop.
 //!
 //! # Around reqwest
-//! reqwest's client has request and response types of its own. They convert from and to the types
-//! of `http`. A URL that is not absolute is an error of the call.
+//! `request.send_with(&stack)` sends reqwest's own requests through a complete stack; see
+//! `stack::SendWith`. For single layers, `ReqwestService` is the innermost service.
 //!
-//! ```ignore
-//! use bytes::Bytes;
-//! use mainstay::breaker::{BreakerConfig, BreakerLayer};
-//! use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
-//! use mainstay::retry::{RetryConfig, RetryLayer};
-//! use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-//! use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
-//!
-//! # async fn read() -> Result<(), BoxError> {
-//! let agent = reqwest::Client::new();
-//! let mut client = ServiceBuilder::new()
-//!     .layer(RetryLayer::http("items", RetryConfig::default())?)
-//!     .layer(BreakerLayer::http("items", BreakerConfig::default())?)
-//!     .layer(BodyTimeoutLayer::new("items", BodyTimeoutConfig::default())?)
-//!     .layer(TimeoutLayer::http("items", TimeoutConfig::default())?)
-//!     .layer(mainstay::error::layer())
-//!     .service_fn(move |request: http::Request<Bytes>| {
-//!         let agent = agent.clone();
-//!         async move {
-//!             let response = agent.execute(request.try_into()?).await?;
-//!             Ok::<_, reqwest::Error>(http::Response::<reqwest::Body>::from(response))
-//!         }
-//!     });
-//!
-//! let request = http::Request::get("http://127.0.0.1:8080/items/7").body(Bytes::new())?;
-//! let response = client.ready().await?.call(request).await?;
-//! let response = reqwest::Response::from(response.map(reqwest::Body::wrap)); // has `text()`
-//! println!("{}", response.text().await?);
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! With `while_uploading`, the request body is an `UploadBody`. Convert the request with
-//! `request.map(reqwest::Body::wrap).try_into()?`.
+//! With `while_uploading`, the request body is an `UploadBody`. Convert the request for
+//! `ReqwestService` with `request.map(reqwest::Body::wrap)`.
 //!
 //! # A server that runs each request once
 //! `IdempotencyLayer::http` follows draft-ietf-httpapi-idempotency-key-header-09. The handler runs

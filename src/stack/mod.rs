@@ -51,6 +51,15 @@
 //! # }
 //! ```
 //!
+//! # Without a tower service
+//! | Code | Call |
+//! |---|---|
+//! | reqwest | `request.send_with(&stack)`; see `SendWith` |
+//! | reqwest-middleware | `ClientBuilder::new(client).with(stack)` |
+//! | an async function | [`stack.run_if(is_transient, call)`](StackLayer::run_if) |
+//!
+//! [`Outage`] asks the result whether the service was down.
+//!
 //! # Parts
 //! A part that is not named has its defaults. `without_retry` and the like leave a part out;
 //! `map_retry` and the like change its layer, for example its classifier.
@@ -199,6 +208,7 @@ impl Stack {
 
     /// Starts the stack of a client whose requests are of any type. Every error counts as a failure
     /// and is retried, unless it says otherwise: see [`ByError`](crate::classify::ByError).
+    /// [`StackLayer::run_if`] runs a function through it.
     pub fn plain_client(name: impl Into<Name>) -> StackBuilder<PlainClient> {
         StackBuilder::<PlainClient>::plain(name.into())
     }

@@ -21,7 +21,7 @@ impl<L> StackLayer<L> {
     /// If a layer rejects the call, or the last attempt fails.
     pub async fn run<F, Fut, T, E>(&self, call: F) -> Result<T, CallError<E>>
     where
-        F: FnMut() -> Fut,
+        F: FnMut() -> Fut, // for `&mut`, lock a `tokio::sync::Mutex` inside the closure
         Fut: Future<Output = Result<T, E>>,
         L: for<'a> PlainStack<Function<'a, (F, fn(&E) -> bool), Fut, T, E>>,
     {
@@ -70,7 +70,7 @@ impl<L> StackLayer<L> {
     pub async fn run_if<P, F, Fut, T, E>(&self, is_transient: P, call: F) -> Result<T, CallError<E>>
     where
         P: Fn(&E) -> bool,
-        F: FnMut() -> Fut,
+        F: FnMut() -> Fut, // for `&mut`, lock a `tokio::sync::Mutex` inside the closure
         Fut: Future<Output = Result<T, E>>,
         L: for<'a> PlainStack<Function<'a, (F, P), Fut, T, E>>,
     {

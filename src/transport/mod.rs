@@ -49,9 +49,10 @@
 //! reqwest follows redirects by default, so one call can be several requests. Its error does not
 //! state which of them failed: a POST may have run before the next host refused the connection.
 //! After an error of reqwest, the layers therefore retry only if that is safe: a GET, or a request
-//! with an `Idempotency-Key`.
+//! with an `Idempotency-Key`. `send_with` and the middleware also retry a POST whose own address
+//! refused the connection.
 //!
-//! If redirects are off, a closure can allow a retry of every request that was never sent:
+//! If redirects are off, a closure lets a tower service retry every request that was never sent:
 //!
 //! ```
 //! use mainstay::http::ByStatus;

@@ -11,6 +11,7 @@ use mainstay::hedge::HedgeConfig;
 use mainstay::stack::{CallError, Outage, PlainClient, Stack, StackLayer};
 use mainstay::{Attempt, Error, Executed, Kind, Rejection};
 use tower::BoxError;
+use tower::util::MapRequestLayer;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum DbError {
@@ -19,6 +20,10 @@ enum DbError {
 }
 
 impl DbError {
+    #[expect(
+        clippy::trivially_copy_pass_by_ref,
+        reason = "`run_if` passes a reference"
+    )]
     fn is_transient(&self) -> bool {
         *self == Self::Deadlock
     }
@@ -177,4 +182,15 @@ async fn deadline_ends_a_call_with_a_hedge() {
     let task = tokio::spawn(async move { stack.run(|| db.query("", &[])).await });
     assert_eq!(task.await.unwrap().outage(), Some(Executed::Unknown));
     assert_eq!(began.elapsed(), Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_layers_see_each_call_and_each_attempt() {
+    let (calls, attempts) = (Cell::new(0), Cell::new(0));
+    let stack = Stack::plain_client("db")
+        .around_call(MapRequestLayer::new(|()| calls.set(calls.get() + 1)))
+        .around_attempt(MapRequestLayer::new(|()| attempts.set(attempts.get() + 1)));
+    let (db, stack) = (Db::new([Some(DbError::Deadlock)]), stack.build().unwrap());
+    stack.run(|| db.query("", &[])).await.unwrap();
+    assert_eq!((calls.get(), attempts.get()), (1, 2));
 }

@@ -1,5 +1,6 @@
 //! Stacks in code that has no tower service: reqwest's requests, async functions and handlers.
 
+mod bodies;
 mod functions;
 mod handlers;
 mod middleware;

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use http::Extensions;
 use mainstay::stack::{Outage, PerKeyLayer, Stack};
 use mainstay::{Attempt, Deadline, Executed, Kind, Rejection};
+use reqwest::multipart::Form;
 use reqwest::{Request, Response};
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Middleware, Next};
 
@@ -122,4 +123,16 @@ async fn dead_host_opens_only_its_own_circuit() {
         client.get(&up.url).send().await.unwrap();
     }
     assert_eq!(open, Some(Executed::No));
+}
+
+#[tokio::test]
+async fn multipart_is_sent_again_with_the_same_key() {
+    let mock = Mock::failing_once().await;
+    let form = Form::new().text("name", "scan");
+    let post = client().post(&mock.url).multipart(form).build().unwrap();
+    let client = with(stack().idempotency_keys().build().unwrap());
+    assert_eq!(client.execute(post).await.unwrap().status(), 200);
+    let (keys, bodies) = (mock.headers("idempotency-key"), mock.bodies());
+    assert!(!keys[0].is_empty() && keys[0] == keys[1], "{keys:?}");
+    assert!(!bodies[0].is_empty() && bodies[0] == bodies[1]);
 }

@@ -1,20 +1,26 @@
 //! Requests of reqwest that are sent with `send_with`.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body::Frame;
-use http_body_util::StreamBody;
+use futures::FutureExt;
+use http_body::{Body as _, Frame};
+use http_body_util::{BodyExt, StreamBody};
+use mainstay::http::{ByStatus, ReplayBody};
 use mainstay::retry::{RetryHandle, Stop};
 use mainstay::stack::{HttpStack, Outage, PerKeyLayer, SendWith, Stack};
-use mainstay::{Executed, Kind, Rejection};
+use mainstay::{Classify, Error, Executed, Kind, Rejection};
 use reqwest::multipart::{Form, Part};
 use reqwest::redirect::Policy;
 use reqwest::{Body, RequestBuilder};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+use tower::BoxError;
+use tower::util::{MapRequestLayer, MapResultLayer};
 
 use crate::mock::{Act, Mock, Refusing, client, stack};
 
@@ -77,7 +83,7 @@ async fn long_stream_is_sent_once_and_whole() {
         Some(&Stop::NotReplayable)
     );
     assert_eq!(
-        Vec::from_iter(mock.bodies().iter().map(Bytes::len)),
+        mock.bodies().iter().map(Bytes::len).collect::<Vec<_>>(),
         [70_000]
     );
 }
@@ -269,4 +275,96 @@ async fn optional_parts_take_effect() {
     post.body("order").send_with(&stack).await.unwrap();
     assert_eq!(mock.bodies(), ["order", "order"]);
     assert!(mock.headers("traceparent").iter().all(|it| it.len() == 55));
+}
+
+#[tokio::test]
+async fn idempotency_keys_are_the_same_for_all_attempts() {
+    let (mock, stack) = (Mock::failing_once().await, stack().idempotency_keys());
+    let stack = stack.build().unwrap();
+    for _ in 0..2 {
+        let post = client().post(&mock.url).body("order");
+        assert_eq!(post.send_with(&stack).await.unwrap().status(), 200);
+    }
+    let keys = mock.headers("idempotency-key");
+    assert!(
+        !keys[0].is_empty() && keys[0] == keys[1] && keys[1] != keys[2],
+        "{keys:?}"
+    );
+}
+
+#[tokio::test]
+async fn own_layers_see_each_call_and_each_attempt() {
+    let numbering = |name: &'static str| {
+        let count = Arc::new(AtomicU32::new(0));
+        MapRequestLayer::new(move |mut request: http::Request<ReplayBody<Body>>| {
+            request
+                .headers_mut()
+                .insert(name, count.fetch_add(1, Relaxed).into());
+            request
+        })
+    };
+    let stack = stack()
+        .around_call(numbering("call"))
+        .around_attempt(numbering("attempt"));
+    let (mock, stack) = (Mock::failing_once().await, stack.build().unwrap());
+    client().get(&mock.url).send_with(&stack).await.unwrap();
+    assert_eq!(mock.headers("call"), ["0", "0"]);
+    assert_eq!(mock.headers("attempt"), ["0", "1"]);
+}
+
+/// As a layer that signs requests does, this one reads a clone of the body before it is sent.
+#[tokio::test]
+async fn own_layer_can_read_the_body_and_fail() {
+    let sign = |request: http::Request<ReplayBody<Body>>| {
+        let mut body = request.body().clone();
+        let first = (&mut body)
+            .collect()
+            .now_or_never()
+            .unwrap()
+            .unwrap()
+            .to_bytes();
+        assert!(body.is_end_stream());
+        let again = body
+            .clone()
+            .collect()
+            .now_or_never()
+            .unwrap()
+            .unwrap()
+            .to_bytes();
+        assert_eq!([first, again], ["order"; 2]);
+        request
+    };
+    let fail = |_: Result<http::Response<Body>, Error<BoxError>>| {
+        Err::<http::Response<Body>, _>(Error::Inner(BoxError::from(fmt::Error)))
+    };
+    let stack = stack().around_attempt(MapRequestLayer::new(sign));
+    let stack = stack
+        .around_attempt(MapResultLayer::new(fail))
+        .build()
+        .unwrap();
+    let mock = Mock::start([]).await;
+    let result = client()
+        .post(&mock.url)
+        .body("order")
+        .send_with(&stack)
+        .await;
+    assert!(
+        anyhow::Error::from(result.unwrap_err())
+            .root_cause()
+            .is::<fmt::Error>()
+    );
+    assert_eq!(mock.bodies(), ["order"]);
+}
+
+#[tokio::test]
+async fn classifier_reads_the_responses_of_reqwest() {
+    let mock = Mock::start([404, 429, 503].map(Act::Status)).await;
+    for status in [404, 429, 503, 200] {
+        let same = http::Response::builder().status(status).body(()).unwrap();
+        let response = client().get(&mock.url).send().await.unwrap();
+        assert_eq!(
+            ByStatus.classify(Ok::<_, &BoxError>(&response)),
+            ByStatus.classify(Ok::<_, &BoxError>(&same))
+        );
+    }
 }

@@ -10,6 +10,7 @@
 //! `-- --nocapture` prints the results.
 
 mod drawn;
+mod entries;
 mod generated;
 mod kinds;
 mod lab;
@@ -94,9 +95,10 @@ fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
     compare_by(stacks, picks, |_| true);
 }
 
-fn compare_by(stacks: &[Stack], picks: impl Fn(usize) -> bool, applies: fn(&&str) -> bool) {
+/// Returns the situations that `picks` selects by their number, unless the environment names some.
+fn named(picks: impl Fn(usize) -> bool) -> Vec<Situation> {
     let only = std::env::var("MAINSTAY_TRAFFIC").ok();
-    let situations: Vec<_> = lab::all()
+    lab::all()
         .into_iter()
         .enumerate()
         .filter(|(number, each)| match &only {
@@ -104,7 +106,11 @@ fn compare_by(stacks: &[Stack], picks: impl Fn(usize) -> bool, applies: fn(&&str
             None => picks(*number),
         })
         .map(|(_, situation)| situation)
-        .collect();
+        .collect()
+}
+
+fn compare_by(stacks: &[Stack], picks: impl Fn(usize) -> bool, applies: fn(&&str) -> bool) {
+    let situations = named(picks);
     let runs = lab::run_all(&situations, stacks);
     let mut table = table(&situations, &runs);
     let mut faults = 0;

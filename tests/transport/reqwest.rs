@@ -1,4 +1,4 @@
-//! reqwest's client, connected with the code from the module page of `mainstay::http`.
+//! reqwest's client, as the innermost service of single layers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};

@@ -9,13 +9,16 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use reqwest::{Body, RequestBuilder, Response};
+use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 use crate::error::{Error, Executed, Kind};
+use crate::http::RequestContext;
+use crate::retry::RetryLayer;
 use crate::transport;
 
 use super::outage::of_last_attempt;
-use super::{CallError, KeyOf, PerKeyLayer, StackLayer};
+use super::{CallError, Client, KeyOf, PerKeyLayer, StackLayer};
 use call::{Attempts, BoxFuture, Request, Transport};
 
 /// Adds [`send_with`](Self::send_with) to reqwest's `RequestBuilder`.
@@ -39,8 +42,8 @@ pub trait SendWith {
     /// | multipart of a known length | up to 64 MiB and 1024 pieces: about 250 parts, or 4 MiB of a file |
     /// | any other stream | up to 64 KiB |
     ///
-    /// A longer body is sent once. A POST without an `Idempotency-Key` is sent again only if it
-    /// [did not run](crate::http::SafeMethods), as after a refused connection.
+    /// A longer body is sent once. A POST without an `Idempotency-Key` is sent again if the TCP
+    /// connection to its own address failed; `docs/clients.md` has the details.
     ///
     /// # Errors
     /// If the request is invalid, a layer rejects the call, or the last attempt gets no response.
@@ -107,7 +110,7 @@ impl CallError<reqwest::Error> {
 /// `Error<BoxError>`. The services are made for each call. So a layer of your own must keep its
 /// state in the layer value, as tower's `GlobalConcurrencyLimitLayer` does.
 #[diagnostic::on_unimplemented(
-    message = "this is no stack for reqwest; pass the result of `Stack::client(..).build()?`",
+    message = "this stack cannot send the requests of reqwest; pass the result of `Stack::client(..).build()?`",
     label = "needs the stack of an HTTP client",
     note = "leave out `own_error` and `copy_body`",
     note = "a layer or a classifier of your own must accept `http::Request<ReplayBody<reqwest::Body>>` and `mainstay::Error<BoxError>`, and a layer must not need `'static`"
@@ -117,12 +120,19 @@ pub trait HttpStack: Send + Sync {
     fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a>;
 }
 
+/// Excludes the layers of a plain client, which would retry every POST and read no status.
+pub trait ForHttp {}
+
+impl<O, R: ForHttp, M, K, C, Y, T, I> ForHttp for Client<O, R, M, K, C, Y, T, I> {}
+impl<K, P> ForHttp for RetryLayer<K, P, RequestContext> {}
+impl ForHttp for Identity {}
+
 type Sending<'a> = BoxFuture<'a, Result<Response, Error<BoxError>>>;
 
 #[diagnostic::do_not_recommend]
 impl<L, B> HttpStack for StackLayer<L>
 where
-    L: Send + Sync + for<'a> Layer<Transport<'a>, Service: Send + 'a>,
+    L: ForHttp + Send + Sync + for<'a> Layer<Transport<'a>, Service: Send + 'a>,
     for<'a> <L as Layer<Transport<'a>>>::Service:
         Service<Request, Response = http::Response<B>, Error = Error<BoxError>, Future: Send>,
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,

@@ -141,7 +141,7 @@ async fn send(client: Remote, call: &Call) -> bool {
 }
 
 /// Returns true if the service decided about the request itself, whatever the result.
-fn is_answer(status: http::StatusCode) -> bool {
+pub(crate) fn is_answer(status: http::StatusCode) -> bool {
     !status.is_server_error() && !matches!(status.as_u16(), 408 | 425 | 429)
 }
 

@@ -132,7 +132,7 @@ fn preset_client(preset: Preset, remote: Remote, rng: Rng) -> Result<Remote, Con
 }
 
 /// The time limit of each attempt, in every stack.
-const LIMIT: std::time::Duration = ms(1000);
+pub(crate) const LIMIT: std::time::Duration = ms(1000);
 
 fn recommended_client(remote: Remote, rng: Rng) -> Result<Remote, BoxError> {
     let limit = TimeoutConfig::default().limit(LIMIT);

@@ -1,0 +1,19 @@
+use mainstay::stack::{PlainClient, Stack, StackLayer};
+
+async fn query() -> anyhow::Result<u32> {
+    Ok(7)
+}
+
+fn stack_for_http() {
+    Stack::client("db").build().unwrap().run(query);
+}
+
+async fn error_of_anyhow(stack: StackLayer<PlainClient>) -> anyhow::Result<u32> {
+    Ok(stack.run(query).await?)
+}
+
+fn changes_its_argument(stack: StackLayer<PlainClient>, rows: &mut Vec<u32>) {
+    stack.run(async || anyhow::Ok(rows.push(query().await?)));
+}
+
+fn main() {}
