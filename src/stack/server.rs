@@ -187,8 +187,9 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     /// [key](RateLayer::key), so this takes the layer and not only its settings.
     ///
     /// Each further call adds a limit inside the earlier ones, such as one for all clients. A call
-    /// that one limit rejects does not use up the others. In a settings file, the limits are
-    /// `rate`, `rate_2` and so on.
+    /// that one limit rejects does not use up the others, except an earlier
+    /// [shared](RateLayer::shared) one. In a settings file, the limits are `rate`, `rate_2` and so
+    /// on.
     ///
     /// ```
     /// use mainstay::http::ForwardedFor;
