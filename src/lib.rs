@@ -123,7 +123,12 @@
 // error.
 #![cfg_attr(
     not(feature = "full"),
-    allow(dead_code, unused_imports, reason = "a part of the whole")
+    allow(
+        dead_code,
+        unused_imports,
+        unused_macros,
+        reason = "a part of the whole"
+    )
 )]
 #![warn(
     clippy::arithmetic_side_effects,

@@ -319,8 +319,9 @@ fn random_change_neither_refills_nor_takes_units_i6() {
 
 #[test]
 fn limit_follows_the_one_with_its_period_or_the_nearest() {
+    type Case<'a> = (&'a [Rate], &'a [Rate], &'a [Option<usize>]);
     let (second, hour, day) = (Rate::per_second, Rate::per_hour, Rate::per_day);
-    let cases: [(&[Rate], &[Rate], &[Option<usize>]); 6] = [
+    let cases: [Case<'_>; 6] = [
         (&[day(9)], &[second(1), day(5)], &[None, Some(0)]),
         (&[second(1), day(9)], &[day(9)], &[Some(1)]),
         (&[second(1), day(9)], &[hour(9)], &[Some(1)]),
