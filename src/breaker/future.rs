@@ -335,7 +335,7 @@ impl Drop for AdmittedCall {
             Stage::Settled => return,
             Stage::Responded => Cancellation::Responded,
             Stage::Waiting => {
-                self.circuit.reports.calls.count(End::Cancelled);
+                self.circuit.reports.calls.count(End::dropped());
                 Cancellation::Dropped
             }
         };

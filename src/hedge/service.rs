@@ -189,6 +189,6 @@ impl<S> HedgeGuard<S> {
 
 impl<S> Drop for HedgeGuard<S> {
     fn drop(&mut self) {
-        self.close(End::Cancelled);
+        self.close(End::dropped());
     }
 }

@@ -100,9 +100,19 @@ impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
 fn of_response<B>(response: &http::Response<B>) -> Outcome {
     match Advice::of(response) {
         None => Outcome::Success,
-        Some(advice) => of_status(response.status().as_u16(), advice),
+        Some(advice) => match of_status(response.status().as_u16(), advice) {
+            Outcome::Failure(failure) if response.extensions().get::<Redirected>().is_some() => {
+                Outcome::Failure(failure.with_executed(Executed::Unknown))
+            }
+            outcome => outcome,
+        },
     }
 }
+
+/// Marks a response that may have come after a redirect. The caller's own request may then have
+/// run, whatever the status is.
+#[derive(Clone, Copy)]
+pub(crate) struct Redirected;
 
 fn of_status(status: u16, advice: Advice) -> Outcome {
     let uncounted = Failure::transient().with_counted(false);

@@ -306,6 +306,7 @@ mod upload;
 pub use body::{BodyLost, RecordBody, ReplayBody, ReplayBodyLayer};
 pub(crate) use buffer::BodyEnd;
 pub use classify::ByStatus;
+pub(crate) use classify::Redirected;
 pub use collect::{CollectBody, CollectBodyFuture, CollectBodyLayer, CollectedBody};
 #[cfg(feature = "bulkhead")]
 pub(crate) use hold::limit_permits;

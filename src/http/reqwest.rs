@@ -78,8 +78,11 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 
     fn call(&mut self, request: Request<B>) -> ReqwestFuture {
+        let request = ::reqwest::Request::try_from(request);
+        let not_safe = request.as_ref().ok().filter(|it| !it.method().is_safe());
         ReqwestFuture {
-            state: match request.try_into() {
+            url: not_safe.map(|request| request.url().clone()),
+            state: match request {
                 Ok(request) => State::Called(self.client.call(request)),
                 Err(wrong) => State::Wrong(Some(wrong)),
             },
@@ -93,6 +96,8 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
 pub struct ReqwestFuture {
     #[pin]
     state: State,
+    /// The URL of a request that is not safe, to recognise a redirect.
+    url: Option<::reqwest::Url>,
 }
 
 #[pin_project(project = StateProjection)]
@@ -111,10 +116,15 @@ impl Future for ReqwestFuture {
         reason = "a future is not polled after it was ready"
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(match self.project().state.project() {
-            StateProjection::Called(call) => ready!(call.poll(cx)).map(with_url),
+        let this = self.project();
+        let mut response = match this.state.project() {
+            StateProjection::Called(call) => ready!(call.poll(cx)),
             StateProjection::Wrong(wrong) => Err(wrong.take().expect("polled after ready")),
-        })
+        }?;
+        if this.url.as_ref().is_some_and(|url| url != response.url()) {
+            response.extensions_mut().insert(super::Redirected);
+        }
+        Poll::Ready(Ok(with_url(response)))
     }
 }
 

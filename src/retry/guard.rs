@@ -187,7 +187,7 @@ impl<S> RetryGuard<S> {
 
 impl<S> Drop for RetryGuard<S> {
     fn drop(&mut self) {
-        self.close(End::Cancelled);
+        self.close(End::dropped());
     }
 }
 

@@ -131,6 +131,7 @@ impl Why {
             Reason::NoConnection => "no_connection".to_owned(),
             Reason::Error => "error".to_owned(),
             Reason::Cancelled => "cancelled".to_owned(),
+            Reason::Panicked => "panicked".to_owned(),
         }
     }
 }

@@ -21,9 +21,20 @@ pub(crate) enum End {
     Failed(Option<Reason>),
     Rejected(Kind),
     Cancelled,
+    /// The metrics count it as cancelled. A status page shows it as a failure.
+    Panicked,
 }
 
 impl End {
+    /// Returns the end of a call that is dropped before its response.
+    pub(crate) fn dropped() -> Self {
+        if std::thread::panicking() {
+            Self::Panicked
+        } else {
+            Self::Cancelled
+        }
+    }
+
     const fn reason(self) -> Option<Reason> {
         match self {
             Self::Ok => None,
@@ -31,6 +42,7 @@ impl End {
             Self::Failed(reason) => reason,
             Self::Rejected(kind) => Some(Reason::Rejected(kind)),
             Self::Cancelled => Some(Reason::Cancelled),
+            Self::Panicked => Some(Reason::Panicked),
         }
     }
 
@@ -57,7 +69,8 @@ impl End {
             (Some(rejection), _) => Some(Reason::Rejected(rejection.kind())),
             (None, Outcome::Success) => None,
             (None, Outcome::Failure(failure))
-                if failure.declined() == Some(Declined::NoConnection) =>
+                if failure.declined() == Some(Declined::NoConnection)
+                    || (failure.was_executed() == Executed::No && failure.is_counted()) =>
             {
                 Some(Reason::NoConnection)
             }
@@ -73,7 +86,7 @@ const fn has_duration(reason: Option<Reason>) -> bool {
     match reason {
         None | Some(Reason::Response(_) | Reason::NoConnection | Reason::Error) => true,
         Some(Reason::Rejected(kind)) => matches!(kind, Timeout | QueueTimeout | DeadlineExceeded),
-        Some(Reason::Cancelled) => false,
+        Some(Reason::Cancelled | Reason::Panicked) => false,
     }
 }
 
@@ -226,7 +239,7 @@ impl Calls {
         match end {
             End::Ok => self.ok.increment(1),
             End::Error | End::Failed(_) => self.others.error.increment(1),
-            End::Cancelled => self.others.cancelled.increment(1),
+            End::Cancelled | End::Panicked => self.others.cancelled.increment(1),
             End::Rejected(kind) => {
                 rejected(&self.others.scope, kind);
                 self.others.rejected.increment(1);
@@ -364,6 +377,8 @@ impl<T: Metered, R: Deref<Target = T>> Deref for Tally<T, R> {
 impl<T: Metered, R: Deref<Target = T>> Drop for Tally<T, R> {
     #[inline]
     fn drop(&mut self) {
-        self.end(End::Cancelled);
+        if self.open.is_some() {
+            self.end(End::dropped());
+        }
     }
 }

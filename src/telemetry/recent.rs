@@ -18,6 +18,7 @@ pub(crate) enum Reason {
     NoConnection,
     Error,
     Cancelled,
+    Panicked,
 }
 
 /// The counters of one layer. They wrap around, so a reader takes differences.

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
-use mainstay::http::{ByStatus, ReplayBody};
-use mainstay::retry::{RetryHandle, Stop};
+use mainstay::http::{ByStatus, ReplayBody, ReqwestService};
+use mainstay::retry::{Resend, RetryConfig, RetryHandle, Stop};
 use mainstay::stack::{HttpStack, Outage, PerKeyLayer, SendWith, Stack};
 use mainstay::{Classify, Error, Executed, Kind, Rejection};
 use reqwest::multipart::{Form, Part};
@@ -133,6 +133,32 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
             assert_eq!(mock.bodies().len(), round, "{status}");
             assert_eq!(result.outage(), Some(Executed::Unknown), "{status}");
         }
+    }
+}
+
+#[tokio::test]
+async fn status_after_a_redirect_does_not_resend_a_post() {
+    for status in [421, 429, 529] {
+        let retry = RetryConfig::default().base_overload(Duration::from_millis(1));
+        let stack = stack().retry(retry.resend(Resend::Rejected));
+        let stack = stack.build().unwrap();
+        // With a body in memory, the redirect may also lead to the same URL.
+        for (body, to) in [(0, "/"), (1, "/"), (1, "/7"), (3, "/7"), (4, "/7")] {
+            let redirect = Act::Redirect(303, to.into());
+            let mock = Mock::start([redirect, Act::Status(status)]).await;
+            let post = BODIES[body].0(client().post(&mock.url));
+            let response = post.send_with(&stack).await.unwrap();
+            assert_eq!(response.status(), status, "{body} {to}");
+
+            let direct = Mock::start([Act::Status(status)]).await;
+            let post = BODIES[body].0(client().post(&direct.url));
+            assert_eq!(post.send_with(&stack).await.unwrap().status(), 200);
+        }
+        let mock = Mock::start([Act::Redirect(303, "/7".into()), Act::Status(status)]).await;
+        let post = http::Request::post(&mock.url).body(Bytes::new()).unwrap();
+        let service = stack.service(ReqwestService::new(client()));
+        let response = tower::ServiceExt::oneshot(service, post).await.unwrap();
+        assert_eq!(response.status(), status);
     }
 }
 

@@ -1,5 +1,6 @@
 //! From the page alone, a reader can tell which stack fails, since when and why.
 
+use std::io;
 use std::time::Duration;
 
 use mainstay::Ratio;
@@ -7,7 +8,7 @@ use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::{PerKeyLayer, Registry, Stack};
 use mainstay::status::Health;
 use tokio::time::sleep;
-use tower::{BoxError, Layer, service_fn};
+use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::reader::{Reader, answer, send};
 
@@ -106,6 +107,39 @@ async fn handler_that_returns_500_is_shown_until_it_recovers() -> Result<(), Box
     assert_has(&reader.problems().await, &["No failure for 20 s."]);
     send(&server, "/20/200", 40).await;
     assert_eq!(reader.problems().await, "");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn handler_that_panics_is_shown() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let reader = Reader::new(&registry);
+    let stack = Stack::server("orders").registry(&registry).build()?;
+    let panics = async || -> String { std::panic::resume_unwind(Box::new(())) };
+    let app = axum::Router::new().fallback(panics).layer(stack);
+    for _ in 0..30 {
+        let call = app.clone().oneshot(http::Request::new(String::new()));
+        assert!(tokio::spawn(call).await.is_err());
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_has(&reader.problems().await, &["orders: ", "100 % panicked"]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_connection_is_shown() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let reader = Reader::new(&registry);
+    let stack = Stack::client("payments").registry(&registry).build()?;
+    let client = stack.service(service_fn(async |_: http::Request<String>| {
+        Err::<http::Response<String>, _>(io::Error::from(io::ErrorKind::ConnectionRefused))
+    }));
+    for _ in 0..30 {
+        let call = client.clone().oneshot(http::Request::new(String::new()));
+        assert!(call.await.is_err());
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_has(&reader.problems().await, &["no connection"]);
     Ok(())
 }
 

@@ -82,12 +82,14 @@ where
 {
     let (head, body) = request.into_parts();
     let replayed = (&body as &dyn Any).downcast_ref::<ReplayBody<Body>>();
-    let body = match replayed.and_then(ReplayBody::bytes) {
+    let body: Option<Body> = match replayed.and_then(ReplayBody::bytes) {
         Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
         Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
         None => Some(Body::wrap(witness.mark(body))),
     };
     let mut request = reqwest::Request::try_from(http::Request::from_parts(head, Bytes::new()))?;
+    let is_stream = body.as_ref().is_some_and(|body| body.as_bytes().is_none());
+    witness.stream_url = is_stream.then(|| request.url().clone());
     *request.body_mut() = body;
     Ok(request)
 }

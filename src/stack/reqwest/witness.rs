@@ -20,10 +20,11 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use pin_project::pin_project;
-use reqwest::Response;
+use reqwest::{Response, Url};
 use tokio::task::spawn_blocking;
 use tower::BoxError;
 
+use crate::http::Redirected;
 use crate::transport::Unsent;
 
 /// Watches one attempt.
@@ -31,6 +32,9 @@ use crate::transport::Unsent;
 pub(super) struct Witness {
     /// Alive while the request's body is. `None` for a safe request without a body.
     body: Option<Weak<()>>,
+    /// The URL of a request with a stream. reqwest drops a stream once it is sent, so only the URL
+    /// shows a redirect.
+    pub(super) stream_url: Option<Url>,
 }
 
 impl Witness {
@@ -41,7 +45,8 @@ impl Witness {
         Marked { body, _mark: mark }
     }
 
-    /// Runs the attempt. If its request never left, the error is an [`Unsent`].
+    /// Runs the attempt. If its request never left, the error is an [`Unsent`]. A response after
+    /// a 301, 302 or 303 is marked as [`Redirected`].
     pub(super) async fn watch(
         self,
         attempt: impl Future<Output = Result<Response, BoxError>>,
@@ -54,6 +59,10 @@ impl Witness {
         });
         let error = match result.await {
             Err(error) if is_held => error.downcast::<reqwest::Error>()?,
+            Ok(mut response) if !is_held && self.stream_url.as_ref() != Some(response.url()) => {
+                response.extensions_mut().insert(Redirected);
+                return Ok(response);
+            }
             other => return other,
         };
         if failed_at_own_address(&error).await == Some(true) {
