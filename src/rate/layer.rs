@@ -280,7 +280,7 @@ impl Steer for RateHandle {
         let left = self.units_without_key();
         let state = match left.unwrap_or(0) {
             units if keys == 0 => format!("{units} left"),
-            units => format!("{units} left for calls without a key; keys: {keys}"),
+            _ => format!("for each key; keys: {keys}"),
         };
         let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
         let (without_room, is_full) = self.shared.buckets.without_room.seen(now);

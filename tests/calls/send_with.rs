@@ -394,3 +394,20 @@ async fn classifier_reads_the_responses_of_reqwest() {
         );
     }
 }
+
+#[tokio::test]
+async fn body_that_stalls_is_a_timeout_for_reqwest() {
+    let stalls = async || {
+        axum::body::Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>())
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(stalls)).into_future());
+    let stack = stack().build().unwrap();
+    let response = client().get(url).send_with(&stack).await.unwrap();
+    tokio::time::pause();
+    let error = response.text().await.unwrap_err();
+    assert!(error.is_timeout(), "{error:?}");
+    let error = anyhow::Error::from(error);
+    assert!(error.chain().any(<dyn std::error::Error>::is::<Rejection>));
+}

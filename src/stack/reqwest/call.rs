@@ -1,17 +1,19 @@
 //! Converts between reqwest's types and those of the layers, and sends the attempts of one call.
 
 use std::any::Any;
-use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
-use http_body::{Body as _, Frame};
+use http_body::{Body as _, Frame, SizeHint};
+use pin_project::pin_project;
 use reqwest::{Body, Response};
 use tower::{BoxError, Service};
 
-use crate::error::Executed;
+use crate::error::{Executed, Kind, StackError as _};
 use crate::http::{ReplayBody, with_url};
 use crate::sync::Lock;
 use crate::transport::Unsent;
@@ -123,6 +125,47 @@ impl http_body::Body for Fails {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         Poll::Ready(self.0.take().map(Err))
+    }
+}
+
+/// Converts the response for the caller.
+pub(super) fn to_response<B>(response: http::Response<B>) -> Response
+where
+    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+{
+    response.map(|body| Body::wrap(ShowsTimeouts(body))).into()
+}
+
+/// Gives the rejection of a body the source by which reqwest's `is_timeout` finds a timeout.
+#[pin_project]
+struct ShowsTimeouts<B>(#[pin] B);
+
+impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeouts<B> {
+    type Data = B::Data;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
+        self.project().0.poll_frame(cx).map_err(|error| {
+            let error: BoxError = error.into();
+            match error.rejection() {
+                Some(late) if matches!(late.kind(), Kind::Timeout | Kind::DeadlineExceeded) => {
+                    let source = io::Error::from(io::ErrorKind::TimedOut);
+                    late.clone().with_source(Arc::new(source)).into()
+                }
+                _ => error,
+            }
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
     }
 }
 

@@ -8,7 +8,7 @@ mod witness;
 use std::ops::Deref;
 
 use bytes::Bytes;
-use reqwest::{Body, RequestBuilder, Response};
+use reqwest::{RequestBuilder, Response};
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
@@ -138,10 +138,9 @@ where
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send<'a>(&self, transport: Transport<'a>, request: Request) -> Sending<'a> {
-        let convert = |response: http::Response<B>| response.map(Body::wrap).into();
         Box::pin(
             self.service(transport)
-                .map_response(convert)
+                .map_response(call::to_response::<B>)
                 .oneshot(request),
         )
     }
