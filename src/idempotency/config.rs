@@ -150,10 +150,10 @@ impl IdempotencyConfig {
         /// [`Duplicates::Refuse`].
         pub const fn duplicates(duplicates: Duplicates);
 
-        /// How many duplicates may wait for one key. Default: 64. 0 rejects all.
+        /// The most duplicates that wait for one key. Default: 64. 0 rejects all.
         pub const fn waiters_per_key(waiters_per_key: u32);
 
-        /// How many duplicates may wait in total. Default: 4096. 0 rejects all.
+        /// The most duplicates that wait in total. Default: 4096. 0 rejects all.
         pub const fn waiters(waiters: u32);
 
         /// How many executions may run at once. Executions outlive their callers, so limits further
