@@ -105,3 +105,32 @@ fn wrong_setting_is_named_with_its_part() {
         .build();
     assert!(missing.unwrap_err().to_string().contains("retry"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn part_that_a_file_turns_off_needs_enabled_to_return() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let rate = RateLayer::http("orders", Rate::per_hour(5))?;
+    let stack = Stack::server("orders").rate(rate).registry(&registry);
+    let server = stack
+        .build()?
+        .service(tower::service_fn(async |_: Request<String>| {
+            Ok::<_, Infallible>(Response::new(Full::<Bytes>::default()))
+        }));
+    let name = format!("off-{}.toml", std::process::id());
+    let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    std::fs::write(&path, "[orders]\nrate = \"off\"\n")?;
+    registry.load(&path)?;
+    std::fs::remove_file(path)?;
+    for (rate, second) in [
+        (json!("1/h"), StatusCode::OK),
+        (
+            json!({ "limits": "1/h", "enabled": true }),
+            StatusCode::TOO_MANY_REQUESTS,
+        ),
+    ] {
+        registry.apply(json!({ "orders": { "rate": rate } }))?;
+        server.clone().oneshot(get()).await?;
+        assert_eq!(server.clone().oneshot(get()).await?.status(), second);
+    }
+    Ok(())
+}
