@@ -6,6 +6,8 @@ use tokio_postgres::types::Type;
 
 use crate::Error;
 use crate::driver::Parameter;
+#[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
+use crate::driver::SqlxTransaction;
 
 /// Aborts the outermost transaction. An error aborts only the innermost savepoint, and a rollback
 /// to that savepoint would let the earlier writes commit. The new transaction fails at once, so
@@ -67,15 +69,14 @@ impl Call {
     }
 
     /// The same in a transaction of `sqlx`.
-    #[cfg(feature = "sqlx")]
+    #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
     pub(crate) async fn run_sqlx(
         &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
+        transaction: &mut impl SqlxTransaction,
     ) -> Result<String, Error> {
         let (sql, parameters) = (self.statement(|_| ""), self.parameters());
-        let rows = crate::driver::sqlx::query(transaction, &sql, &parameters, false).await;
-        let rows = rows.map_err(Error::raised)?;
-        rows.first().ok_or(sqlx::Error::RowNotFound)?.get("result")
+        let row = transaction.run(&sql, &parameters).await;
+        row.map_err(Error::raised)?.get("result")
     }
 
     /// Runs a call that protects the whole transaction.
@@ -91,16 +92,14 @@ impl Call {
     }
 
     /// The same in a transaction of `sqlx`.
-    #[cfg(feature = "sqlx")]
+    #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
     pub(crate) async fn guard_sqlx(
         &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
+        transaction: &mut impl SqlxTransaction,
     ) -> Result<String, Error> {
         let result = self.run_sqlx(transaction).await;
         if result.is_err() {
-            sqlx::Executor::execute(&mut **transaction, ABORT)
-                .await
-                .ok();
+            transaction.batch(ABORT).await.ok();
         }
         result
     }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,6 +100,10 @@ impl<P: Driver> Database<P> {
         Server::new(source, Arc::clone(&self.stall), limit)
     }
 }
+
+// The erased pool hides these traits. A panic leaves nothing else half changed.
+impl<P: UnwindSafe> UnwindSafe for Database<P> {}
+impl<P: RefUnwindSafe> RefUnwindSafe for Database<P> {}
 
 /// Manual impl: the settings of a pool may contain a password.
 impl<P> fmt::Debug for Database<P> {

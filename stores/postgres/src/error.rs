@@ -18,7 +18,7 @@ pub enum Error {
     Pool(BoxError),
     /// The server reported an error, or the connection broke.
     Postgres(tokio_postgres::Error),
-    /// The same, with a pool or a transaction of `sqlx`.
+    /// The same, with a pool or a transaction of `sqlx` 0.8.
     #[cfg(feature = "sqlx")]
     Sqlx(sqlx::Error),
     /// The operation did not end within this time.
@@ -46,6 +46,9 @@ pub enum Error {
     NotPrimary,
     /// A connection was left in a transaction. It is closed, which rolls the transaction back.
     OpenTransaction,
+    /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.9.
+    #[cfg(feature = "sqlx-0_9")]
+    Sqlx0_9(sqlx_0_9::Error),
 }
 
 impl Error {
@@ -56,6 +59,8 @@ impl Error {
             Self::Postgres(_) => "postgres",
             #[cfg(feature = "sqlx")]
             Self::Sqlx(_) => "postgres",
+            #[cfg(feature = "sqlx-0_9")]
+            Self::Sqlx0_9(_) => "postgres",
             Self::TimedOut(_) => "timed_out",
             Self::Contended => "contended",
             Self::Superseded => "superseded",
@@ -87,6 +92,10 @@ impl Error {
             Self::Sqlx(sqlx::Error::Database(error)) => {
                 error.code().is_some_and(|code| code.starts_with(prefix))
             }
+            #[cfg(feature = "sqlx-0_9")]
+            Self::Sqlx0_9(sqlx_0_9::Error::Database(error)) => {
+                error.code().is_some_and(|code| code.starts_with(prefix))
+            }
             _ => false,
         }
     }
@@ -112,6 +121,8 @@ impl fmt::Display for Error {
             Self::Postgres(_) => f.write_str("the operation on PostgreSQL failed"),
             #[cfg(feature = "sqlx")]
             Self::Sqlx(_) => f.write_str("the operation on PostgreSQL failed"),
+            #[cfg(feature = "sqlx-0_9")]
+            Self::Sqlx0_9(_) => f.write_str("the operation on PostgreSQL failed"),
             Self::TimedOut(limit) => write!(f, "PostgreSQL did not respond within {limit:?}"),
             Self::Contended => f.write_str("other operations kept changing the row; try again"),
             Self::Superseded => f.write_str("another execution has taken over; roll back"),
@@ -145,6 +156,8 @@ impl StdError for Error {
             Self::Postgres(source) => Some(source),
             #[cfg(feature = "sqlx")]
             Self::Sqlx(source) => Some(source),
+            #[cfg(feature = "sqlx-0_9")]
+            Self::Sqlx0_9(source) => Some(source),
             Self::NotMigrated(source) => Some(source),
             Self::TimedOut(_)
             | Self::Contended
@@ -171,6 +184,13 @@ impl From<tokio_postgres::Error> for Error {
 impl From<sqlx::Error> for Error {
     fn from(source: sqlx::Error) -> Self {
         Self::Sqlx(source)
+    }
+}
+
+#[cfg(feature = "sqlx-0_9")]
+impl From<sqlx_0_9::Error> for Error {
+    fn from(source: sqlx_0_9::Error) -> Self {
+        Self::Sqlx0_9(source)
     }
 }
 

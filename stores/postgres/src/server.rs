@@ -1,6 +1,7 @@
 //! Runs operations on the server, each within a time limit that the server enforces too.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -35,6 +36,10 @@ pub(crate) struct Server {
 
 /// True if a connection did not respond, until the server has no stalled commit.
 pub(crate) type Stall = Arc<Mutex<bool>>;
+
+// As for `Database`. A store that names its pool's type has these traits only if the pool has them.
+impl UnwindSafe for Server {}
+impl RefUnwindSafe for Server {}
 
 /// Manual impl: the settings of a pool may contain a password.
 impl fmt::Debug for Server {

@@ -26,3 +26,12 @@ pub(crate) fn removed(keys: u64) {
 pub(crate) fn closed() {
     counter!("mainstay_postgres_connections_closed_total").increment(1);
 }
+
+/// Logs that a pool has lent a connection with an open transaction.
+pub(crate) fn found_transaction(fate: &str) {
+    tracing::warn!(
+        target: "mainstay",
+        "the pool lent a connection inside a transaction, which {fate}; \
+         sqlx before 0.9.1 leaves one open if `begin` is cancelled"
+    );
+}

@@ -4,7 +4,9 @@ mod pool;
 mod reserve;
 mod row;
 #[cfg(feature = "sqlx")]
-pub(crate) mod sqlx;
+mod sqlx_0_8;
+#[cfg(feature = "sqlx-0_9")]
+mod sqlx_0_9;
 
 use std::sync::Arc;
 
@@ -19,14 +21,11 @@ pub(crate) use reserve::PoolOrReserve;
 pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
 
-/// A pool that a [`Database`](crate::Database) can use: any [`Pool`], and with the feature `sqlx`
-/// a `sqlx::PgPool`.
+/// A pool that a [`Database`](crate::Database) can use: any [`Pool`], and with the feature
+/// `sqlx-0_9` or `sqlx` a `sqlx::PgPool`.
 pub trait Driver: sealed::Sealed + Clone + Send + Sync + 'static {}
 
 impl<P: Pool> Driver for P {}
-
-#[cfg(feature = "sqlx")]
-impl Driver for ::sqlx::PgPool {}
 
 /// The value and the type of a parameter.
 pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
@@ -58,6 +57,16 @@ pub(crate) trait Link: Send + 'static {
     /// Takes the connection out of its pool, which may then open another. Returns it as the error
     /// if the pool cannot do that.
     fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>>;
+}
+
+/// A user's transaction of any version of `sqlx`.
+#[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
+pub(crate) trait SqlxTransaction {
+    /// Runs a statement, and returns its first row.
+    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error>;
+
+    /// Runs statements without parameters.
+    async fn batch(&mut self, sql: &'static str) -> Result<(), Error>;
 }
 
 /// A statement, with the commands that begin and end its transaction.

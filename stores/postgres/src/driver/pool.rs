@@ -1,10 +1,7 @@
 //! Pools of `tokio-postgres`.
 
 use std::any::Any;
-use std::ops::DerefMut as _;
 
-use deadpool::managed::Manager as _;
-use deadpool_postgres::{ClientWrapper, Object};
 use futures_util::future::{BoxFuture, join};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Statement};
@@ -14,8 +11,8 @@ use crate::error::BoxError;
 
 use super::{Link, Request, Row, Source};
 
-/// Lends connections of `tokio-postgres`. A pool of `deadpool-postgres` does;
-/// implement it for other pools.
+/// Lends connections of `tokio-postgres`. A pool of `deadpool-postgres` 0.14 does, and with the
+/// feature `deadpool-postgres-0_15` one of 0.15. Implement it for other pools.
 ///
 /// No connection is held while a handler or a job runs.
 pub trait Pool: Clone + Send + Sync + 'static {
@@ -50,47 +47,95 @@ pub trait Borrowed: Send + Sync + 'static {
     fn close(self);
 }
 
-impl Pool for deadpool_postgres::Pool {
-    type Connection = Object;
-    type Error = deadpool_postgres::PoolError;
+/// Implements the traits for one version of `deadpool-postgres`, in a module of its own.
+macro_rules! deadpool_driver {
+    ($module:ident, $deadpool:ident) => {
+        mod $module {
+            use std::ops::DerefMut as _;
 
-    async fn get(&self) -> Result<Object, Self::Error> {
-        Self::get(self).await
-    }
+            use deadpool::managed::Manager as _;
+            use $deadpool::{ClientWrapper, Object};
+
+            use super::{Any, Borrowed, BoxFuture, Client, Error, Link, Pool, Statement, Type};
+
+            impl Pool for $deadpool::Pool {
+                type Connection = Object;
+                type Error = $deadpool::PoolError;
+
+                async fn get(&self) -> Result<Object, Self::Error> {
+                    Self::get(self).await
+                }
+            }
+
+            impl Borrowed for Object {
+                fn client(&self) -> &Client {
+                    self
+                }
+
+                fn client_mut(&mut self) -> &mut Client {
+                    ClientWrapper::deref_mut(self)
+                }
+
+                async fn prepare(
+                    &self,
+                    sql: &str,
+                    types: &[Type],
+                ) -> Result<Statement, tokio_postgres::Error> {
+                    self.prepare_typed_cached(sql, types).await
+                }
+
+                fn close(self) {
+                    drop(Self::take(self));
+                }
+            }
+
+            /// A connection outside of its pool.
+            struct Detached(ClientWrapper);
+
+            impl Borrowed for Detached {
+                fn client(&self) -> &Client {
+                    &self.0
+                }
+
+                fn client_mut(&mut self) -> &mut Client {
+                    &mut self.0
+                }
+
+                fn close(self) {}
+            }
+
+            /// Returns `None` if the pool is closed or has another type.
+            pub(super) fn open(
+                pool: &dyn Any,
+            ) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
+                let pool = pool.downcast_ref::<$deadpool::Pool>();
+                let manager = pool.filter(|pool| !pool.is_closed())?.manager();
+                Some(Box::pin(async {
+                    let client = manager.create().await;
+                    let mut client = client.map_err(|error| Error::Pool(error.into()))?;
+                    manager.detach(&mut client);
+                    Ok(Box::new(Detached(client)) as _)
+                }))
+            }
+
+            /// Returns the connection as the error if it has another type.
+            pub(super) fn detach(link: Box<dyn Any>) -> Result<Box<dyn Link>, Box<dyn Any>> {
+                match link.downcast::<Object>() {
+                    Ok(object) => Ok(Box::new(Detached(Object::take(*object)))),
+                    Err(link) => link.downcast::<Detached>().map(|link| link as _),
+                }
+            }
+        }
+    };
 }
 
-impl Borrowed for Object {
-    fn client(&self) -> &Client {
-        self
-    }
+deadpool_driver!(v0_14, deadpool_postgres);
+#[cfg(feature = "deadpool-postgres-0_15")]
+deadpool_driver!(v0_15, deadpool_postgres_0_15);
 
-    fn client_mut(&mut self) -> &mut Client {
-        ClientWrapper::deref_mut(self)
-    }
-
-    async fn prepare(&self, sql: &str, types: &[Type]) -> Result<Statement, tokio_postgres::Error> {
-        self.prepare_typed_cached(sql, types).await
-    }
-
-    fn close(self) {
-        drop(Self::take(self));
-    }
-}
-
-/// A connection outside of its pool.
-struct Detached(ClientWrapper);
-
-impl Borrowed for Detached {
-    fn client(&self) -> &Client {
-        &self.0
-    }
-
-    fn client_mut(&mut self) -> &mut Client {
-        &mut self.0
-    }
-
-    fn close(self) {}
-}
+// Without the feature, the second look at a type repeats the first.
+#[cfg(not(feature = "deadpool-postgres-0_15"))]
+use v0_14 as v0_15;
 
 impl<P: Pool> Source for P {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
@@ -102,14 +147,7 @@ impl<P: Pool> Source for P {
     }
 
     fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
-        let pool = (self as &dyn Any).downcast_ref::<deadpool_postgres::Pool>();
-        let manager = pool.filter(|pool| !pool.is_closed())?.manager();
-        Some(Box::pin(async {
-            let client = manager.create().await;
-            let mut client = client.map_err(|error| Error::Pool(error.into()))?;
-            manager.detach(&mut client);
-            Ok(Box::new(Detached(client)) as _)
-        }))
+        v0_14::open(self).or_else(|| v0_15::open(self))
     }
 }
 
@@ -158,15 +196,10 @@ impl<B: Borrowed> Link for B {
     }
 
     fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>> {
-        let link = &*self as &dyn Any;
-        if link.is::<Detached>() {
-            return Ok(self);
-        } else if !link.is::<Object>() {
-            return Err(self);
-        }
-        match (self as Box<dyn Any>).downcast::<Object>() {
-            Ok(object) => Ok(Box::new(Detached(Object::take(*object)))),
-            Err(_) => unreachable!("the type was checked"),
-        }
+        let detached = v0_14::detach(self).or_else(v0_15::detach);
+        detached.map_err(|link| match link.downcast::<Self>() {
+            Ok(link) => link as _,
+            Err(_) => unreachable!("the connection is returned as it was"),
+        })
     }
 }

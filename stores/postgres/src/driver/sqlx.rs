@@ -1,4 +1,4 @@
-//! Pools of `sqlx`.
+//! Pools and transactions of `sqlx`. This file is compiled once for each supported version.
 //!
 //! Both drivers send PostgreSQL's binary format, so values are converted by the same code.
 
@@ -10,17 +10,23 @@ use sqlx::pool::PoolConnection;
 use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
 use sqlx::{Column as _, ConnectOptions as _, Executor as _, Row as _, ValueRef as _};
-use sqlx::{Encode, PgConnection, PgPool, Postgres};
+use sqlx::{Encode, PgConnection, PgPool, PgTransaction, Postgres};
 use tokio_postgres::types::{self, FromSql, Type};
 
-use crate::Error;
+use crate::driver::{Driver, Link, Parameter, Request, Row, Source, SqlxTransaction};
+use crate::{Error, telemetry};
 
-use super::{Link, Parameter, Request, Row, Source};
+use super::{AnyRow, sqlx, statement};
+
+/// Returns a row if the transaction began before this batch of statements.
+const WAS_OPEN: &str = "SELECT WHERE now() <> statement_timestamp()";
 
 enum Lent {
     Pooled(PoolConnection<Postgres>),
     Detached(PgConnection),
 }
+
+impl Driver for PgPool {}
 
 impl Source for PgPool {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
@@ -60,7 +66,7 @@ impl Lent {
 impl Link for Lent {
     fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            self.connection().execute(sql).await?;
+            self.connection().execute(statement(sql)).await?;
             Ok(())
         })
     }
@@ -68,7 +74,12 @@ impl Link for Lent {
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         Box::pin(async move {
             if let Some(before) = request.before {
-                self.batch(before).await?;
+                let begin = format!("{before}; {WAS_OPEN}");
+                let begun = self.connection().execute(statement(&begin)).await?;
+                if begun.rows_affected() > 0 {
+                    // The operation continues: a rollback would lose rows that were confirmed.
+                    telemetry::found_transaction("is committed with this operation");
+                }
             }
             let (sql, parameters) = (request.sql, request.parameters);
             let rows = query(self.connection(), sql, parameters, request.is_prepared).await?;
@@ -93,22 +104,34 @@ impl Link for Lent {
     }
 }
 
+impl SqlxTransaction for PgTransaction<'_> {
+    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
+        let rows = query(self, sql, parameters, false).await?;
+        Ok(rows.into_iter().next().ok_or(sqlx::Error::RowNotFound)?)
+    }
+
+    async fn batch(&mut self, sql: &'static str) -> Result<(), Error> {
+        (&mut **self).execute(sql).await?;
+        Ok(())
+    }
+}
+
 /// Runs a statement. Behind a pooler, that must be in a transaction: `sqlx` parses and runs it in
 /// two round trips.
-pub(crate) async fn query(
+async fn query(
     connection: &mut PgConnection,
     sql: &str,
     parameters: &[Parameter<'_>],
     is_prepared: bool,
 ) -> Result<Vec<Row>, Error> {
-    let query = sqlx::query(sql).persistent(is_prepared);
+    let query = sqlx::query(statement(sql)).persistent(is_prepared);
     let values = parameters.iter().map(Value);
     let query = values.fold(query, sqlx::query::Query::bind);
     let rows = connection.fetch_all(query).await?;
-    Ok(rows.into_iter().map(Row::Sqlx).collect())
+    Ok(rows.into_iter().map(AnyRow).collect())
 }
 
-pub(super) fn decode<'a, T: FromSql<'a>>(row: &'a PgRow, column: &str) -> Result<T, sqlx::Error> {
+pub(crate) fn decode<'a, T: FromSql<'a>>(row: &'a PgRow, column: &str) -> Result<T, sqlx::Error> {
     let oid = row.try_column(column)?.type_info().oid();
     let kind = oid.and_then(|oid| Type::from_oid(oid.0));
     let Some(kind) = kind.filter(T::accepts) else {

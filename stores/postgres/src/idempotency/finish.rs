@@ -38,7 +38,7 @@ impl<P: Driver> PostgresStore<P> {
             .map(drop)
     }
 
-    /// Does the same as [`finish_in`](Self::finish_in) in a transaction of `sqlx`.
+    /// Does the same as [`finish_in`](Self::finish_in) in a transaction of `sqlx` 0.8.
     ///
     /// # Errors
     /// As [`finish_in`](Self::finish_in).
@@ -46,6 +46,24 @@ impl<P: Driver> PostgresStore<P> {
     pub async fn finish_in_sqlx(
         &self,
         transaction: &mut sqlx::PgTransaction<'_>,
+        claim: &Claim,
+        result: Stored,
+    ) -> Result<(), Error> {
+        let call = self.finish_call(claim, result);
+        self.server
+            .timed("finish_in", call.guard_sqlx(transaction))
+            .await
+            .map(drop)
+    }
+
+    /// Does the same as [`finish_in`](Self::finish_in) in a transaction of `sqlx` 0.9.
+    ///
+    /// # Errors
+    /// As [`finish_in`](Self::finish_in).
+    #[cfg(feature = "sqlx-0_9")]
+    pub async fn finish_in_sqlx_0_9(
+        &self,
+        transaction: &mut sqlx_0_9::PgTransaction<'_>,
         claim: &Claim,
         result: Stored,
     ) -> Result<(), Error> {

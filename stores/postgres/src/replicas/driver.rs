@@ -5,8 +5,8 @@ use tokio_postgres::SimpleQueryMessage;
 
 use crate::{Borrowed, Driver, Error, Pool};
 
-/// A pool that [`Replicas`](super::Replicas) can use: any [`Pool`], and with the feature `sqlx` a
-/// `sqlx::PgPool`.
+/// A pool that [`Replicas`](super::Replicas) can use: any [`Pool`], and with the feature
+/// `sqlx-0_9` or `sqlx` a `sqlx::PgPool`.
 pub trait ReplicaDriver: Driver + Lend<Self::Client> {
     /// The connection that a closure gets: [`Pool::Connection`], or a `sqlx::PgConnection`.
     type Client: Send;
@@ -68,37 +68,42 @@ impl<B: Borrowed> Lent<B> for B {
     }
 }
 
-#[cfg(feature = "sqlx")]
-mod with_sqlx {
-    use sqlx::pool::PoolConnection;
-    use sqlx::{Executor as _, PgConnection, PgPool, Postgres, Row as _};
-
-    use super::{BoxFuture, Error, Lend, Lent, ReplicaDriver};
-
-    impl ReplicaDriver for PgPool {
-        type Client = PgConnection;
-    }
-
-    impl Lend<PgConnection> for PgPool {
-        fn borrow_client(&self) -> BoxFuture<'_, Result<Box<dyn Lent<PgConnection>>, Error>> {
-            Box::pin(async {
-                let connection = self.acquire().await;
-                Ok(Box::new(connection.map_err(|error| Error::Pool(error.into()))?) as _)
-            })
-        }
-    }
-
-    impl Lent<PgConnection> for PoolConnection<Postgres> {
-        fn connection(&mut self) -> &mut PgConnection {
-            self
+#[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
+macro_rules! sqlx_driver {
+    ($sqlx:ident) => {
+        impl ReplicaDriver for $sqlx::PgPool {
+            type Client = $sqlx::PgConnection;
         }
 
-        fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
-            Box::pin(async move { Ok(self.connection().fetch_one(sql).await?.try_get(0)?) })
+        impl Lend<$sqlx::PgConnection> for $sqlx::PgPool {
+            fn borrow_client(
+                &self,
+            ) -> BoxFuture<'_, Result<Box<dyn Lent<$sqlx::PgConnection>>, Error>> {
+                Box::pin(async {
+                    let connection = self.acquire().await;
+                    Ok(Box::new(connection.map_err(|error| Error::Pool(error.into()))?) as _)
+                })
+            }
         }
 
-        fn discard(self: Box<Self>) {
-            drop(self.detach());
+        impl Lent<$sqlx::PgConnection> for $sqlx::pool::PoolConnection<$sqlx::Postgres> {
+            fn connection(&mut self) -> &mut $sqlx::PgConnection {
+                self
+            }
+
+            fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
+                use $sqlx::{Executor as _, Row as _};
+                Box::pin(async move { Ok(self.connection().fetch_one(sql).await?.try_get(0)?) })
+            }
+
+            fn discard(self: Box<Self>) {
+                drop(self.detach());
+            }
         }
-    }
+    };
 }
+
+#[cfg(feature = "sqlx")]
+sqlx_driver!(sqlx);
+#[cfg(feature = "sqlx-0_9")]
+sqlx_driver!(sqlx_0_9);

@@ -155,6 +155,11 @@ impl<P: ReplicaDriver> Replicas<P> {
             error = match loan.status().await {
                 Ok(status) if self.is_primary(status, seen) => return Ok((loan, status.position)),
                 Ok(_) => Error::NotPrimary,
+                // The rollback may lose rows that were confirmed, so the caller must notice it.
+                Err(Error::OpenTransaction) => {
+                    crate::telemetry::found_transaction("is rolled back");
+                    return Err(Error::OpenTransaction);
+                }
                 Err(error) => error,
             };
             loan.close();
@@ -197,6 +202,10 @@ fn reason_to_run_again(error: &Error) -> Option<Reason> {
         Error::Sqlx(sqlx::Error::ColumnNotFound(_) | sqlx::Error::ColumnDecode { .. }) => {
             Some(Reason::Unsupported)
         }
+        #[cfg(feature = "sqlx-0_9")]
+        Error::Sqlx0_9(
+            sqlx_0_9::Error::ColumnNotFound(_) | sqlx_0_9::Error::ColumnDecode { .. },
+        ) => Some(Reason::Unsupported),
         _ => None,
     }
 }

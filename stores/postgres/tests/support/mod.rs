@@ -2,6 +2,10 @@
 
 #![allow(dead_code, reason = "each test uses a part of this")]
 
+#[path = "../../../../tests/support/events.rs"]
+#[allow(unreachable_pub, reason = "the core's tests export it")]
+pub(crate) mod events;
+
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,6 +17,15 @@ use mainstay_store_tests::{Command, Engine, Server, free_port, program};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tokio_postgres::{Config, NoTls};
+
+impl events::Events {
+    /// Returns the number of warnings that contain `text`.
+    pub(crate) fn warnings(&self, text: &str) -> usize {
+        let lines = self.lines().into_iter();
+        let warnings = lines.filter(|line| line.level == tracing::Level::WARN);
+        warnings.filter(|line| line.fields.contains(text)).count()
+    }
+}
 
 /// A server with an empty database. Dropping this kills the server and removes its files.
 pub(crate) struct Postgres {

@@ -11,6 +11,7 @@ mod rollbacks;
 mod support;
 mod transactions;
 mod upgrade;
+mod versions;
 
 use std::net::SocketAddr;
 use std::time::Duration;

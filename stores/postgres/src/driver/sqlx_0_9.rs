@@ -1,0 +1,16 @@
+//! The parts of the driver that are particular to `sqlx` 0.9.
+
+#[allow(clippy::duplicate_mod, reason = "compiled once for each version")]
+#[path = "sqlx.rs"]
+mod shared;
+
+use sqlx_0_9 as sqlx;
+
+use super::Row::Sqlx0_9 as AnyRow;
+
+pub(super) use shared::decode;
+
+/// The only variable parts of our statements are the quoted names of [`Tables`](crate::Tables).
+const fn statement(sql: &str) -> sqlx::AssertSqlSafe<&str> {
+    sqlx::AssertSqlSafe(sql)
+}
