@@ -27,7 +27,8 @@ use super::text::Text;
 /// The first pass counts at once. Until then, an essential check runs every second, so an instance
 /// is ready soon after it is warm. Later, only two equal results of three change the health.
 ///
-/// The status page and the log show the text of the error, without passwords, tokens and queries.
+/// The status page and the log show the text of the error, without passwords, tokens and the paths
+/// and queries of URLs.
 ///
 /// ```
 /// use mainstay::status::Check;

@@ -59,7 +59,6 @@ mod places;
 mod problems;
 mod results;
 mod routes;
-mod secrets;
 mod survey;
 mod text;
 mod traffic;

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 
 use serde::Serialize;
 
-use super::secrets::{without_secrets, without_url_secrets};
+use crate::telemetry::{Paths, without_secrets, without_url_secrets};
 
 /// Text from a user or a peer, without credentials and control characters. Its `Display` is HTML.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -19,18 +19,18 @@ const CAUSES_MAX: usize = 16;
 impl Text {
     /// Takes a name. Secrets are removed first: a shortened URL may end before its `@`.
     pub(super) fn new(raw: &str) -> Self {
-        Self::shortened(&without_url_secrets(raw), NAME_LETTERS_MAX)
+        Self::shortened(&without_url_secrets(raw, Paths::Keep), NAME_LETTERS_MAX)
     }
 
     /// Takes a message of this crate, which can quote a settings file.
     pub(super) fn of_message(raw: &str) -> Self {
-        Self::shortened(&without_url_secrets(raw), MESSAGE_LETTERS_MAX)
+        Self::shortened(&without_url_secrets(raw, Paths::Keep), MESSAGE_LETTERS_MAX)
     }
 
     /// Takes an error and its causes.
     pub(super) fn of_error(error: &(dyn Error + 'static)) -> Self {
         let causes = std::iter::successors(Some(error), |&error| error.source());
-        let public = |cause: &dyn Error| without_secrets(&cause.to_string());
+        let public = |cause: &dyn Error| without_secrets(cause);
         let texts: Vec<_> = causes.take(CAUSES_MAX).map(public).collect();
         Self::shortened(&texts.join(": "), MESSAGE_LETTERS_MAX)
     }

@@ -15,6 +15,7 @@ mod enabled {
     use crate::context::TraceContext;
     use crate::error::Kind;
     use crate::telemetry::Scope;
+    use crate::telemetry::secrets::{Paths, without_url_secrets};
 
     /// Logs a change of state at info level: `what` is a fixed phrase, `detail` the particulars.
     ///
@@ -24,7 +25,7 @@ mod enabled {
             target: "mainstay",
             layer = scope.layer,
             name = &*scope.name,
-            detail = detail.to_string(),
+            detail = public(detail),
             "{what}"
         );
     }
@@ -35,9 +36,19 @@ mod enabled {
             target: "mainstay",
             layer = scope.layer,
             name = &*scope.name,
-            detail = detail.to_string(),
+            detail = public(detail),
             "{what}"
         );
+    }
+
+    /// Removes the secrets of URLs here, so that no caller can forget it.
+    fn public(detail: fmt::Arguments<'_>) -> String {
+        let detail = detail.to_string();
+        if detail.contains("://") {
+            without_url_secrets(&detail, Paths::Remove)
+        } else {
+            detail
+        }
     }
 
     /// Logs a decision about a single call at debug level.

@@ -34,6 +34,9 @@
 //!   `name` and `detail`;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
 //!   not to retry, with `why`. Healthy calls are not logged.
+//!
+//! No event has the path, the query or the password of a URL. [`without_secrets`] removes them from
+//! your own texts.
 
 mod calls;
 mod events;
@@ -45,6 +48,7 @@ mod outage;
 mod recent;
 #[cfg(feature = "metrics")]
 mod recorded;
+mod secrets;
 #[cfg(feature = "metrics")]
 mod shared;
 #[cfg(not(feature = "metrics"))]
@@ -53,12 +57,16 @@ mod timing;
 
 use crate::value::Name;
 
+pub use secrets::without_secrets;
+
 pub(crate) use calls::{Calls, End, Metered, Tally};
 pub(crate) use events::{CallSpan, decided, event, record, warning};
 pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};
 #[cfg(feature = "metrics")]
 pub(crate) use recorded::{Counter, Gauge, Histogram};
+#[cfg(feature = "status")]
+pub(crate) use secrets::{Paths, without_url_secrets};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use silent::{Counter, Gauge, Histogram};
 pub(crate) use timing::Start;

@@ -11,6 +11,7 @@ use tower::BoxError;
 
 use crate::error::{Rejection, StackError};
 use crate::grpc::respond;
+use crate::telemetry::without_secrets;
 
 pub use caller::{StatusFuture, StatusLayer, StatusService};
 pub use transport::{ChannelFuture, ChannelLayer, ChannelService};
@@ -37,7 +38,7 @@ where
 {
     match error.rejection() {
         Some(rejection) => rejection.clone().into(),
-        None => Status::from_error(error.into()),
+        None => foreign(error.into()),
     }
 }
 
@@ -66,6 +67,21 @@ impl From<Rejection> for Status {
 fn status_of_body(error: BoxError) -> Status {
     match error.downcast::<Rejection>() {
         Ok(rejection) => (*rejection).into(),
-        Err(error) => Status::from_error(error),
+        Err(error) => foreign(error),
     }
+}
+
+/// Converts an error as tonic does, but without the secrets of URLs: a handler may forward the
+/// status. A status that a service has sent stays as it is.
+fn foreign(error: BoxError) -> Status {
+    let first: &(dyn std::error::Error + 'static) = &*error;
+    let mut causes = std::iter::successors(Some(first), |&cause| cause.source());
+    let is_status = causes.any(|cause| cause.is::<Status>());
+    let status = Status::from_error(error);
+    if is_status || !status.message().contains("://") {
+        return status;
+    }
+    let mut public = Status::new(status.code(), without_secrets(status.message()));
+    public.set_source(Arc::new(status));
+    public
 }

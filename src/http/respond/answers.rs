@@ -125,7 +125,7 @@ impl<C: Copy> Answers<C> {
         telemetry::event(
             &self.scope,
             "responded to an unexpected error",
-            format_args!("{error}"),
+            format_args!("{}", telemetry::without_secrets(error)),
         );
     }
 }

@@ -1,7 +1,20 @@
 //! Removes secrets from text. If a secret's end is not certain, the text after it is removed too.
 
+use std::fmt::Display;
+
+/// The treatment of the paths of URLs. A path can hold a secret, as that of a webhook does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Paths {
+    #[cfg_attr(
+        not(feature = "status"),
+        expect(dead_code, reason = "for names on the page")
+    )]
+    Keep,
+    Remove,
+}
+
 /// Removes the user, the password, the query and the fragment of each URL.
-pub(super) fn without_url_secrets(text: &str) -> String {
+pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut pieces = text.split("://");
     let mut public = words(pieces.next().unwrap_or_default().split(' '));
@@ -9,7 +22,7 @@ pub(super) fn without_url_secrets(text: &str) -> String {
         // A URL inside a query or a password is a part of that secret.
         let is_inside_secret = public.ends_with('…');
         let piece: Vec<_> = piece.split(' ').collect();
-        let (url, length) = url(&piece, is_inside_secret);
+        let (url, length) = url(&piece, is_inside_secret, paths);
         if !is_inside_secret {
             public = public + "://" + &url;
         }
@@ -21,7 +34,7 @@ pub(super) fn without_url_secrets(text: &str) -> String {
 }
 
 /// Returns the public part of a URL that starts after its scheme, and its number of words.
-fn url(words: &[&str], is_inside_secret: bool) -> (String, usize) {
+fn url(words: &[&str], is_inside_secret: bool, paths: Paths) -> (String, usize) {
     let first = words.first().copied().unwrap_or_default();
     let (user, host) = first.rsplit_once('@').unwrap_or(("", first));
     let has_query = |text: &str| text.contains(['?', '#']);
@@ -40,12 +53,27 @@ fn url(words: &[&str], is_inside_secret: bool) -> (String, usize) {
     // With a `?` before the `@`, the text after the `@` is a host or a part of the query.
     let public = if is_split || has_query(user) || is_cut_password(host) {
         "…".to_owned()
+    } else if let Some(public) = without_path(first, host).filter(|_| paths == Paths::Remove) {
+        public
     } else if let Some((path, _)) = host.split_once(['?', '#']) {
         format!("{path}?…")
     } else {
         host.to_owned()
     };
     (public, last.saturating_add(1))
+}
+
+/// Returns the host of a URL that has a path. `rest` is the part of `url` after its last `@`.
+fn without_path(url: &str, rest: &str) -> Option<String> {
+    let (authority, path) = url.split_once('/')?;
+    let closing = path.trim_end_matches([')', ':', ',', '"', '\'', '>']);
+    let (path, closing) = path.split_at(closing.len());
+    if path.contains('@') {
+        // The `@` ends a password with a slash, or is a part of the path.
+        return Some("…".to_owned());
+    }
+    let (host, _) = rest.split_once('/')?;
+    (!path.is_empty() && !authority.contains(['?', '#'])).then(|| format!("{host}/…{closing}"))
 }
 
 /// Returns true for `user:password` of a URL that was cut before its `@`.
@@ -77,10 +105,20 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
     words.map(public).collect::<Vec<_>>().join(" ")
 }
 
-/// Also removes the values of fields such as `password`, and words that look like tokens.
-pub(super) fn without_secrets(text: &str) -> String {
+/// Returns the text of an error as a log, a response or a page may show it.
+///
+/// Of a URL, only the scheme, the host and the port stay. The values of fields such as `password`,
+/// and words that look like tokens, are removed too. The result is one line of at most 4 KiB.
+///
+/// ```
+/// use mainstay::telemetry::without_secrets;
+///
+/// let error = "no response from https://chat.example/bot17/send?to=ops";
+/// assert_eq!(without_secrets(error), "no response from https://chat.example/…");
+/// ```
+pub fn without_secrets(error: impl Display) -> String {
     // Fields first: with `password=a@b`, the name of the field would pass for the user of a URL.
-    let text = first_words(text);
+    let text = first_words(&error.to_string());
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
     let (mut public, mut rest) = (String::new(), text.as_str());
     while !rest.is_empty() {
@@ -95,7 +133,7 @@ pub(super) fn without_secrets(text: &str) -> String {
         public += marks;
         rest = next;
     }
-    without_url_secrets(&public)
+    without_url_secrets(&public, Paths::Remove)
 }
 
 /// Returns the whole words in the first 4 KiB. The work on a word grows with the square of its
@@ -169,11 +207,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_keep_scheme_host_and_path() {
+    fn urls_keep_only_scheme_and_host() {
         for (raw, public) in [
-            ("pg://app:secret@db:5432/orders", "pg://db:5432/orders"),
-            ("pg://app:p@ss/word@db/orders", "pg://db/orders"),
-            ("at (https://api/v1?key=x) now", "at (https://api/v1?… now"),
+            ("pg://app:secret@db:5432/orders", "pg://db:5432/…"),
+            ("pg://app:p@ss/word@db/orders", "pg://…"),
+            ("at (https://api/v1?key=x) now", "at (https://api/…) now"),
+            (
+                "at (https://api/bot7:x/send): refused",
+                "at (https://api/…): refused",
+            ),
+            ("https://api/users/a@b.example/x", "https://…"),
+            ("https://api?next=/x", "https://api?…"),
+            ("https://proxy/https://api/x", "https://proxy/…"),
+            ("http://a/x or http://b/y", "http://a/… or http://b/…"),
             ("user:secret@host:80", "host:80"),
             ("mongo://a:x@h1:1,b://c:x@h2", "mongo://h1:1,b://h2"),
             ("pg://app:p@ss/w?rd@db/orders", "pg://…"),
@@ -193,7 +239,7 @@ mod tests {
         for text in [
             "alice@example.com",
             "[::1]:8080",
-            "http://[::1]:8080/a and (http://auth:80): refused",
+            "http://[::1]:8080/ and (http://auth:80): refused",
             "password authentication failed for user \"app\"",
             "the token has expired, is the key right?",
             "no host orders-db-7.cluster-c9akciq32.eu-west-1.example",
