@@ -41,6 +41,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use mainstay::ConfigError;
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::http::{ReplayBody, RespondLayer};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -49,9 +50,6 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder};
 
 type Transport = Client<HttpConnector, ReplayBody<Body>>;
-
-/// The longest wait for requests in flight at shutdown. A download or a stream may never end.
-const LAST_REQUESTS: Duration = Duration::from_secs(20);
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -91,62 +89,18 @@ async fn main() -> Result<(), BoxError> {
         .map(|file| registry.load(&file).map(|()| registry.watch(file)))
         .transpose()?;
 
-    let listener = TcpListener::bind(("127.0.0.1", arguments.private_port)).await?;
-    println!("status and metrics on {}", listener.local_addr()?);
-    tokio::spawn(axum::serve(listener, private).into_future());
-
-    let listener = TcpListener::bind(("127.0.0.1", arguments.port)).await?;
-    serve(listener, public, &health, arguments.drain).await
-}
-
-/// Serves requests until the process is asked to stop, and lets those in flight end.
-async fn serve(
-    listener: TcpListener,
-    app: Router,
-    health: &Health,
-    drain: Duration,
-) -> Result<(), BoxError> {
-    let stop = stop_signal()?;
-    println!("listening on http://{}", listener.local_addr()?);
-    let (close, closed) = tokio::sync::oneshot::channel::<()>();
-    let app = app.into_make_service_with_connect_info::<SocketAddr>();
-    let server = axum::serve(listener, app).with_graceful_shutdown(async {
-        let _ = closed.await;
-    });
-    let server = tokio::spawn(server.into_future());
-
-    stop.await;
-    health.drain();
-    tokio::time::sleep(drain).await; // until the load balancers have noticed
-    drop(close);
-    match tokio::time::timeout(LAST_REQUESTS, server).await {
-        Ok(ended) => Ok(ended??),
-        Err(_) => Err(format!("requests were still in flight after {LAST_REQUESTS:?}").into()),
-    }
-}
-
-/// Waits for Ctrl-C, or for SIGTERM, which Kubernetes, Docker and systemd send.
-#[cfg(unix)]
-fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
-}
-
-/// Waits for Ctrl-C.
-#[cfg(not(unix))]
-fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
-    let mut interrupt = tokio::signal::windows::ctrl_c()?;
-    Ok(async move {
-        interrupt.recv().await;
-    })
+    let shutdown = Shutdown::new(ShutdownConfig::default().notice(arguments.drain))?;
+    let inside = TcpListener::bind(("127.0.0.1", arguments.private_port)).await?;
+    println!("status and metrics on {}", inside.local_addr()?);
+    let outside = TcpListener::bind(("127.0.0.1", arguments.port)).await?;
+    println!("listening on http://{}", outside.local_addr()?);
+    let public = public.into_make_service_with_connect_info::<SocketAddr>();
+    let (public, private) = (axum::serve(outside, public), axum::serve(inside, private));
+    let shutdown = shutdown
+        .health(&health)
+        .server("gateway", |stop| public.with_graceful_shutdown(stop))
+        .worker("status", |stop| private.with_graceful_shutdown(stop));
+    Ok(shutdown.run().await?)
 }
 
 /// Forwards requests to one service, through a stack of its own.

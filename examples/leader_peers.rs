@@ -19,7 +19,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use mainstay::coordination::{LeaderElection, LeaseRequest, LeaseResponse, Term};
-use tokio::signal::unix::{SignalKind, signal};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceExt as _};
@@ -42,17 +42,13 @@ async fn node(me: &str, nodes: &[String], folder: &str) -> Result<(), BoxError> 
     let app = Router::new().route("/lease", post(lease));
     let address = me.trim_start_matches("http://").trim_end_matches("/lease");
     let listener = tokio::net::TcpListener::bind(address).await?;
-    tokio::spawn(async move { axum::serve(listener, app).await });
+    let peers = axum::serve(listener, app);
 
-    let mut stop = signal(SignalKind::terminate())?;
-    tokio::select! {
-        done = election.lead(send_invoices) => done?,
-        // Without this, there is no leader until the lease expires.
-        _ = stop.recv() => {
-            election.shutdown(Duration::from_secs(5)).await;
-        }
-    }
-    Ok(())
+    // Without the shutdown, there is no leader until the lease expires.
+    let shutdown = Shutdown::new(ShutdownConfig::default())?
+        .worker("peers", |stop| peers.with_graceful_shutdown(stop))
+        .leader(&election, send_invoices);
+    Ok(shutdown.run().await?)
 }
 
 /// Sends a lease request to the node at `url`. With reqwest, this is

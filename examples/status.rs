@@ -19,6 +19,7 @@ use axum::routing::{get, post};
 use http::{Request, Response, StatusCode};
 use mainstay::Rng;
 use mainstay::rate::{Rate, RateLayer};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{PerKeyLayer, Registry, Stack};
 use mainstay::status::{Check, Health};
 use tokio::net::TcpListener;
@@ -77,32 +78,11 @@ async fn main() -> Result<(), BoxError> {
 
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("listening on http://{}/status", listener.local_addr()?);
-    let shutdown = async move {
-        terminated().await;
-        health.drain();
-        // Until the load balancer has noticed.
-        sleep(Duration::from_secs(5)).await;
-    };
-    axum::serve(listener, app)
-        .with_graceful_shutdown(shutdown)
-        .await?;
-    Ok(())
-}
-
-/// Waits for Ctrl-C, or for the SIGTERM of Kubernetes and systemd.
-#[cfg(unix)]
-async fn terminated() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate()).expect("a handler for SIGTERM");
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
-    }
-}
-
-#[cfg(not(unix))]
-async fn terminated() {
-    let _ = tokio::signal::ctrl_c().await;
+    let server = axum::serve(listener, app);
+    let shutdown = Shutdown::new(ShutdownConfig::default())?
+        .health(&health)
+        .server("http", |stop| server.with_graceful_shutdown(stop));
+    Ok(shutdown.run().await?)
 }
 
 fn with_body(request: Request<()>) -> Request<String> {

@@ -74,6 +74,7 @@
 //! | [`transport`] | classifies the errors of HTTP clients: never sent, caller's mistake, or failure |
 //! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
 //! | `status` | health checks and a status page for axum; feature `status` |
+//! | `shutdown` | stops servers, keyed handlers and workers in order, on SIGTERM; feature `shutdown` |
 //! | `test_util` | a test kit for your own layers; feature `test-util` |
 //!
 //! ```
@@ -197,6 +198,8 @@ pub mod quota;
 pub mod rate;
 #[cfg(feature = "retry")]
 pub mod retry;
+#[cfg(feature = "shutdown")]
+pub mod shutdown;
 #[cfg(feature = "stack")]
 pub mod stack;
 #[cfg(feature = "status")]

@@ -30,7 +30,7 @@
 //! | run a job while this node leads, and again when it leads again | [`LeaderElection::lead`] |
 //! | run a short job on one of the nodes that it is scheduled on | [`LeaderElection::lead_once`] |
 //! | serve requests on the leader only | [`LeaderLayer`] |
-//! | release the lease before the process ends, on SIGTERM | [`LeaderElection::shutdown`] |
+//! | release the lease before the process ends, on SIGTERM | `Shutdown::leader` with the feature `shutdown`, or [`LeaderElection::shutdown`] |
 //!
 //! # With a gate and custom settings
 //! A write of a stopped job can arrive after another node has started to lead. Each term therefore

@@ -204,8 +204,8 @@
 //! not inside its execution.
 //!
 //! # Shutdown
-//! [`IdempotencyHandle::drain`] stops new executions. It waits for those that are running, and for
-//! results that are not stored yet.
+//! `shutdown::Shutdown` waits for the executions of all stacks in its registry, and for results
+//! that are not stored yet. [`IdempotencyHandle::drain`] does the same for one layer.
 //!
 //! # Rejections
 //! | Kind | Executed | When |

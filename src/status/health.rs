@@ -136,14 +136,18 @@ impl Health {
         self.check(name, check)
     }
 
-    /// Makes the instance not ready, for good. Call it first at shutdown, and answer requests until
-    /// the load balancer has noticed.
+    /// Makes the instance not ready, for good. It waits for nothing: `shutdown::Shutdown` calls it,
+    /// and then stops the servers and their work.
     pub fn drain(&self) {
         let was_draining = std::mem::replace(&mut *self.shared.is_draining.lock(), true);
         if !was_draining {
             let scope = Scope::new("health", "process".into());
             event(&scope, "draining", format_args!(""));
         }
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.shared.registry
     }
 
     /// Returns the routes of the probes, `/health/live` and `/health/ready`.

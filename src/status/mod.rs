@@ -22,7 +22,7 @@
 //!     .merge(health.probes())
 //!     .nest("/status", health.router()); // with authentication, see docs/status.md
 //!
-//! health.drain(); // at shutdown, first of all
+//! health.drain(); // the first step of a `Shutdown`
 //! # let request = Request::get("/health/ready").body(Body::empty())?;
 //! # assert_eq!(app.oneshot(request).await?.status(), 503);
 //! # drop(payments);

@@ -32,6 +32,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("test_util", Level::TestKit),
     ("grpc", Level::Adapter),
     ("http", Level::Adapter),
+    ("shutdown", Level::Stack),
     ("stack", Level::Stack),
     ("status", Level::Stack),
 ];

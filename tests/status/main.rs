@@ -1,4 +1,4 @@
-//! Health checks and the status page, over a real loopback server.
+//! Health checks, the status page and the shutdown, over a real loopback server.
 
 mod checks;
 mod growth;
@@ -8,4 +8,5 @@ mod problems;
 mod reader;
 mod recent;
 mod server;
+mod shutdown;
 mod stream;

@@ -1,0 +1,76 @@
+//! Settings of a shutdown.
+
+use std::time::Duration;
+
+use crate::error::ConfigError;
+
+/// Kubernetes kills a process 30 s after its SIGTERM.
+const LIMIT: Duration = Duration::from_secs(25);
+/// The period of the readiness probe in `docs/status.md`.
+const NOTICE: Duration = Duration::from_secs(5);
+
+/// Settings of a [`Shutdown`](super::Shutdown).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct ShutdownConfig {
+    pub(super) limit: Duration,
+    notice: Option<Duration>,
+}
+
+impl Default for ShutdownConfig {
+    fn default() -> Self {
+        Self {
+            limit: LIMIT,
+            notice: None,
+        }
+    }
+}
+
+impl ShutdownConfig {
+    /// The time from the signal to the end, with the notice. Keep it below the time after which
+    /// the supervisor kills the process: 30 s in Kubernetes, 10 s in Docker. Default: 25 s. Range:
+    /// above zero.
+    pub const fn limit(mut self, limit: Duration) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    /// The time for which the servers still accept requests, so that load balancers can notice the
+    /// shutdown. Default: a fifth of the limit, at most 5 s; zero if the shutdown has no `Health`.
+    /// Range: below three quarters of the limit.
+    pub const fn notice(mut self, notice: Duration) -> Self {
+        self.notice = Some(notice);
+        self
+    }
+
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        if self.limit.is_zero() {
+            return Err(ConfigError::new("limit", "0s", "above zero"));
+        }
+        match self.notice {
+            Some(notice) if notice >= self.workers_stop() => {
+                let allowed = "below three quarters of `limit`";
+                Err(ConfigError::new("notice", format!("{notice:?}"), allowed))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the time from the signal until the servers stop accepting.
+    pub(super) fn servers_stop(&self, has_health: bool) -> Duration {
+        match self.notice {
+            Some(notice) => notice,
+            None if has_health => self.part(5).min(NOTICE),
+            None => Duration::ZERO,
+        }
+    }
+
+    /// Returns the longest time from the signal until the workers are asked to stop.
+    pub(super) fn workers_stop(&self) -> Duration {
+        self.limit.saturating_sub(self.part(4))
+    }
+
+    fn part(&self, parts: u32) -> Duration {
+        self.limit.checked_div(parts).unwrap_or_default()
+    }
+}

@@ -1,0 +1,57 @@
+//! The report of a shutdown that left work unfinished.
+
+use std::error::Error as StdError;
+use std::fmt;
+
+use tower::BoxError;
+
+use crate::value::Name;
+
+/// A shutdown had to cut work, or one of its tasks failed. The source is the first failure.
+#[derive(Debug)]
+pub struct ShutdownError {
+    pub(super) failed: Vec<(Name, BoxError)>,
+    pub(super) cut: Vec<Name>,
+    pub(super) cut_handlers: Vec<(Name, u32)>,
+}
+
+impl ShutdownError {
+    /// Returns the tasks that failed or panicked, with their errors.
+    pub fn failed(&self) -> &[(Name, BoxError)] {
+        &self.failed
+    }
+
+    /// Returns the servers, workers and leaders that had not ended in time.
+    pub fn cut(&self) -> &[Name] {
+        &self.cut
+    }
+
+    /// Returns each stack with keyed handlers that had not ended in time, and their number. The
+    /// outcome of these requests is unknown.
+    pub fn cut_handlers(&self) -> &[(Name, u32)] {
+        &self.cut_handlers
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.failed.is_empty() && self.cut.is_empty() && self.cut_handlers.is_empty()
+    }
+}
+
+impl fmt::Display for ShutdownError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let failed = self.failed.iter().map(|(name, _)| format!("{name} failed"));
+        let cut = self.cut.iter().map(|name| format!("{name} was cut"));
+        let handlers = self.cut_handlers.iter();
+        let handlers =
+            handlers.map(|(name, count)| format!("keyed handlers of {name} were cut: {count}"));
+        let all: Vec<_> = failed.chain(cut).chain(handlers).collect();
+        write!(f, "the shutdown was not clean: {}", all.join(", "))
+    }
+}
+
+impl StdError for ShutdownError {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        let (_, error) = self.failed.first()?;
+        Some(&**error)
+    }
+}

@@ -1,0 +1,75 @@
+//! The keyed handlers of the stacks in registries.
+
+use crate::stack::{Registry, StackHandle};
+use crate::value::Name;
+
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    pub(super) registries: Vec<Registry>,
+    /// A registry keeps no stack alive, and a server drops its stacks while their handlers run.
+    stacks: Vec<StackHandle>,
+}
+
+impl Keys {
+    /// Keeps the stacks that exist now.
+    pub(super) fn hold(&mut self) {
+        let stacks = self.registries.iter().flat_map(Registry::stacks);
+        self.stacks = stacks.collect();
+    }
+}
+
+#[cfg(feature = "idempotency")]
+impl Keys {
+    /// Waits until each layer has had a moment without handlers.
+    pub(super) async fn idle(&self) {
+        for (_, layer) in self.layers() {
+            layer.idle().await;
+        }
+    }
+
+    /// Rejects new handlers from now on.
+    pub(super) fn close(&self) {
+        for (_, layer) in self.layers() {
+            layer.close();
+        }
+    }
+
+    /// Returns each stack with handlers that run or are not stored yet, and their number.
+    pub(super) fn running(&self) -> Vec<(Name, u32)> {
+        let layers = self.layers().into_iter();
+        let counts = layers.map(|(name, layer)| (name, layer.snapshot().executing()));
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Returns each layer once, also if several stacks or registries have it.
+    fn layers(&self) -> Vec<(Name, crate::idempotency::AnyStoreHandle)> {
+        let (mut layers, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
+        for stack in &self.stacks {
+            let keys = stack.keys();
+            let of_keys = keys.iter().flat_map(|(_, key)| key.parts());
+            for part in stack.parts().iter().chain(of_keys) {
+                match part {
+                    crate::stack::Part::Idempotency(layer) if seen.insert(layer.id()) => {
+                        layers.push((stack.name().clone(), layer.clone()));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        layers
+    }
+}
+
+#[cfg(not(feature = "idempotency"))]
+#[expect(clippy::unused_self, reason = "the shape of the type with handlers")]
+impl Keys {
+    pub(super) fn idle(&self) -> std::future::Ready<()> {
+        std::future::ready(())
+    }
+
+    pub(super) const fn close(&self) {}
+
+    pub(super) const fn running(&self) -> Vec<(Name, u32)> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,81 @@
+//! Ends a process in order and within one time limit, on SIGTERM or Ctrl-C.
+//!
+//! **Use it** in every process that has keyed handlers, sagas, an outbox or a leader lock. Without
+//! it, each deployment is a crash for them. **Do not use it** in a library: a process has one.
+//!
+//! ```no_run
+//! use axum::{Router, routing::get};
+//! use mainstay::coordination::LeaderElection;
+//! use mainstay::shutdown::{Shutdown, ShutdownConfig};
+//! use mainstay::stack::{Registry, Stack};
+//! use mainstay::status::Health;
+//! # async fn send_invoices() {}
+//! # async fn relay(_: mainstay::shutdown::Stop) {}
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), tower::BoxError> {
+//!     let registry = Registry::new();
+//!     let health = Health::new(&registry);
+//!     let stack = Stack::server("shop").registry(&registry).build()?;
+//!     let app = Router::new().route("/", get(async || "open")).layer(stack);
+//!     let app = app.merge(health.probes());
+//!     let listener = tokio::net::TcpListener::bind("0.0.0.0:3000").await?;
+//!     let election = LeaderElection::in_folder("invoices", "/var/lib/shop")?;
+//!
+//!     Shutdown::new(ShutdownConfig::default())?
+//!         .health(&health)
+//!         .server("http", |stop| axum::serve(listener, app).with_graceful_shutdown(stop))
+//!         .worker("relay", |stop| relay(stop))
+//!         .leader(&election, |_term| send_invoices())
+//!         .run()
+//!         .await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! With tonic, the server is `|stop| router.serve_with_shutdown(address, stop)`.
+//!
+//! # The order
+//! | Step | Ends |
+//! |---|---|
+//! | 1. Readiness fails. The servers still accept requests | after the [notice](ShutdownConfig::notice) |
+//! | 2. The [servers](Shutdown::server) stop accepting. Calls in flight and keyed handlers finish | when they have finished, or after three quarters of the [limit](ShutdownConfig::limit) |
+//! | 3. [Workers](Shutdown::worker) stop and hand their work over. Leaders release their leases | when all tasks have ended |
+//! | 4. Idempotency layers reject new keys, and store their last results | when they are stored |
+//!
+//! The last quarter of the limit belongs to the workers, so an endless download cannot keep a lease
+//! from being released. Calls in flight may still finish during that time.
+//!
+//! At the limit, or at a Ctrl-C during the shutdown, the remaining tasks are cut. The
+//! [`ShutdownError`] names them. A second SIGTERM has no effect.
+//!
+//! The shutdown also begins if a server ends, or if any task fails or panics. A process that has
+//! lost one of its parts then stops taking requests, and its supervisor can restart it.
+//!
+//! # Keyed handlers
+//! A handler behind an idempotency layer continues when its client leaves, so no server waits for
+//! it. The shutdown does, **if its stack is in the registry** of [`Shutdown::registry`] or
+//! `Shutdown::health`. List a single layer with [`Registry::add`](crate::stack::Registry::add).
+//!
+//! # Defaults
+//! | Setting | Default | Range |
+//! |---|---|---|
+//! | [`limit`](ShutdownConfig::limit) | 25 s | above zero |
+//! | [`notice`](ShutdownConfig::notice) | a fifth of the limit, at most 5 s; zero without `health` | below three quarters of the limit |
+//!
+//! # Telemetry
+//! The start and the end are logged at level info, and a task that fails or is cut as a warning.
+
+mod config;
+mod error;
+mod keys;
+mod sequence;
+mod signals;
+mod stop;
+mod tasks;
+
+pub use config::ShutdownConfig;
+pub use error::ShutdownError;
+pub use sequence::Shutdown;
+pub use stop::Stop;
+pub use tasks::TaskOutput;

@@ -1,0 +1,212 @@
+//! The steps of a shutdown, in their order.
+
+use std::fmt;
+use std::future::pending;
+use std::pin::Pin;
+
+use tokio::time::sleep;
+
+use crate::error::ConfigError;
+use crate::stack::Registry;
+use crate::telemetry::{Scope, event, warning};
+use crate::value::Name;
+
+use super::keys::Keys;
+use super::stop::{Trigger, first};
+use super::tasks::{Role, Tasks};
+use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
+
+/// Runs the servers and workers of a process, and stops them [in order](super#the-order).
+///
+/// Each task starts when it is added, so add it inside a tokio runtime. Dropping this value stops
+/// the tasks as a crash does.
+#[must_use = "the tasks are aborted unless `run` is awaited"]
+pub struct Shutdown {
+    config: ShutdownConfig,
+    /// Makes `begin` ready at the signal. Ends if the shutdown should not wait any longer.
+    signals: Pin<Box<dyn Future<Output = ()> + Send>>,
+    begin: Stop,
+    /// Each of these ends the readiness of a `Health`.
+    drains: Vec<Box<dyn FnOnce() + Send>>,
+    keys: Keys,
+    servers: (Trigger, Stop),
+    workers: (Trigger, Stop),
+    tasks: Tasks,
+}
+
+impl Shutdown {
+    /// Creates a shutdown that begins at SIGTERM or Ctrl-C. From now on, these signals no longer
+    /// end the process. So create it after slow work such as a migration.
+    ///
+    /// # Errors
+    /// If a setting is out of range, or if the process cannot listen for signals.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime with I/O enabled.
+    pub fn new(config: ShutdownConfig) -> Result<Self, ConfigError> {
+        config.validate()?;
+        let (trigger, begin) = Stop::pair();
+        let signals = signals::listen(trigger).map_err(|error| {
+            ConfigError::new("signals", error, "available, or use `Shutdown::on`")
+        })?;
+        Ok(Self::with(config, begin, signals))
+    }
+
+    /// Creates a shutdown that begins when `signal` is ready, for tests and for signals of your
+    /// own. [`run`](Self::run) polls `signal`.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn on(
+        signal: impl Future + Send + 'static,
+        config: ShutdownConfig,
+    ) -> Result<Self, ConfigError> {
+        config.validate()?;
+        let (trigger, begin) = Stop::pair();
+        let signals = async move {
+            signal.await;
+            drop(trigger);
+            pending::<()>().await;
+        };
+        Ok(Self::with(config, begin, signals))
+    }
+
+    fn with(
+        config: ShutdownConfig,
+        begin: Stop,
+        signals: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        Self {
+            config,
+            signals: Box::pin(signals),
+            begin,
+            drains: Vec::new(),
+            keys: Keys::default(),
+            servers: Stop::pair(),
+            workers: Stop::pair(),
+            tasks: Tasks::default(),
+        }
+    }
+
+    /// Ends the readiness first, and waits for the keyed handlers of the registry of `health`.
+    #[cfg(feature = "status")]
+    pub fn health(mut self, health: &crate::status::Health) -> Self {
+        let drained = health.clone();
+        self.drains.push(Box::new(move || drained.drain()));
+        self.registry(health.registry())
+    }
+
+    /// Waits for the keyed handlers of the stacks in `registry`, also if their clients have left.
+    pub fn registry(mut self, registry: &Registry) -> Self {
+        self.keys.registries.push(registry.clone());
+        self
+    }
+
+    /// Starts a task that takes new work: a server, or the consumer of a queue. After `stop`, it
+    /// should take no more, and end when its calls have ended.
+    pub fn server<F>(mut self, name: impl Into<Name>, server: impl FnOnce(Stop) -> F) -> Self
+    where
+        F: IntoFuture<Output: TaskOutput, IntoFuture: Send + 'static>,
+    {
+        let server = server(self.servers.1.clone()).into_future();
+        self.tasks.spawn(name.into(), Role::Server, server);
+        self
+    }
+
+    /// Starts a task that requests may depend on, such as a saga runner or an outbox relay. It gets
+    /// its `stop` after the servers and the keyed handlers have ended.
+    pub fn worker<F>(mut self, name: impl Into<Name>, worker: impl FnOnce(Stop) -> F) -> Self
+    where
+        F: IntoFuture<Output: TaskOutput, IntoFuture: Send + 'static>,
+    {
+        let worker = worker(self.workers.1.clone()).into_future();
+        self.tasks.spawn(name.into(), Role::Worker, worker);
+        self
+    }
+
+    /// Starts a worker that runs `job` while this node leads, as
+    /// [`lead`](crate::coordination::LeaderElection::lead) does. At its stop, the job is dropped,
+    /// the election ends, and the lease is released.
+    #[cfg(feature = "coordination")]
+    pub fn leader<F>(
+        self,
+        election: &crate::coordination::LeaderElection,
+        job: impl FnMut(crate::coordination::Term) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output: TaskOutput + Send> + Send + 'static,
+    {
+        let election = election.clone();
+        self.worker(election.name().clone(), |stop| async move {
+            let led = stop.clone().cancels(election.lead(job)).await;
+            // Other handles may still use the election after the job has ended.
+            if led.is_ok() {
+                stop.await;
+            }
+            election.shutdown(std::time::Duration::MAX).await;
+            led
+        })
+    }
+
+    /// Waits for the signal, and then stops everything. Return from `main` after it.
+    ///
+    /// # Errors
+    /// If a task failed, or if work had to be cut.
+    pub async fn run(self) -> Result<(), ShutdownError> {
+        let (config, mut keys, mut tasks) = (self.config, self.keys, self.tasks);
+        let scope = Scope::new("shutdown", "process".into());
+        let steps = async {
+            first(self.begin, tasks.broken()).await;
+            let limit = config.limit;
+            event(&scope, "began", format_args!("limit {limit:?}"));
+            let notice = sleep(config.servers_stop(!self.drains.is_empty()));
+            let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
+            self.drains.into_iter().for_each(|drain| drain());
+            keys.hold();
+            notice.await;
+
+            keys.hold();
+            drop(self.servers);
+            let requests = async {
+                tasks.ended(Role::Server).await;
+                // Still open, because workers may call keyed layers too.
+                keys.idle().await;
+            };
+            first(requests, workers_stop).await;
+
+            drop(self.workers);
+            let rest = async {
+                tasks.ended(Role::Server).await;
+                tasks.ended(Role::Worker).await;
+                keys.close();
+                keys.idle().await;
+            };
+            first(rest, limit).await;
+        };
+        first(self.signals, steps).await;
+
+        keys.close();
+        let cut_handlers = keys.running();
+        let (cut, failed) = tasks.finish().await;
+        let error = ShutdownError {
+            failed,
+            cut,
+            cut_handlers,
+        };
+        if error.is_empty() {
+            event(&scope, "ended", format_args!(""));
+            return Ok(());
+        }
+        warning(&scope, "ended", format_args!("{error}"));
+        Err(error)
+    }
+}
+
+impl fmt::Debug for Shutdown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shutdown")
+            .field("config", &self.config)
+            .field("tasks", &self.tasks)
+            .finish_non_exhaustive()
+    }
+}
