@@ -20,7 +20,8 @@ REQUIRED = {
     "README.md",
     "src/lib.rs",
 }
-KEPT_OUT = (".ci/", ".github/", "tests/", "justfile", "deny.toml")
+FIGURES = "docs/measurements/figures/"
+KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "justfile", "deny.toml")
 
 
 def version(text):
@@ -59,7 +60,7 @@ faults += [f"{name} must not be packaged; see `include`" for name in sorted(pack
 for page in sorted(name for name in packaged if name.endswith(".md")):
     for target in re.findall(r"\]\(([^):#]+)[)#]", Path(page).read_text(encoding="utf-8")):
         path = os.path.normpath(Path(page).parent / target)
-        if not any(name == path or name.startswith(f"{path}/") for name in packaged):
+        if not path.startswith(FIGURES) and not any(name == path or name.startswith(f"{path}/") for name in packaged):
             faults.append(f"{page} links to {path}, which is not packaged; see `include`")
 for store in [*Path().glob("stores/*/README.md"), *Path().glob("crates/*/README.md")]:
     licences = [store.with_name(name) for name in ("LICENSE-APACHE", "LICENSE-MIT")]

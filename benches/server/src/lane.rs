@@ -67,6 +67,13 @@ pub struct Lane {
     address: String,
 }
 
+impl Lane {
+    fn uri(&self, load: &Load) -> Uri {
+        let uri = format!("http://{}{}", self.address, load.path);
+        uri.parse().expect("it is valid")
+    }
+}
+
 impl Runtimes {
     pub fn new() -> Self {
         let runtime = || Builder::new_current_thread().enable_all().build();
@@ -106,8 +113,7 @@ impl Runtimes {
             Side::Server => (meter, unmeasured),
             Side::Client => (unmeasured, meter),
         };
-        let uri = format!("http://{}{}", lane.address, load.path);
-        let uri: Uri = uri.parse().expect("it is valid");
+        let uri = lane.uri(load);
         // Before the measurement, because it is the work of the caller.
         let mut headers: Vec<_> = (0..CALLS).map(|_| headers(load)).collect();
         let mut calls: Vec<JoinHandle<()>> = Vec::with_capacity(CALLS as usize);
@@ -124,6 +130,23 @@ impl Runtimes {
             self.client.block_on(call).expect("the response is right");
         }
         cost / f64::from(CALLS)
+    }
+
+    /// Sends a request on each connection. Returns the bytes that a call holds before its response.
+    pub fn bytes_in_flight(&self, lane: &Lane, load: &Load) -> i64 {
+        let (calls, allocated) = crate::alloc::measure(|| {
+            let entered = self.client.enter();
+            let call = |_| (lane.call)(lane.uri(load), headers(load));
+            let calls: Vec<_> = (0..CALLS).map(call).collect();
+            drop(entered);
+            take_turn(&self.client);
+            calls
+        });
+        while !calls.iter().all(JoinHandle::is_finished) {
+            take_turn(&self.server);
+            take_turn(&self.client);
+        }
+        allocated.held / i64::from(CALLS)
     }
 
     /// Sends nothing for this time.

@@ -1,11 +1,11 @@
 //! The cost of the layers in a real server and a real client, beside that of other crates.
 
-#[expect(dead_code, reason = "only the count is used here")]
-#[path = "../../peers/src/alloc.rs"]
 mod alloc;
+mod builds;
 mod clients;
 mod instructions;
 mod lane;
+mod memory;
 mod page;
 mod peers;
 #[path = "../../instructions/recorder.rs"]
@@ -27,10 +27,12 @@ cargo run --release -- COMMAND
 
   times [TABLE]...         measures processor time, for a minute each table
   counts [TABLE]...        counts instructions, locked operations and allocations, with valgrind
+  memory                   counts the bytes of the layers, of a call in flight and of a key
+  builds                   measures clean builds: their crates and seconds
   profile TABLE ROW LOAD   sends requests for a profiler; rows and loads are numbered from 0
 
 The tables are client, server, client-layers and server-layers. Default: all.
-`times` and `counts` write their tables into the docs. With `--show` they only print them.
+All but `profile` write their tables into the docs. With `--show` they only print them.
 ";
 
 /// Whether all crates are built with metrics.
@@ -60,15 +62,17 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
                 let times =
                     |threads| rounds::times(table, threads, each, &|| recorder.run_upkeep());
                 let text = page::times(table, &[times(1), times(2)]);
-                page::publish(table, "times", &text, writes);
+                page::publish(&format!("times {}", table.name), &text, writes);
             }
         }
         ["counts", names @ ..] => {
             for table in tables(names)? {
                 let text = page::counts(table, &instructions::count(table));
-                page::publish(table, "counts", &text, writes);
+                page::publish(&format!("counts {}", table.name), &text, writes);
             }
         }
+        ["memory"] => page::publish("memory", &memory::tables(), writes),
+        ["builds"] => page::publish("builds", &builds::table(), writes),
         ["profile", name, row, load] => {
             // A recorder with a size, so that idle series are registered again.
             recorder::install(0_u8);

@@ -79,9 +79,9 @@ fn markdown(
 }
 
 /// Prints a table, and replaces the text after its marker if a page has that marker.
-pub fn publish(table: &Table, measure: &str, text: &str, writes: bool) {
+pub fn publish(name: &str, text: &str, writes: bool) {
     let metrics = if HAS_METRICS { "" } else { ", no metrics" };
-    let marker = format!("<!-- benches/server: {measure} {}{metrics} -->", table.name);
+    let marker = format!("<!-- benches/server: {name}{metrics} -->");
     println!("{marker}\n{text}");
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for path in PAGES.iter().filter(|_| writes).map(|page| root.join(page)) {

@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use crate::driver::kept;
-
 /// The builds, with their lines under `[dependencies]`.
 const BUILDS: &[(&str, &str)] = &[
     (
@@ -51,39 +49,19 @@ const BUILDS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The result of one build.
-#[derive(Clone, Debug)]
-pub struct Build {
-    pub what: String,
-    pub crates: u32,
-    pub seconds: f64,
-}
-
-pub fn run() {
-    let folder = kept("builds");
-    let mut lines = String::new();
-    for (what, dependency) in BUILDS {
-        let build = build(&folder, what, dependency);
-        eprintln!("{build:?}");
-        lines += &format!("{}\t{}\t{:.1}\n", build.what, build.crates, build.seconds);
+/// Returns the table.
+pub fn table() -> String {
+    let folder = std::env::temp_dir().join(format!("mainstay-builds-{}", std::process::id()));
+    let mut text = "| Build | crates | s |\n|---|--:|--:|\n".to_owned();
+    for (name, dependency) in BUILDS {
+        let (crates, seconds) = build(&folder, dependency);
+        text += &format!("| {name} | {crates} | {seconds:.1} |\n");
     }
-    fs::write(kept("builds.tsv"), lines).expect("it can be written");
+    text
 }
 
-pub fn read() -> Vec<Build> {
-    let text = fs::read_to_string(kept("builds.tsv")).unwrap_or_default();
-    let builds = text.lines().filter_map(|line| {
-        let mut parts = line.split('\t');
-        Some(Build {
-            what: parts.next()?.to_owned(),
-            crates: parts.next()?.parse().ok()?,
-            seconds: parts.next()?.parse().ok()?,
-        })
-    });
-    builds.collect()
-}
-
-fn build(folder: &Path, what: &str, dependency: &str) -> Build {
+/// Returns the number of crates, and the seconds.
+fn build(folder: &Path, dependency: &str) -> (usize, f64) {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let root = here
         .join("../..")
@@ -99,7 +77,8 @@ fn build(folder: &Path, what: &str, dependency: &str) -> Build {
     fs::write(folder.join("Cargo.toml"), manifest).expect("it can be written");
     fs::write(folder.join("src/lib.rs"), "").expect("it can be written");
     // Use the same versions as the measured program.
-    fs::copy(here.join("Cargo.lock"), folder.join("Cargo.lock")).expect("the lock file is there");
+    fs::copy(here.join("../Cargo.lock"), folder.join("Cargo.lock"))
+        .expect("the lock file is there");
     cargo(folder, &["fetch"]);
     let tree = [
         "tree",
@@ -124,12 +103,8 @@ fn build(folder: &Path, what: &str, dependency: &str) -> Build {
     cargo(folder, &["build", "--release", "--offline"]);
     let seconds = start.elapsed().as_secs_f64();
     let _ = fs::remove_dir_all(folder);
-    Build {
-        what: what.to_owned(),
-        // Do not count the empty crate that has the dependency.
-        crates: u32::try_from(crates.len()).expect("few") - 1,
-        seconds,
-    }
+    // Do not count the empty crate that has the dependency.
+    (crates.len() - 1, seconds)
 }
 
 fn cargo(folder: &Path, arguments: &[&str]) -> String {

@@ -12,27 +12,23 @@ static ALLOCATOR: Counting = Counting;
 
 static ON: AtomicBool = AtomicBool::new(false);
 static COUNT: AtomicU64 = AtomicU64::new(0);
-static BYTES: AtomicU64 = AtomicU64::new(0);
 static HELD: AtomicI64 = AtomicI64::new(0);
 
 /// The allocations during a measurement, and the growth of the allocated memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Allocated {
     pub count: u64,
-    pub bytes: u64,
     pub held: i64,
 }
 
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Allocated) {
     COUNT.store(0, Relaxed);
-    BYTES.store(0, Relaxed);
     HELD.store(0, Relaxed);
     ON.store(true, Relaxed);
     let done = work();
     ON.store(false, Relaxed);
     let allocated = Allocated {
         count: COUNT.load(Relaxed),
-        bytes: BYTES.load(Relaxed),
         held: HELD.load(Relaxed),
     };
     (done, allocated)
@@ -41,7 +37,6 @@ pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Allocated) {
 fn note(taken: usize, given: usize) {
     if ON.load(Relaxed) {
         COUNT.fetch_add(u64::from(taken > 0), Relaxed);
-        BYTES.fetch_add(taken as u64, Relaxed);
         HELD.fetch_add(taken as i64 - given as i64, Relaxed);
     }
 }
