@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{self, Child, Stdio};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -40,10 +42,21 @@ pub fn rounds(default: usize) -> usize {
     })
 }
 
-/// Returns a port on the loopback interface that was free a moment ago.
+/// Returns a free port on the loopback interface. No other call returns it while this process runs.
 pub fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    listener.local_addr().expect("a bound address").port()
+    // Below the ports that the system gives to connections, which could take one before its server.
+    const PORTS: Range<u16> = 10_000..32_000;
+    // A UDP socket with the same number reserves the port among all test processes.
+    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    let first = rand::random_range(PORTS);
+    let reserve = |port| {
+        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        RESERVED.lock().expect("no panic").push(reservation);
+        Some(port)
+    };
+    let mut ports = (first..PORTS.end).chain(PORTS.start..first);
+    ports.find_map(reserve).expect("a free port")
 }
 
 /// The command line of a server.
