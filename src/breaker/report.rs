@@ -1,5 +1,6 @@
 //! Reports of a circuit to metrics, watches, waiting tasks and the log.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
@@ -202,6 +203,10 @@ impl LatestState {
 pub struct StateWatch {
     latest: watch::Receiver<LatestState>,
 }
+
+// The state is replaced whole, so a panic leaves it valid.
+impl UnwindSafe for StateWatch {}
+impl RefUnwindSafe for StateWatch {}
 
 impl StateWatch {
     /// Returns the latest state.

@@ -103,6 +103,12 @@ impl Hash for RateKey {
     }
 }
 
+impl From<&Self> for RateKey {
+    fn from(key: &Self) -> Self {
+        *key
+    }
+}
+
 impl fmt::Debug for RateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "RateKey({:016x})", self.own)

@@ -199,7 +199,7 @@ pub(crate) use registry::SourceState;
 pub use reqwest::BuildWith;
 #[cfg(feature = "reqwest")]
 pub use reqwest::{HttpStack, SendWith};
-pub use server::{HttpServer, Server, ServerBuilder};
+pub use server::{HttpServer, RateLimits, Server, ServerBuilder};
 
 /// Starts a stack.
 #[derive(Clone, Copy, Debug)]

@@ -215,6 +215,15 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
             })
     }
 
+    /// Leaves out the rate limits that were added so far. `without_rate().rate(layer)` replaces
+    /// them, also in code that is generic over them.
+    pub fn without_rate(self) -> ServerBuilder<R, C, D, Identity, K, T, I, E, U> {
+        self.without("rate")
+            .map(|Server((r, c, d, _, k, t, u, i, e))| {
+                Server((r, c, d, Identity::new(), k, t, u, i, e))
+            })
+    }
+
     /// Leaves the trace context out.
     pub fn without_trace(self) -> ServerBuilder<R, Identity, D, Q, K, T, I, E, U> {
         self.without("trace").map_trace(|_| Identity::new())
@@ -278,10 +287,16 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
 }
 
 /// The rate limits that a server has so far: none, one, or several as nested pairs.
+///
+/// Code that is generic over the limits needs this bound to call [`rate`](ServerBuilder::rate).
+#[diagnostic::on_unimplemented(
+    note = "to replace the earlier limits, call `.without_rate()` first; to add one, add the bound `RateLimits`"
+)]
 pub trait RateLimits {
     /// The limits with `N` inside of them.
     type With<N>;
 
+    /// Adds a limit inside of the others.
     fn with<N>(self, inner: N) -> Self::With<N>;
 }
 

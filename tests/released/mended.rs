@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use http::{Request, Response};
 use mainstay::http::RespondLayer;
+use mainstay::rate::{Rate, RateLayer};
 use mainstay::retry::{RetryConfig, RetryLayer, Stop};
+use mainstay::stack::{RateLimits, ServerBuilder, Stack, StackHandle};
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 #[test]
@@ -24,4 +26,27 @@ async fn wrapped_request_passes_the_respond_layer() {
 #[test]
 fn label_with_hyphens_is_the_released_one() {
     assert_eq!(Stop::NotSafe.label().replace('_', "-"), "not-safe");
+}
+
+#[test]
+fn generic_code_replaces_or_adds_a_rate_limit() {
+    fn limit() -> RateLayer<impl Sized, impl Sized, impl Sized, impl Sized> {
+        RateLayer::http("api", Rate::per_second(1)).unwrap()
+    }
+    fn add<R, C, D, Q: RateLimits, K, T, I, E>(
+        builder: ServerBuilder<R, C, D, Q, K, T, I, E>,
+    ) -> usize {
+        rates(&builder.rate(limit()).build().unwrap().handle())
+    }
+    fn rates(stack: &StackHandle) -> usize {
+        stack
+            .parts()
+            .iter()
+            .filter(|part| part.kind() == "rate")
+            .count()
+    }
+    let mut builder = Stack::server("api").rate(limit());
+    builder = builder.without_rate().rate(limit());
+    assert_eq!(rates(&builder.build().unwrap().handle()), 1);
+    assert_eq!(add(Stack::server("api").rate(limit())), 2);
 }
