@@ -3,6 +3,7 @@
 #![cfg(feature = "full")]
 
 mod exchanges;
+mod hashes;
 mod mended;
 mod tokens;
 mod toml;

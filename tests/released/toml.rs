@@ -2,6 +2,10 @@
 
 use std::fmt::Debug;
 
+use mainstay::coordination::TimingConfig;
+use mainstay::idempotency::MemoryStoreConfig;
+use mainstay::retry::{ConcurrencyConfig, ThrottleBudgetConfig, TokenConfig, WindowedConfig};
+use mainstay::stack::PartConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -25,4 +29,31 @@ fn released_settings_are_read() {
     values::settings(&mut reader);
     values::choices(&mut reader);
     assert!(reader.0.is_empty(), "{:?}", reader.0);
+}
+
+/// Each value that the file has is read, and is written again as it was read.
+#[test]
+fn released_sample_of_single_layers_is_read() {
+    fn reread<T: Serialize + DeserializeOwned + PartialEq + Debug>(section: toml::Value) {
+        let read: T = section.try_into().unwrap();
+        assert_eq!(
+            toml::Value::try_from(&read)
+                .unwrap()
+                .try_into::<T>()
+                .unwrap(),
+            read
+        );
+    }
+    let file = include_str!("samples/settings-fa59e563.toml");
+    for (name, section) in file.parse::<toml::Table>().unwrap() {
+        match name.as_str() {
+            "windowed_budget" => reread::<WindowedConfig>(section),
+            "token_budget" => reread::<TokenConfig>(section),
+            "concurrency_budget" => reread::<ConcurrencyConfig>(section),
+            "throttle_budget" => reread::<ThrottleBudgetConfig>(section),
+            "memory_store" => reread::<MemoryStoreConfig>(section),
+            "lease" => reread::<TimingConfig>(section),
+            _ => reread::<PartConfig>(toml::Table::from_iter([(name, section)]).into()),
+        }
+    }
 }

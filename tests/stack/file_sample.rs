@@ -82,7 +82,11 @@ fn assert_complete(part: &PartConfig, written: &Map<String, Value>) {
 /// The file has every setting of its release. Its values apply also where a default has changed.
 #[test]
 fn released_file_applies_all_of_its_settings() {
-    let text = include_str!("../released/samples/stacks-1717dc2.toml");
+    assert_applies(include_str!("../released/samples/stacks-1717dc2.toml"));
+    assert_applies(include_str!("../released/samples/stacks-fa59e563.toml"));
+}
+
+fn assert_applies(text: &str) {
     let (folder, registry) = (Folder::new(), Registry::new());
     let stacks = stacks(&registry);
     registry.load(folder.write(text)).unwrap();

@@ -1,4 +1,4 @@
-//! Reads the tables and rows that the first release created.
+//! Reads the tables and rows that earlier releases created.
 
 mod support;
 
@@ -11,6 +11,7 @@ use mainstay::idempotency::{
     Capture, Claim, Claimed, Fingerprint, OnLeaseExpired, Owner, Store as _, StoreKey, Stored,
     Tombstone,
 };
+use mainstay_postgres::outbox::{Delivery, Outbox, Relay, RelayConfig};
 use mainstay_postgres::{Database, PostgresLease, PostgresStore};
 use std::time::Duration;
 use support::Postgres;
@@ -24,23 +25,25 @@ async fn first_release(postgres: &Postgres) -> Database {
     postgres.database().await
 }
 
+async fn claim(store: &PostgresStore, key: u8, on_lapse: OnLeaseExpired) -> Claimed {
+    let claim = Claim {
+        key: StoreKey::from_bytes([key; 32]),
+        fingerprint: Fingerprint::from_bytes([0xf0; 32]),
+        owner: Owner::random(&Rng::thread()),
+        lease: Duration::from_secs(30),
+        retention: Duration::from_secs(3600),
+        on_lapse,
+    };
+    store.claim(&claim).await.unwrap()
+}
+
 #[tokio::test]
 async fn keys_of_the_first_release_are_read() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };
     let store = PostgresStore::new(&first_release(&postgres).await);
-    let claim = async |key: u8, on_lapse| {
-        let claim = Claim {
-            key: StoreKey::from_bytes([key; 32]),
-            fingerprint: Fingerprint::from_bytes([0xf0; 32]),
-            owner: Owner::random(&Rng::thread()),
-            lease: Duration::from_secs(30),
-            retention: Duration::from_secs(3600),
-            on_lapse,
-        };
-        store.claim(&claim).await.unwrap()
-    };
+    let claim = async |key, on_lapse| claim(&store, key, on_lapse).await;
     let (wait, take) = (OnLeaseExpired::Indeterminate, OnLeaseExpired::TakeOver);
     let Claimed::Done(Stored::Record(record)) = claim(1, take).await else {
         panic!("the response is missing");
@@ -81,4 +84,58 @@ async fn tokens_continue_from_the_first_release() {
         panic!("{found:?}");
     };
     assert_eq!(leader, Some(NodeId(7)));
+}
+
+/// The migrations of a release never change, so they create its tables and functions.
+#[tokio::test]
+async fn rows_and_calls_of_the_second_tables_work() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let sample = include_str!("formats/release-fa59e563.sql");
+    let client = postgres.pool().get().await.unwrap();
+    for statements in [
+        "CREATE SCHEMA mainstay",
+        include_str!("../sql/idempotency/1.sql"),
+        include_str!("../sql/leases/1.sql"),
+        include_str!("../sql/outbox/1.sql"),
+        include_str!("../sql/idempotency/2.sql"),
+        include_str!("../sql/leases/2.sql"),
+        include_str!("../sql/outbox/2.sql"),
+        sample,
+    ] {
+        client.batch_execute(statements).await.unwrap();
+    }
+    let database = postgres.database().await;
+    // A process of that release goes on beside the new ones.
+    let calls = sample.split_once("-- Calls").unwrap().1;
+    let calls = calls.replace("'02'", "'03'");
+    client.batch_execute(&calls).await.unwrap();
+
+    let store = PostgresStore::new(&database);
+    let renewed = claim(&store, 1, OnLeaseExpired::TakeOver).await;
+    assert!(matches!(renewed, Claimed::InFlight { .. }), "{renewed:?}");
+    for key in [2, 3] {
+        let finished = claim(&store, key, OnLeaseExpired::TakeOver).await;
+        assert_eq!(
+            finished,
+            Claimed::Done(Stored::Tombstone(Tombstone::TooLarge))
+        );
+    }
+
+    let (sender, mut delivered) = tokio::sync::mpsc::unbounded_channel();
+    let service = tower::service_fn(move |delivery: Delivery| {
+        let payload = delivery.message().payload().to_vec();
+        std::future::ready(sender.send(payload).map_err(BoxError::from))
+    });
+    let outbox = Outbox::named(&database, "billing").unwrap();
+    let relay = Relay::new("test", outbox, service, RelayConfig::default()).unwrap();
+    tokio::spawn(relay.run(std::future::pending()));
+    let mut keyed = Vec::new();
+    for _ in 0..6 {
+        let next = tokio::time::timeout(Duration::from_secs(60), delivered.recv());
+        keyed.push(String::from_utf8(next.await.unwrap().unwrap()).unwrap());
+    }
+    keyed.retain(|payload| payload != "without a key");
+    assert_eq!(keyed, ["first", "second", "first", "second"]);
 }

@@ -46,6 +46,24 @@ async fn charge<const N: usize>(
     Ok((hours(wait), meters.map(|meter| hours(meter.used))))
 }
 
+#[tokio::test]
+async fn released_limits_keep_their_use() {
+    let Some(redis) = redis(&[]).await else {
+        return;
+    };
+    let mut connection = connect(redis.server.address()).await;
+    let sample = redis::Script::new(include_str!("formats/release-fa59e563.lua"));
+    sample.invoke_async::<()>(&mut connection).await.unwrap();
+    let store = store(connection);
+    let next = async || {
+        charge(&store, [(5, 0), (9, 0)], Duration::ZERO)
+            .await
+            .unwrap()
+    };
+    assert_eq!(next().await, (0, [5, 3]));
+    assert_eq!(next().await, (1, [5, 3]));
+}
+
 /// With the user of the page.
 #[tokio::test]
 async fn call_pays_all_limits_or_none() {
