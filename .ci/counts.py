@@ -11,7 +11,10 @@ pending once. It runs twice, the second time with twice as many calls. The diffe
 without the setup of the service.
 
 The baseline is a ceiling. More allocations, locked operations or clock reads than the baseline mean a mistake, so
-they fail. Instructions and the size of the response future may double: only `benches/server` shows whether they matter.
+they fail. So does a rise of a tenth in instructions or in the size of the response future.
+
+Every run writes the whole baseline that it would accept to `counts.tsv` in the target folder. `--write` replaces all
+rows of the baseline at once, so that no row keeps an older figure.
 """
 
 import os
@@ -30,8 +33,8 @@ COLUMNS = ["instructions", "locked", "allocations", "clock reads", "future bytes
 TIMES = ["ns", "least", "2 threads", "least"]
 # A multiple of 64, because a retry budget reads the clock once in 64 calls.
 CALLS = 1280
-# Instructions and future bytes may be this many times the baseline.
-GROWTH = 2
+# Instructions and future bytes must stay below this many times the baseline.
+GROWTH = 1.1
 # Allows for work that depends on the time, such as starting a new bucket of a window.
 SLACK = 0.02
 
@@ -55,7 +58,7 @@ def output(*command: str) -> str:
 
 def build() -> str:
     output("cargo", "build", "--release", "--locked", "--quiet")
-    target = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
+    target = Path(os.environ.get("CARGO_TARGET_DIR", "../target"))
     return str(PACKAGE / target / "release" / "calls")
 
 
@@ -134,10 +137,10 @@ def tools() -> str:
     return ", ".join([rustc, " ".join(platform.libc_ver()), platform.machine()])
 
 
-def write(measured: Figures, here: str) -> None:
-    rows = [f"# {here}", "\t".join(["case", *COLUMNS])]
+def write(measured: Figures, path: Path) -> None:
+    rows = [f"# {tools()}", "\t".join(["case", *COLUMNS])]
     rows += ["\t".join([case, *(f"{figure:.2f}" for figure in row)]) for case, row in measured.items()]
-    BASELINE.write_text("\n".join(rows) + "\n", encoding="utf-8")
+    path.write_text("\n".join(rows) + "\n", encoding="utf-8")
 
 
 def read_baseline() -> tuple[str, Figures]:
@@ -170,7 +173,7 @@ def main() -> None:
                 timed = {case: [*time(binary, case), *figures] for case, figures in measured.items()}
                 show(timed, [*TIMES, *COLUMNS])
         case ["--write"]:
-            write(measure_all(binary, lambda name: "mainstay" in name), tools())
+            write(measure_all(binary, lambda name: "mainstay" in name), BASELINE)
         case []:
             check(binary)
         case _:
@@ -181,6 +184,7 @@ def check(binary: str) -> None:
     counted_with, baseline = read_baseline()
     measured = measure_all(binary, lambda name: "mainstay" in name)
     show(measured, COLUMNS)
+    write(measured, Path(binary).parent.parent / "counts.tsv")
     if worse := compare(measured, baseline):
         print(f"the baseline is from {counted_with}; this is {tools()}")
         sys.exit("\n".join(["above the ceiling:", *worse]))

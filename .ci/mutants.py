@@ -136,16 +136,13 @@ def copy_with_faults() -> None:
         replace(places[0], old, new)
     with open(COPY / "src/lib.rs", "a", encoding="utf-8") as root:
         root.write(SWITCH)
-    # Under the same version, cargo would use the build of the copy for the original.
-    for name in ["Cargo.toml", "Cargo.lock"]:
-        replace(COPY / name, 'name = "mainstay"\nversion = "', 'name = "mainstay"\nversion = "9')
-    for store in COPY.glob("stores/*/Cargo.toml"):
-        replace(store, 'mainstay = { version = "', 'mainstay = { version = "9')
 
 
 def build() -> str:
     """Returns the path of the test binary."""
     command = ["cargo", "test", "--locked", "--lib", "--no-run", "--message-format=json-render-diagnostics"]
+    # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
+    command.append("--config=profile.dev.package.mainstay.codegen-units=8")
     environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET)}
     built = subprocess.run(command, check=False, cwd=COPY, env=environment, stdout=subprocess.PIPE, text=True)
     if built.returncode:

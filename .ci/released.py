@@ -26,7 +26,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = ["e7b6902", "1717dc2"]
+COMMITS = ["e7b6902", "1717dc2", "fa59e563"]
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -34,12 +34,14 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
     r"examples/(?!grpc/Cargo\.)|tests/|docs/(coordination\.md|settings\.toml|stacks\.)"
-    r"|interop/src/|stores/[^/]+/tests/|stores/(kit|examples)/src/"
+    r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `house` reads the sources, and `compile_fail` the messages of the compiler.
 NOT_API = re.compile(r"tests/(house|compile_fail)\b")
-# The samples of stored data. The present tests read them, so they must stay as they were released.
-SAMPLES = re.compile(r"tests/released/samples/|stores/.*/(first_release\.\w+|fixtures/v1\.txt)$")
+# The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
+SAMPLES = re.compile(
+    r"(.*/)?tests/(.*/)?(samples/.*|first_release\.\w+|release-\w+\.\w+|sample-1\.sql|(\w+_)?v1\.txt)$|stores/\w+/sql/"
+)
 
 # Examples that are servers, and the body of a request to each.
 SERVERS = {"axum_server": None, "trace_service": b"[]"}
@@ -78,7 +80,7 @@ def check_kept(commit: str) -> None:
         if SAMPLES.match(name):
             if not (ROOT / name).exists() or (ROOT / name).read_bytes() != git("show", f"{commit}:{name}"):
                 sys.exit(f"{name} is a sample of {commit}: restore it, and add a new file for a new format")
-        elif re.fullmatch(r"(stores/[^/]+/)?Cargo\.toml", name):
+        elif re.fullmatch(r"((stores|crates)/[^/]+/)?Cargo\.toml", name):
             texts = git("show", f"{commit}:{name}").decode(), (ROOT / name).read_text(encoding="utf-8")
             released, present = (set(tomllib.loads(text).get("features", [])) for text in texts)
             if gone := released - present:
@@ -112,7 +114,7 @@ def targets(taken: list[str], package: str, kind: str) -> list[str]:
 def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
     """Builds in the copy. Returns the tests and examples."""
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
-    apart = f"profile.dev.package.mainstay.codegen-units={2 + COMMITS.index(commit)}"
+    apart = f"profile.dev.package.mainstay.codegen-units={5 + COMMITS.index(commit)}"
     command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
     environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0"}
     built = subprocess.run(command, cwd=copy, env=environment, stdout=subprocess.PIPE, text=True, check=False)
@@ -196,7 +198,7 @@ def read_changed(path: Path) -> dict[str, str]:
 def check(commit: str) -> None:
     check_kept(commit)
     copy, taken = take_out(commit)
-    flags = targets(taken, r"(?:stores/\w+/)?", "test|example")
+    flags = targets(taken, r"(?:(?:stores|crates)/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
     bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
     cargo(commit, copy, "check", "--workspace", "--all-features", *bins, *flags)
@@ -210,7 +212,7 @@ def run_all(commit: str) -> list[str]:
     copy, taken = take_out(commit)
     programs = cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
     programs += cargo(commit, copy, "build", *targets(taken, "", "example"))
-    if stores := targets(taken, r"stores/\w+/", "test"):
+    if stores := targets(taken, r"(?:stores|crates)/\w+/", "test"):
         others = ["--workspace", "--exclude", "mainstay", "--all-features"]
         programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
     examples = [program for program in programs if program.is_example and program.name not in ENDLESS]

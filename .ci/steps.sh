@@ -138,6 +138,25 @@ step_released() {
     python3 .ci/released.py check
 }
 
+step_api() {
+    need_protoc
+    python3 .ci/api.py
+}
+
+# The lock file keeps old versions, and users get new ones. Some tests hold our guesses about private details of
+# reqwest and hyper. The compiler's messages quote the dependencies, so that test is left out.
+step_newest() {
+    local copy=$target/newest
+    need git git ca-certificates
+    rm -rf "$copy"
+    mkdir -p "$copy"
+    git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read | tar x -C "$copy"
+    cd "$copy"
+    CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update
+    CARGO_TARGET_DIR=$target cargo test --quiet --lib --tests --config=profile.dev.package.mainstay.codegen-units=3 \
+        -- --skip incorrect_stack_has_helpful_compiler_error
+}
+
 # With an example, the dependencies have the same features as for clippy, and are not checked again.
 step_doc() {
     need_protoc
@@ -169,7 +188,7 @@ traffic() {
 
 step_counts() {
     need valgrind valgrind libc6-dbg
-    CARGO_TARGET_DIR=$target CARGO_PROFILE_RELEASE_DEBUG=false python3 .ci/counts.py
+    CARGO_TARGET_DIR=$target python3 .ci/counts.py
 }
 
 step_features() {
@@ -193,13 +212,13 @@ check_features() {
     echo "$(wc -l <"$scratch/$1.txt") sets of features compile without a warning"
 }
 
-# Packages outside the workspace, each with its own lock file.
+# The two workspaces beside that of the crate.
 step_benches() {
     local manifest
     part clippy
     need c++ g++
-    for manifest in benches/*/Cargo.toml fuzz/Cargo.toml; do
-        CARGO_INCREMENTAL=0 cargo clippy --locked --manifest-path "$manifest" --all-targets -- -D warnings
+    for manifest in benches/Cargo.toml fuzz/Cargo.toml; do
+        CARGO_INCREMENTAL=0 cargo clippy --locked --manifest-path "$manifest" --workspace --all-targets -- -D warnings
     done
 }
 
