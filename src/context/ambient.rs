@@ -116,8 +116,11 @@ pub(crate) fn expire(elapsed: Duration) -> Entered<Expiry> {
     Entered::new(Expiry(elapsed))
 }
 
-/// Returns the time that a call had, while a timeout drops it.
-pub(crate) fn expired_after() -> Option<Duration> {
+/// Returns the time that a call had, while a timeout layer drops the call's future.
+///
+/// The destructor of an inner layer's future can use it to distinguish a timeout from a caller that
+/// stopped waiting.
+pub fn expired_after() -> Option<Duration> {
     EXPIRY.get().map(|expiry| expiry.0)
 }
 

@@ -46,19 +46,21 @@ mod priority;
 mod trace;
 mod tried;
 
-pub use ambient::{Ambient, CallContext, Scope};
+pub use ambient::{Ambient, CallContext, Scope, expired_after};
 pub use attempt::Attempt;
 pub use carrier::{Carrier, Field};
 pub use deadline::Deadline;
 pub use degraded::Degraded;
 pub use priority::Priority;
+#[cfg(feature = "tracing")]
+pub use trace::SpanBridge;
 pub use trace::{
     Baggage, BaggageMember, InScope, SpanId, TraceContext, TraceFlags, TraceId, TraceState,
 };
 
 pub(crate) use ambient::{
     CallerKey, Carried, Carry, CurrentValue, Entered, count_resend, enter_attempt, enter_deadline,
-    expire, expired_after, is_superseded, resends, supersede,
+    expire, is_superseded, resends, supersede,
 };
 pub(crate) use body_report::BodyListener;
 // Public only because a trait of the balancer names it.
@@ -66,6 +68,6 @@ pub(crate) use body_report::BodyListener;
 pub use body_report::BodyReport;
 pub(crate) use trace::{
     Current, Extracted, ParentFound, StateFound, Swapped, TRACEPARENT, TRACESTATE, read_b3,
-    remove_b3,
+    recorded, remove_b3,
 };
 pub(crate) use tried::Tried;

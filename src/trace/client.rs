@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use tower::{Layer, Service};
 
-use crate::context::Carrier;
+use crate::context::{Carrier, recorded};
 use crate::telemetry::{self, Scope};
 use crate::value::{Name, Rng};
 
@@ -182,7 +182,12 @@ impl<S, M: Sampler> TraceClient<S, M> {
         let shared = &self.shared;
         let forwards = shared.writer == Writer::Forward;
         let attached = request.attached::<TraceContext>();
-        let (call, origin) = if let Some(context) = attached {
+        // A recorded span is the callee's parent. A child of it would have an id that no span has.
+        let span = recorded()
+            .filter(|span| attached.is_none_or(|context| context.trace_id() == span.trace_id()));
+        let (call, origin) = if let Some(span) = span {
+            (span, Origin::Current)
+        } else if let Some(context) = attached {
             let call = if forwards {
                 context.clone()
             } else {

@@ -1,6 +1,7 @@
 //! The trace context that is sent from service to service.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::str::{self, FromStr};
 
 use crate::context::{Carrier, Field};
@@ -34,6 +35,23 @@ pub struct TraceContext {
     span_id: SpanId,
     flags: TraceFlags,
     state: TraceState,
+    is_root: IsRoot,
+}
+
+/// It is not sent, so it is not compared: a context equals the one that a peer reads.
+#[derive(Clone, Copy, Debug)]
+struct IsRoot(bool);
+
+impl PartialEq for IsRoot {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for IsRoot {}
+
+impl Hash for IsRoot {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl TraceContext {
@@ -57,6 +75,7 @@ impl TraceContext {
             span_id: SpanId::random(rng),
             flags: TraceFlags::default().random(true).sampled(true),
             state: TraceState::default(),
+            is_root: IsRoot(true),
         }
     }
 
@@ -65,6 +84,7 @@ impl TraceContext {
     pub fn child(&self, rng: &Rng) -> Self {
         Self {
             span_id: SpanId::random(rng),
+            is_root: IsRoot(false),
             ..self.clone()
         }
     }
@@ -148,6 +168,8 @@ impl TraceContext {
     }
 
     /// Returns the context of the running code, if it is inside [`in_scope`](Self::in_scope).
+    ///
+    /// With `mainstay-opentelemetry`, the context of the innermost span comes first.
     pub fn current() -> Option<Self> {
         super::scope::current()
     }
@@ -159,6 +181,11 @@ impl TraceContext {
     /// service.call(request).await })`.
     pub fn in_scope<F: Future>(self, future: F) -> InScope<F> {
         InScope::new(self, future)
+    }
+
+    /// Returns true if [`root`](Self::root) made this context. No recorded span has its span id.
+    pub const fn is_root(&self) -> bool {
+        self.is_root.0
     }
 
     /// Returns the id of the trace.
@@ -203,6 +230,7 @@ impl From<Parent> for TraceContext {
             span_id: parent.span_id,
             flags: parent.flags,
             state: TraceState::default(),
+            is_root: IsRoot(false),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod b3;
 mod baggage;
+mod bridge;
 mod context;
 mod id;
 mod parent;
@@ -9,6 +10,8 @@ mod scope;
 mod state;
 
 pub use baggage::{Baggage, BaggageMember};
+#[cfg(feature = "tracing")]
+pub use bridge::SpanBridge;
 pub use context::TraceContext;
 pub use id::{SpanId, TraceId};
 pub use parent::TraceFlags;
@@ -16,6 +19,7 @@ pub use scope::InScope;
 pub use state::TraceState;
 
 pub(crate) use b3::{read_b3, remove_b3};
+pub(crate) use bridge::recorded;
 pub(crate) use context::{TRACEPARENT, TRACESTATE};
 pub(crate) use parent::{Extracted, ParentFound, StateFound};
 pub(crate) use scope::{Current, Swapped};

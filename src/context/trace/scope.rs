@@ -9,7 +9,7 @@ use pin_project::pin_project;
 
 use crate::value::Rng;
 
-use super::{Baggage, TraceContext};
+use super::{Baggage, TraceContext, recorded};
 
 thread_local! {
     /// Borrowed only while it is copied or swapped. No user code runs during a borrow.
@@ -27,12 +27,16 @@ pub(crate) struct Current {
 impl Current {
     /// Copies the current context and baggage.
     pub(crate) fn take() -> Option<Self> {
-        read(Self::clone)
+        let Some(context) = recorded() else {
+            return read(Self::clone);
+        };
+        let baggage = Baggage::current();
+        Some(Self { context, baggage })
     }
 }
 
 pub(crate) fn current() -> Option<TraceContext> {
-    read(|current| current.context.clone())
+    recorded().or_else(|| read(|current| current.context.clone()))
 }
 
 /// Returns a child of the current context.
