@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use mainstay::Deadline;
 use tokio::time::{Instant, timeout};
 use tower::{Service, ServiceExt as _};
+use tracing::{Instrument as _, field::Empty};
 
 use crate::Error;
 
@@ -33,6 +34,19 @@ pub(super) enum Unsent<E> {
     TimedOut,
 }
 
+impl<E> Unsent<E> {
+    /// Returns the `error.type` of the delivery's span.
+    const fn label(&self) -> &'static str {
+        match self {
+            Self::Error(_) => "service_error",
+            Self::Invalid(_) => "invalid",
+            Self::Unread(_) => "unread",
+            Self::Panic => "panic",
+            Self::TimedOut => "timeout",
+        }
+    }
+}
+
 /// Delivers the messages of a claim one after another, until one fails.
 ///
 /// Each has half of the lease. None begins after a quarter of it, so that the results are recorded
@@ -55,9 +69,17 @@ where
             break;
         }
         let (id, attempt) = (message.delivery.id.clone(), message.delivery.attempt);
-        match send(service.clone(), &queues, message, lease.mul_f64(0.5)).await {
+        let (span, trace) = (span(&message.delivery), message.delivery.trace.clone());
+        let sending = send(service.clone(), &queues, message, lease.mul_f64(0.5));
+        let sent = match trace {
+            Some(trace) => trace.in_span(span.clone(), sending).await,
+            None => sending.instrument(span.clone()).await,
+        };
+        match sent {
             Ok(()) => delivered = delivered.saturating_add(1),
             Err(unsent) => {
+                span.record("otel.status_code", "error");
+                span.record("error.type", unsent.label());
                 failed = Some((id, attempt, unsent));
                 break;
             }
@@ -71,7 +93,24 @@ where
     }
 }
 
-/// Delivers a message in its trace, and cancels the delivery after `limit`.
+/// Returns the span of one attempt, with the fields of OpenTelemetry's conventions for messaging.
+fn span(delivery: &Delivery) -> tracing::Span {
+    let topic = delivery.message.topic();
+    tracing::info_span!(
+        "outbox_delivery",
+        otel.name = %format_args!("process {topic}"),
+        otel.kind = "consumer",
+        otel.status_code = Empty,
+        error.type = Empty,
+        messaging.system = "outbox",
+        messaging.operation.name = "process",
+        messaging.destination.name = topic,
+        messaging.message.id = delivery.id,
+        outbox.attempt = i64::from(delivery.attempt),
+    )
+}
+
+/// Delivers a message, and cancels the delivery after `limit`.
 async fn send<S>(
     service: S,
     queues: &Queues,
@@ -92,13 +131,8 @@ where
                 delivery.message.payload = payload.map_err(Unsent::Unread)?;
             }
         }
-        let trace = delivery.trace.clone();
         let call = deadline.scope(async { service.oneshot(delivery).await });
-        let result = match trace {
-            Some(trace) => trace.in_scope(call).await,
-            None => call.await,
-        };
-        result.map_err(Unsent::Error)
+        call.await.map_err(Unsent::Error)
     };
     match timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
         Ok(Ok(result)) => result,
