@@ -162,6 +162,7 @@ mod meters;
 mod outage;
 mod part;
 mod per_key;
+#[expect(missing_docs, reason = "`Innermost` is hidden")]
 mod places;
 mod preset;
 mod registry;
@@ -175,7 +176,7 @@ mod slot;
 use crate::value::Name;
 
 pub(crate) use builder::valid;
-pub(crate) use places::{HasFront, Innermost};
+pub(crate) use places::HasFront;
 pub(crate) use rules::{WithRulesOf, WithStackRules};
 
 pub use builder::{StackBuilder, StackLayer};
@@ -192,6 +193,9 @@ pub use outage::Outage;
 pub use part::{Part, PartConfig};
 pub use per_key::{ByHost, KeyOf, PerKey, PerKeyLayer, ResponseFuture};
 pub use places::Front;
+// Public only because `mainstay-opentelemetry` names the bound of `around_attempt`.
+#[doc(hidden)]
+pub use places::Innermost;
 pub use preset::Preset;
 pub use registry::Registry;
 pub(crate) use registry::SourceState;

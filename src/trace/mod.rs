@@ -9,8 +9,8 @@
 //! its own span id. The layers read and write W3C Trace Context level 2 strictly.
 //!
 //! **These layers record no spans.** They carry the ids by which you find the logs and spans of
-//! several services together. **Do not** use them where OpenTelemetry's layers already write
-//! `traceparent`, because only one may write it. See [below](#with-opentelemetry).
+//! several services together. For spans, see [below](#with-opentelemetry). **Do not** use them
+//! where another library's layers already write `traceparent`, because only one may write it.
 //!
 //! ```
 //! use mainstay::trace::{TraceClientLayer, TraceServerLayer};
@@ -146,81 +146,18 @@
 //! caller. [`Writer::Forward`] sends the caller's span id unchanged, and the tree stays complete.
 //! Use it for a service without spans that is between services with spans.
 //!
-//! **In this service.** Let OpenTelemetry write the headers, and use these layers to correct the
+//! **In this service.** The crate `mainstay-opentelemetry` adds a span for each request and each
+//! attempt. `docs/tracing.md` shows the set-up.
+//!
+//! If another library writes the headers, such as `tower-otel`, use these layers to correct the
 //! headers that it reads and writes. OpenTelemetry's propagator for Rust (0.33) takes the first of
 //! several `traceparent` fields, reads only one `tracestate` field, and accepts ids of the wrong
 //! length.
 //!
-//! - Put [`NormalizeTraceLayer`] outside OpenTelemetry's server layer.
+//! - Put [`NormalizeTraceLayer`] outside that library's server layer.
 //! - Put [`TraceClientLayer`] with [`Writer::Other`] inside its client layer.
 //!
 //! Neither starts a trace, and the parent stays unchanged.
-//!
-//! `tracing-opentelemetry` creates spans, but neither reads nor writes headers. A layer such as
-//! that of `tower-otel` does:
-//!
-//! ```toml
-//! [dependencies]
-//! axum = "0.8"
-//! bytes = "1"
-//! http = "1"
-//! http-body-util = "0.1"
-//! hyper-util = { version = "0.1", features = ["client-legacy", "http1", "tokio"] }
-//! mainstay = "0.1"
-//! opentelemetry = "0.33"
-//! opentelemetry_sdk = "0.33"
-//! tokio = { version = "1", features = ["macros", "net", "rt-multi-thread"] }
-//! tower = { version = "0.5", features = ["util"] }
-//! tower-otel = "0.12"
-//! tracing = "0.1"
-//! tracing-opentelemetry = "0.34"
-//! tracing-subscriber = "0.3"
-//! ```
-//!
-//! ```ignore
-//! use axum::{Router, http::StatusCode, routing::get};
-//! use bytes::Bytes;
-//! use http_body_util::Full;
-//! use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-//! use mainstay::retry::{RetryConfig, RetryLayer};
-//! use mainstay::trace::{NormalizeTraceLayer, TraceClientLayer, Writer};
-//! use opentelemetry::{global, trace::TracerProvider as _};
-//! use opentelemetry_sdk::{propagation::TraceContextPropagator, trace::SdkTracerProvider};
-//! use tower::{BoxError, ServiceBuilder, ServiceExt};
-//! use tower_otel::trace::HttpLayer;
-//! use tracing::Level;
-//! use tracing_subscriber::prelude::*;
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), BoxError> {
-//!     // Add the exporter of your backend: `.with_batch_exporter(..)`.
-//!     let provider = SdkTracerProvider::builder().build();
-//!     global::set_text_map_propagator(TraceContextPropagator::new());
-//!     let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
-//!     tracing_subscriber::registry().with(spans).init();
-//!
-//!     let stock = ServiceBuilder::new()
-//!         .layer(RetryLayer::http("stock", RetryConfig::default())?)
-//!         .layer(HttpLayer::client(Level::INFO)) // a span and a `traceparent` for each attempt
-//!         .layer(TraceClientLayer::new("stock").writer(Writer::Other)) // makes it canonical
-//!         .layer(mainstay::error::layer())
-//!         .service(Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>());
-//!     let handler = move || async move {
-//!         let request = http::Request::get("http://127.0.0.1:3001/").body(Full::default());
-//!         let response = stock.oneshot(request.expect("the address is valid")).await;
-//!         response.map_or(StatusCode::BAD_GATEWAY, |response| response.status())
-//!     };
-//!
-//!     let app = Router::new().route("/", get(handler)).layer(
-//!         ServiceBuilder::new()
-//!             .layer(NormalizeTraceLayer::new("shop")) // outermost: corrects incoming headers
-//!             .layer(HttpLayer::server(Level::INFO)), // the span of the request
-//!     );
-//!     axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?;
-//!     provider.shutdown()?;
-//!     Ok(())
-//! }
-//! ```
 //!
 //! # B3
 //! Zipkin and older service meshes send B3 headers instead of `traceparent`. With

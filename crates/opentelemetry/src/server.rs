@@ -1,0 +1,92 @@
+//! The span of an incoming request.
+
+use std::task::{Context, Poll};
+
+use http::{Request, Response};
+use mainstay::context::{Carrier as _, TraceContext};
+use tower::{Layer, Service};
+
+use crate::bridge;
+use crate::conventions::{Protocol, Side};
+use crate::future::{OpenSpan, ResponseFuture};
+
+/// Makes [`ServerSpan`] services. A stack gets it from
+/// [`opentelemetry`](crate::WithOpenTelemetry::opentelemetry).
+///
+/// Put it inside a [`TraceServerLayer`](mainstay::trace::TraceServerLayer), which decides whether
+/// the caller's trace is continued. Put it outside of `RespondLayer`, so that the span has the
+/// status of a rejection. A request without an attached context gets no span.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct ServerSpanLayer(());
+
+impl ServerSpanLayer {
+    /// Creates the layer, and calls [`install`](crate::install).
+    pub fn new() -> Self {
+        bridge::install();
+        Self(())
+    }
+}
+
+impl Default for ServerSpanLayer {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<S> Layer<S> for ServerSpanLayer {
+    type Service = ServerSpan<S>;
+
+    fn layer(&self, inner: S) -> ServerSpan<S> {
+        ServerSpan(inner)
+    }
+}
+
+/// Runs each request in a span; made by [`ServerSpanLayer`].
+#[derive(Clone, Debug)]
+pub struct ServerSpan<S>(S);
+
+impl<S, A, B> Service<Request<A>> for ServerSpan<S>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+{
+    type Response = Response<B>;
+    type Error = S::Error;
+    type Future = ResponseFuture<S::Future, S::Error>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<A>) -> Self::Future {
+        let span = start(&mut request);
+        let inner = match &span {
+            Some(span) => span.enter(|| self.0.call(request)),
+            None => self.0.call(request),
+        };
+        let error_type = |_: &S::Error| "_OTHER";
+        ResponseFuture {
+            inner,
+            span,
+            error_type,
+        }
+    }
+}
+
+fn start<B>(request: &mut Request<B>) -> Option<OpenSpan> {
+    let received = request.attached::<TraceContext>()?;
+    // OpenTelemetry starts a new trace itself, so that its first span has no parent and its sampler
+    // decides. If the trace layer's sampler has dropped the trace, that decision is passed on.
+    let parent = if received.is_root() && received.flags().is_sampled() {
+        bridge::in_place_of(received)
+    } else {
+        bridge::child_of(received)
+    };
+    let protocol = Protocol::new(Side::Server, request);
+    let span = tracing::info_span!(
+        "request",
+        otel.name = protocol.name(request),
+        otel.kind = "server"
+    );
+    Some(OpenSpan::start(span, parent, protocol, None, request))
+}

@@ -1,0 +1,59 @@
+//! Adds the layers to the builder of a stack.
+
+use mainstay::stack::{ClientBuilder, Inner, Innermost, Outer, ServerBuilder};
+use mainstay::trace::TraceServerLayer;
+use tower::layer::util::Identity;
+
+use crate::{ClientSpanLayer, CountResendsLayer, ServerSpanLayer};
+
+/// Adds [`opentelemetry`](Self::opentelemetry) to the builders of HTTP and gRPC stacks.
+pub trait WithOpenTelemetry {
+    /// The builder with the added layers.
+    type Builder;
+
+    /// Records a span for each request of a server, or for each attempt of a client. Call it last,
+    /// before `build`.
+    fn opentelemetry(self) -> Self::Builder;
+}
+
+/// The trace layer moves to the outside, followed by the span and the responses for rejections.
+impl<R, M, V, D, Q, K, T, I, E, U> WithOpenTelemetry
+    for ServerBuilder<R, TraceServerLayer<M, V>, D, Q, K, T, I, E, U>
+{
+    type Builder =
+        ServerBuilder<(TraceServerLayer<M, V>, ServerSpanLayer, R), Identity, D, Q, K, T, I, E, U>;
+
+    fn opentelemetry(self) -> Self::Builder {
+        let mut trace = None;
+        let builder = self.map_trace(|layer| {
+            trace = Some(layer.attach(true));
+            Identity::new()
+        });
+        let Some(trace) = trace else {
+            unreachable!("`map_trace` calls its closure")
+        };
+        builder.map_respond(|respond| (trace, ServerSpanLayer::new(), respond))
+    }
+}
+
+impl<A, D, B, R, M, K, C, Y, T, Tr, S, E> WithOpenTelemetry
+    for ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, Inner<Tr, S, E>>
+where
+    E: Innermost<ClientSpanLayer>,
+{
+    type Builder = ClientBuilder<
+        Outer<D, B, (A, CountResendsLayer)>,
+        R,
+        M,
+        K,
+        C,
+        Y,
+        T,
+        Inner<Tr, S, E::Layers>,
+    >;
+
+    fn opentelemetry(self) -> Self::Builder {
+        self.around_call(CountResendsLayer::default())
+            .around_attempt(ClientSpanLayer::new())
+    }
+}

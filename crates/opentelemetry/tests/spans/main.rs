@@ -1,0 +1,7 @@
+//! The spans that OpenTelemetry's SDK exports, and the contexts that callees receive.
+
+mod client;
+mod grpc;
+mod kit;
+mod server;
+mod tasks;
