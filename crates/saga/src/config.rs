@@ -25,7 +25,8 @@ pub struct SagaConfig {
 impl Default for SagaConfig {
     fn default() -> Self {
         Self {
-            concurrency: 128,
+            // A backlog then gets 128 slots.
+            concurrency: 150,
             lease: Duration::from_secs(30),
             poll_interval: Duration::from_millis(500),
             step_timeout: Duration::from_secs(60),
@@ -52,7 +53,7 @@ macro_rules! setters {
 
 setters! {
     /// Sets the number of sagas that this runner works on at once. Further sagas wait in the log.
-    /// Default: 128. Range: 1 to 100,000.
+    /// A part of these slots is [reserved](crate#backlogs). Default: 150. Range: 1 to 100,000.
     concurrency: u32;
     /// Sets the time after which a saga is taken over from a runner that has stopped. A runner
     /// renews the lease after a third of it. Default: 30 s. Range: 1 s to 1 day.

@@ -89,6 +89,17 @@ pub enum Error {
     /// A saga has waited so long for a runner. Only [`Runner::check`](crate::Runner::check)
     /// returns this.
     Overdue(Duration),
+    /// This runner has given up a saga, and the step has not succeeded since. Only
+    /// [`Runner::check`](crate::Runner::check) returns this.
+    #[non_exhaustive]
+    GivenUp {
+        /// The id of the last such saga.
+        id: String,
+        /// The step and its last error.
+        cause: Cause,
+    },
+    /// The call of an operator does not apply to this saga or this log. This has the reason.
+    NotAllowed(String),
 }
 
 impl fmt::Display for Error {
@@ -101,11 +112,14 @@ impl fmt::Display for Error {
                     "the id is {id:?}; use 1 to 255 printable ASCII characters"
                 )
             }
-            Self::State(reason) => f.write_str(reason),
+            Self::State(reason) | Self::NotAllowed(reason) => f.write_str(reason),
             Self::OtherInput => f.write_str("a saga with this id was started with another input"),
             Self::NotFound => f.write_str("there is no saga with this id"),
             Self::Stuck { count, id, cause } => {
                 write!(f, "stuck sagas: {count}; the oldest is {id}, at {cause}")
+            }
+            Self::GivenUp { id, cause } => {
+                write!(f, "sagas are given up; the last is {id}, at {cause}")
             }
             Self::Overdue(time) => write!(
                 f,

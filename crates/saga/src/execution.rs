@@ -1,17 +1,21 @@
 //! Carries out the decisions for one saga, while this runner holds its lease.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use mainstay::{Deadline, Rng};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::{Instrument as _, Span};
 
 use crate::error::text;
-use crate::log::{Record, SagaLog, Status};
+use crate::log::{Record, SagaLog};
 use crate::policy::{Attempt, Outcome, Write};
 use crate::progress::hash;
+use crate::saga::Step;
+use crate::slots::Slot;
 use crate::worker::{Phase, Worker, jitter};
 use crate::{Error, StepContext, telemetry};
 
@@ -27,7 +31,7 @@ impl<L: SagaLog> Worker<L> {
         self: Arc<Self>,
         record: Record,
         since: Instant,
-        _slot: OwnedSemaphorePermit,
+        _slot: Slot,
     ) -> Option<Record> {
         let mut phase = self.phase.subscribe();
         tokio::select! {
@@ -58,7 +62,12 @@ impl<L: SagaLog> Worker<L> {
     async fn attempts(&self, mut record: Record, mut since: Instant) -> Option<Record> {
         loop {
             let mut write = match self.policy.begin(record) {
-                Ok(attempt) => {
+                Ok(mut attempt) => {
+                    let mut _turn = None;
+                    if attempt.record.claims > SUSPECT {
+                        let (turn, renewed) = self.take_turn(&mut attempt.record).await?;
+                        (_turn, since) = (Some(turn), renewed);
+                    }
                     let began = Instant::now();
                     let outcome = tokio::select! {
                         biased;
@@ -74,28 +83,59 @@ impl<L: SagaLog> Worker<L> {
                 write.release();
             }
             since = self.save(&write).await?;
+            self.saved(&write);
             let is_held = write.is_held();
             record = write.accepted();
-            telemetry::saved(&record);
-            if record.status == Status::Stuck {
-                self.stuck.notify_one();
-            }
             if !is_held {
                 return Some(record);
             }
         }
     }
 
-    /// Calls the step or its undo in a task of its own, so that a panic ends only the attempt.
+    /// Waits until no other suspect runs. Returns the turn, and the beginning of the new lease.
+    ///
+    /// The claim does not count during the wait, so a crash counts only for the running suspect.
+    /// After one lease without a turn, the saga is due again, and its slot goes to other work.
+    async fn take_turn(&self, record: &mut Record) -> Option<(OwnedMutexGuard<()>, Instant)> {
+        let (claims, mut phase) = (record.claims, self.phase.subscribe());
+        self.set_claims(record, claims.saturating_sub(1)).await?;
+        let turn = tokio::select! {
+            biased;
+            _ = phase.wait_for(|phase| *phase != Phase::Working) => None,
+            turn = timeout(self.policy.config.lease, suspects().lock_owned()) => turn.ok(),
+        };
+        let Some(turn) = turn else {
+            let release = self.log.renew(record, Duration::ZERO);
+            self.call("renew", release).await.ok();
+            return None;
+        };
+        Some((turn, self.set_claims(record, claims).await?))
+    }
+
+    async fn set_claims(&self, record: &mut Record, claims: u32) -> Option<Instant> {
+        record.claims = claims;
+        let write = Write::new(record.clone(), self.policy.config.lease);
+        let since = self.save(&write).await?;
+        *record = write.accepted();
+        Some(since)
+    }
+
     async fn attempt(&self, attempt: &Attempt) -> Outcome {
-        let (record, config) = (&attempt.record, &self.policy.config);
-        if record.claims > SUSPECT {
-            // Sagas that were claimed together begin apart, so that one does not stop them all.
-            sleep(Rng::thread().duration(Duration::ZERO..=config.lease.div_f64(2.0))).await;
-        }
         let Some(step) = self.steps.get(attempt.step) else {
             unreachable!("the policy has checked the steps");
         };
+        let span = telemetry::span(attempt, &step.name);
+        let outcome = self.call_step(attempt, step, span.clone()).await;
+        telemetry::attempted(&span, &outcome);
+        if matches!(outcome, Outcome::Ran(_)) {
+            self.given_up().take_if(|last| last.cause.step == step.name);
+        }
+        outcome
+    }
+
+    /// Calls the step or its undo in a task of its own, so that a panic ends only the attempt.
+    async fn call_step(&self, attempt: &Attempt, step: &Step, span: Span) -> Outcome {
+        let (record, config) = (&attempt.record, &self.policy.config);
         let action = match (&attempt.progress.undoing, &step.undo) {
             (None, _) => Arc::clone(&step.run),
             (Some(_), Some(undo)) => Arc::clone(undo),
@@ -110,7 +150,11 @@ impl<L: SagaLog> Worker<L> {
         let call = async move { action(context, state, max_bytes).await };
         // Dropping the set ends the task.
         let mut task = JoinSet::new();
-        task.spawn(Deadline::within(limit).scope(call));
+        let call = Deadline::within(limit).scope(call);
+        match attempt.progress.trace() {
+            Some(trace) => task.spawn(trace.in_span(span, call)),
+            None => task.spawn(call.instrument(span)),
+        };
         match timeout(limit, task.join_next()).await {
             Ok(Some(Ok(outcome))) => outcome,
             Ok(Some(Err(panic))) => Outcome::Unknown(text(&panic)),
@@ -153,5 +197,16 @@ impl<L: SagaLog> Worker<L> {
             sleep(jitter(pause)).await;
             pause = pause.saturating_mul(2).min(longest);
         }
+    }
+}
+
+/// Returns the lock of the running suspect. Runners of all names share it, because a crash ends
+/// them all. A runtime with one thread has its own, so that paused clocks of tests stay apart.
+fn suspects() -> Arc<Mutex<()>> {
+    static OF_PROCESS: LazyLock<Arc<Mutex<()>>> = LazyLock::new(Arc::default);
+    thread_local!(static OF_THREAD: Arc<Mutex<()>> = Arc::default());
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::CurrentThread => OF_THREAD.with(Arc::clone),
+        _ => Arc::clone(&OF_PROCESS),
     }
 }

@@ -11,21 +11,32 @@
     )
 )]
 
+mod claims;
 mod config;
 mod error;
 mod execution;
+mod info;
 pub mod log;
+mod operator;
+#[cfg(test)]
+mod operator_tests;
 mod policy;
 mod progress;
 mod runner;
 mod saga;
 #[cfg(test)]
 mod simulation_tests;
+mod slots;
 mod telemetry;
+mod verb;
+mod waiters;
 mod worker;
 
 pub use config::SagaConfig;
 pub use error::{Cause, Error, StepError};
+pub use info::{Revision, SagaInfo};
+pub use log::Status;
 pub use log::memory::MemoryLog;
+pub use operator::Settled;
 pub use runner::{Ended, Runner, Started};
 pub use saga::{Saga, StepContext};

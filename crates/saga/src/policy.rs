@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::log::{Record, Status};
+use crate::log::{HANDED_OVER, Record, Status, UNDO};
 use crate::progress::{Progress, State};
 use crate::{Cause, SagaConfig};
 
@@ -51,10 +51,20 @@ pub(crate) enum Outcome {
 pub(crate) struct Write {
     pub(crate) record: Record,
     pub(crate) due_in: Duration,
+    pub(crate) failure: Option<Failure>,
 }
 
-enum Next {
+/// The consequence of a failed attempt, if the saga is not stuck.
+#[derive(Clone, Debug)]
+pub(crate) enum Failure {
+    Retried,
+    GivenUp(Cause),
+}
+
+pub(crate) enum Next {
     Continue,
+    /// Continues with the undo of the step that has failed.
+    GiveUp,
     Retry(String),
     Stuck(String),
     End(Status),
@@ -63,28 +73,34 @@ enum Next {
 impl Policy {
     /// Returns the next attempt of a record that this runner holds, or makes the saga stuck.
     pub(crate) fn begin(&self, record: Record) -> Result<Attempt, Box<Write>> {
-        match self.read(&record) {
+        let read = match record.claims {
+            ..=TAKEOVERS => self.read(&record),
+            _ => Err(format!(
+                "{TAKEOVERS} runners stopped or lost their lease during this attempt"
+            )),
+        };
+        match read {
             Ok(mut progress) => {
                 progress.unsure |= record.claims > 1;
                 if progress.failures > 0 {
                     add_time(&mut progress, record.overdue);
                 }
                 Ok(Attempt {
-                    step: progress.steps.len().saturating_sub(1),
+                    step: progress.step(),
                     record,
                     progress,
                 })
             }
-            Err(reason) => Err(Box::new(Write {
+            Err(reason) => {
                 // The data stays as it is. With one claim, the next one counts as a takeover.
-                record: Record {
+                let stuck = Record {
                     status: Status::Stuck,
                     claims: 1,
                     reason,
                     ..record
-                },
-                due_in: Duration::ZERO,
-            })),
+                };
+                Err(Box::new(Write::new(stuck, Duration::ZERO)))
+            }
         }
     }
 
@@ -107,8 +123,13 @@ impl Policy {
         } else {
             (progress.failures, progress.failing_millis) = (0, 0);
         }
+        let failure = match next {
+            Next::Retry(_) => Some(Failure::Retried),
+            Next::GiveUp => progress.undoing.clone().map(Failure::GivenUp),
+            _ => None,
+        };
         (record.status, record.claims, record.reason) = match next {
-            Next::Continue => {
+            Next::Continue | Next::GiveUp => {
                 due_in = self.config.lease;
                 (Status::Running, 1, String::new())
             }
@@ -118,15 +139,14 @@ impl Policy {
         };
         record.step = progress.steps.last().cloned().unwrap_or_default();
         record.data = progress.write();
-        Write { record, due_in }
+        Write {
+            record,
+            due_in,
+            failure,
+        }
     }
 
-    fn read(&self, record: &Record) -> Result<Progress, String> {
-        if record.claims > TAKEOVERS {
-            return Err(format!(
-                "{TAKEOVERS} runners stopped or lost their lease during this attempt"
-            ));
-        }
+    pub(crate) fn read(&self, record: &Record) -> Result<Progress, String> {
         let progress = Progress::read(&record.data)?;
         let most = match progress.undoing {
             Some(_) => self.undoable,
@@ -139,7 +159,7 @@ impl Policy {
         Ok(progress)
     }
 
-    fn decide(&self, progress: &mut Progress, step: usize, outcome: Outcome) -> Next {
+    pub(crate) fn decide(&self, progress: &mut Progress, step: usize, outcome: Outcome) -> Next {
         let goes_forward = progress.undoing.is_none();
         let may_turn = goes_forward && step <= self.undoable;
         let has_undo = step < self.undoable;
@@ -165,11 +185,12 @@ impl Policy {
                 turn(progress, reason)
             }
             Outcome::Declined(reason) if may_turn => {
-                // An operator who resumes the saga confirms that the step has no effect.
+                // `resume` of every release confirms that the step has no effect. All other
+                // actions of an operator ignore the flag.
                 progress.unsure = false;
                 Next::Stuck(format!(
                     "declined after an attempt with an unknown outcome; \
-                     make sure that the step has no effect, then resume: {reason}"
+                     ask the participant whether the step has happened: {reason}"
                 ))
             }
             Outcome::Declined(reason)
@@ -178,12 +199,16 @@ impl Policy {
                 progress.unsure = true;
                 let failing = Duration::from_millis(progress.failing_millis);
                 match (goes_forward, has_undo) {
-                    (true, true) if failing >= self.config.give_up => turn(progress, reason),
-                    (true, false) if failing >= self.config.stuck_after => Next::Stuck(reason),
-                    (false, _) if failing >= self.config.stuck_after => {
-                        Next::Stuck(format!("the undo fails: {reason}"))
+                    (true, true) if failing >= self.config.give_up => {
+                        turn(progress, reason);
+                        Next::GiveUp
                     }
-                    _ => Next::Retry(reason),
+                    (true, false) if failing >= self.config.stuck_after => Next::Stuck(reason),
+                    (true, _) => Next::Retry(reason),
+                    (false, _) if failing >= self.config.stuck_after => {
+                        Next::Stuck(format!("{UNDO}fails: {reason}"))
+                    }
+                    (false, _) => Next::Retry(format!("{UNDO}fails: {reason}")),
                 }
             }
         }
@@ -199,6 +224,14 @@ impl Policy {
 }
 
 impl Write {
+    pub(crate) const fn new(record: Record, due_in: Duration) -> Self {
+        Self {
+            record,
+            due_in,
+            failure: None,
+        }
+    }
+
     /// Returns true if the runner continues after the log has accepted this.
     pub(crate) fn is_held(&self) -> bool {
         self.record.status == Status::Running && self.record.claims > 0
@@ -208,6 +241,7 @@ impl Write {
     pub(crate) fn release(&mut self) {
         if self.is_held() {
             (self.record.claims, self.due_in) = (0, Duration::ZERO);
+            HANDED_OVER.clone_into(&mut self.record.reason);
         }
     }
 
@@ -221,21 +255,12 @@ impl Write {
     }
 }
 
-/// Returns the write that lets a stuck saga continue. `None` if it is not stuck.
-pub(crate) fn resume(mut record: Record) -> Option<Write> {
-    (record.status == Status::Stuck).then(|| {
-        record.status = Status::Running;
-        let due_in = Duration::ZERO;
-        Write { record, due_in }
-    })
-}
-
 /// Stores the result of the last step. Keeps that of the step before it for its undo.
 fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
     let old = std::mem::replace(&mut progress.state, state);
     progress.unsure = false;
     if !has_undo {
-        progress.earlier.clear();
+        progress.forget_results();
     } else if let [.., before, _] = progress.steps.as_slice() {
         if old.get() != progress.state.get() {
             progress.earlier.insert(before.clone(), old);
@@ -244,7 +269,7 @@ fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
 }
 
 /// Turns the saga back at its last step, which is undone too if it may have an effect.
-fn turn(progress: &mut Progress, reason: String) -> Next {
+pub(crate) fn turn(progress: &mut Progress, reason: String) -> Next {
     let step = progress.steps.last().cloned().unwrap_or_default();
     progress.undoing = Some(Cause { step, reason });
     if progress.unsure {
@@ -254,7 +279,7 @@ fn turn(progress: &mut Progress, reason: String) -> Next {
     }
 }
 
-fn step_back(progress: &mut Progress) -> Next {
+pub(crate) fn step_back(progress: &mut Progress) -> Next {
     progress.steps.pop();
     progress.unsure = false;
     let Some(step) = progress.steps.last() else {

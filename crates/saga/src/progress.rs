@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use mainstay::context::{TraceContext, TraceState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -13,6 +14,10 @@ use crate::error::shorten;
 
 /// The version of [`Progress`]. `tests/saga/first_release.json` is a sample.
 const FORMAT: u32 = 1;
+
+/// The entry of [`Progress::earlier`] that has the trace. No step can have this name. A field of
+/// its own would make the saga stuck on a runner of the first release.
+const TRACE: &str = "$trace";
 
 /// The user's state as JSON.
 pub(crate) type State = Box<RawValue>;
@@ -65,6 +70,28 @@ impl Progress {
             ));
         }
         serde_json::from_slice(data).map_err(unreadable)
+    }
+
+    /// Returns the index of the step that runs or is undone next.
+    pub(crate) fn step(&self) -> usize {
+        self.steps.len().saturating_sub(1)
+    }
+
+    pub(crate) fn forget_results(&mut self) {
+        self.earlier.retain(|name, _| name == TRACE);
+    }
+
+    pub(crate) fn set_trace(&mut self, trace: &TraceContext) {
+        if let Ok(fields) = to_raw_value(&(trace.to_string(), trace.state().as_str())) {
+            self.earlier.insert(TRACE.to_owned(), fields);
+        }
+    }
+
+    /// Returns the trace in which the saga was started. An invalid one is ignored.
+    pub(crate) fn trace(&self) -> Option<TraceContext> {
+        let (parent, state): (String, String) = decode(self.earlier.get(TRACE)?).ok()?;
+        let state = TraceState::parse(state.as_bytes()).unwrap_or_default();
+        Some(parent.parse::<TraceContext>().ok()?.with_state(state))
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {

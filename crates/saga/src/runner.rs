@@ -5,22 +5,29 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mainstay::context::TraceContext;
 use mainstay::{ConfigError, Rng};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::claims::Overflow;
 use crate::log::{Record, SagaLog, Status};
-use crate::policy::{Policy, resume};
+use crate::policy::Policy;
 use crate::progress::{Progress, decode, encode, fingerprint};
-use crate::worker::{Phase, Worker, jitter};
+use crate::slots::{Share, Slots};
+use crate::waiters::Waiters;
+use crate::worker::{GivenUp, Phase, Worker};
 use crate::{Cause, Error, Saga, SagaConfig};
+
+/// The longest time for which the check shows a saga that was given up.
+const GIVEN_UP_SHOWN: Duration = Duration::from_secs(300);
 
 /// Starts and runs the sagas of one name and version. Clones are the same runner.
 pub struct Runner<T, L> {
-    worker: Arc<Worker<L>>,
+    pub(crate) worker: Arc<Worker<L>>,
     state: PhantomData<fn(T) -> T>,
 }
 
@@ -41,12 +48,12 @@ pub enum Ended<T> {
     Done(T),
     /// A step declined or was given up, and all effects were undone.
     Undone(Cause),
-    /// The saga is **half done**, and waits for [`Runner::resume`].
+    /// The saga is **half done**, and waits for [an operator](crate#stuck-sagas).
     Stuck(Cause),
 }
 
 impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
-    /// Creates a runner. Spawn [`run`](Self::run) too.
+    /// Creates a runner. It needs [`run`](Self::run) too.
     ///
     /// # Errors
     /// Returns an error if a setting is out of range, or if a name is invalid or used twice. Also
@@ -57,7 +64,9 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         let worker = Worker {
             name: saga.name,
             version: saga.version,
-            slots: Arc::new(Semaphore::new(config.concurrency as usize)),
+            slots: Slots::new(config.concurrency as usize),
+            waiters: Waiters::default(),
+            overflow: Overflow::default(),
             policy: Policy {
                 steps: saga.steps.iter().map(|step| step.name.clone()).collect(),
                 undoable: saga.steps.iter().filter(|step| step.undo.is_some()).count(),
@@ -70,6 +79,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             due: Notify::new(),
             stuck: Notify::new(),
             failing: Mutex::default(),
+            given_up: Mutex::default(),
         };
         Ok(Self {
             worker: Arc::new(worker),
@@ -78,10 +88,12 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     }
 
     /// Runs the sagas that are due: retries, staged sagas, and those of stopped runners. Also
-    /// removes ended sagas, and measures the gauges. Spawn it once on every replica.
+    /// removes ended sagas, and measures the gauges. Run it once on every replica.
     ///
     /// After `shutdown`, running attempts go to their end, and other runners continue their sagas
-    /// at once. Dropping the future stops the attempts as a crash does.
+    /// at once. Dropping the future stops the attempts as a crash does. So **await it before the
+    /// process ends**, and stop it only after the servers that wait for outcomes. A worker of
+    /// `mainstay::shutdown::Shutdown` does both, as on the [page of the crate](crate).
     pub async fn run(self, shutdown: impl Future<Output = ()>) {
         self.worker.run(shutdown).await;
     }
@@ -103,7 +115,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     }
 
     /// Returns the first record of a saga, for a log that stores it in your own transaction.
-    /// Nothing is started.
+    /// Nothing is started. The steps will run in the present [`TraceContext`].
     ///
     /// # Errors
     /// Returns [`Error::InvalidId`], or [`Error::State`] if the input cannot be stored.
@@ -112,15 +124,20 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         check_id(&id)?;
         let state = encode(&input, policy.config.max_state_bytes).map_err(Error::State)?;
         let step = policy.steps.first().cloned().unwrap_or_default();
+        let fingerprint = fingerprint(&state).map_err(Error::State)?;
+        let mut progress = Progress::new(vec![step.clone()], state);
+        if let Some(trace) = TraceContext::current() {
+            progress.set_trace(&trace);
+        }
         Ok(Record {
             name: self.worker.name.clone(),
             id,
             version: self.worker.version,
-            fingerprint: fingerprint(&state).map_err(Error::State)?,
+            fingerprint,
             revision: i64::try_from(Rng::thread().bits() >> 2).unwrap_or_default(),
             status: Status::Running,
             claims: 0,
-            data: Progress::new(vec![step.clone()], state).write(),
+            data: progress.write(),
             step,
             reason: String::new(),
             overdue: Duration::ZERO,
@@ -130,69 +147,22 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// Waits until a saga has ended or is stuck, on whichever replica it runs. It also waits while
     /// the log fails, so put a timeout around it in a request.
     ///
+    /// All callers of a runner share their reads of the log, and their sagas pass a backlog.
+    ///
     /// # Errors
     /// Returns [`Error::InvalidId`] or [`Error::NotFound`]. Returns [`Error::State`] if the saga
     /// has ended, and its last state cannot be read.
     pub async fn outcome(&self, id: &str) -> Result<Ended<T>, Error> {
         check_id(id)?;
-        let worker = &self.worker;
-        let (mut pause, mut is_first) = (Duration::from_millis(10), true);
-        loop {
-            if let Ok(found) = worker.call("get", worker.log.get(&worker.name, id)).await {
-                let record = found.ok_or(Error::NotFound)?;
-                if std::mem::take(&mut is_first) && record.claims == 0 {
-                    // A saga that was staged just now need not wait for the next poll.
-                    worker.due.notify_one();
-                }
-                if let Some(ended) = ended(record)? {
-                    return Ok(ended);
-                }
-            }
-            pause = pause.saturating_mul(2);
-            pause = pause.min(worker.policy.config.poll_interval);
-            sleep(jitter(pause)).await;
-        }
-    }
-
-    /// Lets a stuck saga of any version continue, with a new time for its retries. Returns false
-    /// if it is not stuck.
-    ///
-    /// # Errors
-    /// Returns [`Error::InvalidId`], [`Error::NotFound`] or [`Error::Log`].
-    pub async fn resume(&self, id: &str) -> Result<bool, Error> {
-        check_id(id)?;
-        let worker = &self.worker;
-        let found = worker.insist("get", || worker.log.get(&worker.name, id));
-        let Some(write) = resume(found.await?.ok_or(Error::NotFound)?) else {
-            return Ok(false);
-        };
-        // A rejection shows that the saga was resumed, and that a runner has claimed it since.
-        let save = || worker.log.save(&write.record, write.due_in);
-        worker.insist("save", save).await?;
-        worker.due.notify_one();
-        worker.stuck.notify_one();
-        Ok(true)
-    }
-
-    /// Returns the ids and causes of up to `limit` stuck sagas of all versions, the oldest first.
-    ///
-    /// # Errors
-    /// Returns [`Error::Log`].
-    pub async fn stuck(&self, limit: u32) -> Result<Vec<(String, Cause)>, Error> {
-        let worker = &self.worker;
-        let stuck = worker.call("stuck", worker.log.stuck(&worker.name, limit));
-        let describe = |record: Record| {
-            let (step, reason) = (record.step, record.reason);
-            (record.id, Cause { step, reason })
-        };
-        Ok(stuck.await?.into_iter().map(describe).collect())
+        let record = self.worker.wait(id).await.ok_or(Error::NotFound)?;
+        Ok(ended(record)?.unwrap_or_else(|| unreachable!("a running saga ends no wait")))
     }
 
     /// Checks the sagas of all versions, for a status page.
     ///
     /// # Errors
     /// Returns [`Error::Stuck`], [`Error::Log`], or [`Error::Overdue`] if a saga has been due for
-    /// ten leases.
+    /// ten leases. Returns [`Error::GivenUp`] for up to five minutes after a saga was given up.
     pub fn check(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T, L> {
         let runner = self.clone();
         async move {
@@ -206,7 +176,11 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             if backlog.overdue > worker.policy.config.lease.saturating_mul(10) {
                 return Err(Error::Overdue(backlog.overdue));
             }
-            Ok(())
+            let given_up = worker.given_up().clone();
+            match given_up.filter(|last| last.at.elapsed() < GIVEN_UP_SHOWN) {
+                Some(GivenUp { id, cause, .. }) => Err(Error::GivenUp { id, cause }),
+                None => Ok(()),
+            }
         }
     }
 }
@@ -250,8 +224,8 @@ async fn create<L: SagaLog>(
     worker: Arc<Worker<L>>,
     mut record: Record,
 ) -> Result<Option<JoinHandle<Option<Record>>>, Error> {
-    let slot = Arc::clone(&worker.slots).try_acquire_owned();
-    let slot = slot.ok().filter(|_| worker.is_working());
+    let slot = worker.slots.take(Share::Started, 1).pop();
+    let slot = slot.filter(|_| worker.is_working());
     let (sent, mut due_in) = (Instant::now(), Duration::ZERO);
     if slot.is_some() {
         (record.claims, due_in) = (1, worker.policy.config.lease);
@@ -261,7 +235,12 @@ async fn create<L: SagaLog>(
     if stored.fingerprint != record.fingerprint {
         return Err(Error::OtherInput);
     }
-    let slot = slot.filter(|_| stored.revision == record.revision);
+    if stored.revision != record.revision {
+        return Ok(None);
+    }
+    if slot.is_none() {
+        worker.overflow.add(record.id);
+    }
     Ok(slot.map(|slot| tokio::spawn(worker.execute(stored, sent, slot))))
 }
 
@@ -281,7 +260,7 @@ fn ended<T: DeserializeOwned>(record: Record) -> Result<Option<Ended<T>>, Error>
     }))
 }
 
-fn check_id(id: &str) -> Result<(), Error> {
+pub(crate) fn check_id(id: &str) -> Result<(), Error> {
     if (1..=255).contains(&id.len()) && id.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
         return Ok(());
     }

@@ -1,5 +1,6 @@
-//! Runs the policy and the log in the simulator, with two runners and two participants.
+//! Runs the policy and the log in the simulator, with two runners, participants and operators.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,43 +12,69 @@ use serde_json::value::RawValue;
 use crate::SagaConfig;
 use crate::log::memory::Table;
 use crate::log::{Record, Status};
-use crate::policy::{Attempt, Outcome, Policy, Write, resume};
+use crate::operator_tests::{Action, Operator, act};
+use crate::policy::{Attempt, Outcome, Policy, Write};
 use crate::progress::{Progress, State};
 
-const LOG: usize = 0;
-/// The participant of the even steps, and of the odd ones. The other nodes are runners.
-const PARTICIPANTS: [usize; 2] = [1, 2];
-const SAGAS: [&str; 2] = ["a", "b"];
-const STEPS: [&str; 4] = ["reserve", "charge", "ship", "notify"];
+pub(crate) const LOG: usize = 0;
+/// The participant of the even steps, and of the odd ones.
+pub(crate) const PARTICIPANTS: [usize; 2] = [1, 2];
+/// The other nodes are runners.
+const OPERATORS: [usize; 2] = [5, 6];
+pub(crate) const SAGAS: [&str; 2] = ["a", "b"];
+pub(crate) const STEPS: [&str; 4] = ["reserve", "charge", "ship", "notify"];
 const LEASE: Duration = Duration::from_millis(700);
 const PATIENCE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mutant {
+pub(crate) enum Mutant {
     None,
     /// Participants have only idempotency keys.
     NoBarrier,
     NoUnsure,
     NoRevision,
+    /// A fact applies to the saga as it is when the fact arrives.
+    LateFacts,
+    /// Operators retry with `resume`.
+    Resume,
 }
 
 #[derive(Clone, Debug)]
-enum Body {
+pub(crate) enum Body {
     Create(Record),
     Claim,
     Save(Write),
-    Run { saga: usize, step: usize },
-    Undo { saga: usize, step: usize },
+    Run {
+        saga: usize,
+        step: usize,
+    },
+    Undo {
+        saga: usize,
+        step: usize,
+    },
+    Inspect(usize),
+    Act(Action),
+    /// Closes the key if the step has not run. With `undo`, also undoes it.
+    Ask {
+        saga: usize,
+        step: usize,
+        undo: bool,
+    },
+    Effect(bool),
     Found(Option<Record>),
     AllEnded,
     Accepted(bool),
 }
 
+/// The number of endings and of actions, by their names.
+type Counts = BTreeMap<&'static str, u64>;
+
 #[derive(Clone, Debug, Default)]
-struct Disk {
+pub(crate) struct Disk {
     table: Table,
     /// The log's clock continues from this time after a crash.
-    time: Duration,
+    pub(crate) time: Duration,
+    actions: Counts,
     keys: [[Key; STEPS.len()]; SAGAS.len()],
 }
 
@@ -69,10 +96,11 @@ enum Job {
     Saving(Write),
 }
 
-struct Node {
-    policy: Arc<Policy>,
-    mutant: Mutant,
-    disk: Disk,
+pub(crate) struct Node {
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) mutant: Mutant,
+    pub(crate) disk: Disk,
+    operator: Operator,
     /// The time of the node's start, and of the log's clock then.
     born: (Duration, Duration),
     job: Job,
@@ -120,26 +148,37 @@ impl Node {
         let table = &mut self.disk.table;
         match request {
             Body::Create(record) => Body::Found(table.create(&record, now + LEASE).ok()),
-            Body::Save(Write { mut record, due_in }) => {
+            Body::Save(Write {
+                mut record, due_in, ..
+            }) => {
                 if self.mutant == Mutant::NoRevision {
                     record.revision = table.get(&record.id).unwrap().revision;
                 }
                 Body::Accepted(table.save(&record, now + due_in))
             }
             _ if SAGAS.iter().all(|id| table.get(id).is_some_and(is_final)) => Body::AllEnded,
-            _ => {
-                for id in SAGAS {
-                    let open = table.get(id).filter(|record| !is_final(record));
-                    if let Some(write) = open.cloned().and_then(resume) {
-                        table.save(&write.record, now);
-                    }
-                }
-                Body::Found(table.claim(1, LEASE, 1, now).pop())
+            Body::Inspect(saga) => Body::Found(table.get(SAGAS[saga]).cloned()),
+            Body::Act(action) => {
+                let mut table = std::mem::take(table);
+                let name = act(self, &mut table, action);
+                self.disk.table = table;
+                *self.disk.actions.entry(name).or_default() += 1;
+                Body::Accepted(true)
             }
+            _ => Body::Found(table.claim(1, LEASE, 1, now).pop()),
         }
     }
 
     fn participate(&mut self, request: &Body, random: u64) -> Body {
+        if let Body::Ask { saga, step, undo } = *request {
+            if undo {
+                self.participate(&Body::Undo { saga, step }, random);
+            }
+            let key = &mut self.disk.keys[saga][step];
+            // The last step must succeed, so its key stays open.
+            key.ran = key.ran.or((step < 3).then_some(false));
+            return Body::Effect(key.effects > 0);
+        }
         let (Body::Run { saga, step } | Body::Undo { saga, step }) = *request else {
             unreachable!("a participant gets only steps");
         };
@@ -160,6 +199,10 @@ impl Node {
     }
 
     fn wake(&mut self, cx: &mut Context<'_, Self>) {
+        if OPERATORS.contains(&cx.node()) {
+            let (to, body) = self.operator.wake(cx);
+            return self.send(to, body, cx);
+        }
         match std::mem::take(&mut self.job) {
             Job::Calling(attempt, began) => {
                 self.end(attempt, Outcome::Unknown("timeout".into()), began, cx);
@@ -183,7 +226,7 @@ impl Node {
                 }
             }
             (Job::Claiming, Body::Found(Some(record))) => self.begin(record, cx),
-            (Job::Claiming, Body::AllEnded) => self.wakes = None,
+            (_, Body::AllEnded) => self.wakes = None,
             (Job::Saving(write), Body::Accepted(true)) if write.is_held() => {
                 self.begin(write.accepted(), cx);
             }
@@ -196,6 +239,11 @@ impl Node {
                 };
                 self.end(attempt, outcome, began, cx);
             }
+            (_, response) if OPERATORS.contains(&cx.node()) => {
+                if let Some((to, body)) = self.operator.receive(response, cx.random()) {
+                    self.send(to, body, cx);
+                }
+            }
             _ => {}
         }
     }
@@ -207,7 +255,8 @@ impl Node {
         };
         attempt.progress.unsure &= self.mutant != Mutant::NoUnsure;
         // A step may decline without a request, for example because an offer has expired.
-        if cx.random() % 20 == 0 {
+        let odds = if attempt.step == 2 { 5 } else { 20 };
+        if cx.random() % odds == 0 {
             self.end(attempt, Outcome::Declined("expired".into()), cx.now(), cx);
         } else {
             self.ask(Job::Calling(attempt, cx.now()), cx);
@@ -244,13 +293,18 @@ impl Node {
                 (PARTICIPANTS[step % 2], body)
             }
         };
+        self.job = job;
+        self.send(to, body, cx);
+    }
+
+    fn send(&mut self, to: usize, body: Body, cx: &mut Context<'_, Self>) {
         self.request += 1;
-        (self.job, self.wakes) = (job, Some(cx.now() + PATIENCE));
+        self.wakes = Some(cx.now() + PATIENCE);
         cx.send(to, (self.request, body));
     }
 }
 
-fn state() -> State {
+pub(crate) fn state() -> State {
     RawValue::NULL.to_owned()
 }
 
@@ -270,26 +324,21 @@ fn first_record(id: &str, random: u64) -> Record {
     }
 }
 
-/// The log resumes stuck sagas, except those for which an operator must ask the participant.
 fn is_final(record: &Record) -> bool {
-    match record.status {
-        Status::Running => false,
-        Status::Stuck => record.reason.starts_with("declined after"),
-        Status::Done | Status::Undone => true,
-    }
+    matches!(record.status, Status::Done | Status::Undone)
 }
 
 struct Shop {
     policy: Arc<Policy>,
     mutant: Mutant,
-    ended: Vec<Status>,
+    counts: Counts,
 }
 
 impl Cluster for Shop {
     type Machine = Node;
 
     fn size(&self) -> usize {
-        5
+        7
     }
 
     fn boot(&mut self, birth: Birth<Disk>) -> Node {
@@ -302,6 +351,7 @@ impl Cluster for Shop {
             mutant: self.mutant,
             born: (birth.now(), disk.time),
             disk,
+            operator: Operator::default(),
             job: Job::Idle,
             request: birth.life() << 32,
             wakes: (birth.node() > PARTICIPANTS[1]).then(|| birth.now()),
@@ -328,11 +378,17 @@ impl Cluster for Shop {
     }
 
     fn settled(&mut self, view: &View<'_, Node>) -> Result<(), String> {
+        let disk = view.record(LOG).ok_or("no saga has started")?;
+        self.counts.clone_from(&disk.actions);
         for id in SAGAS {
-            let record = view.record(LOG).and_then(|disk| disk.table.get(id));
-            let record = record.filter(|record| is_final(record));
-            self.ended
-                .push(record.ok_or("a saga has not ended")?.status);
+            let name = match disk.table.get(id).map(|record| record.status) {
+                Some(Status::Done) => "done",
+                Some(Status::Undone) => "undone",
+                // A mutant must fail by its effects.
+                _ if self.mutant != Mutant::None => continue,
+                _ => return Err(format!("{id} has not ended")),
+            };
+            *self.counts.entry(name).or_default() += 1;
         }
         Ok(())
     }
@@ -349,43 +405,59 @@ fn shop(mutant: Mutant) -> Shop {
     Shop {
         policy: Arc::new(policy),
         mutant,
-        ended: Vec::new(),
+        counts: Counts::new(),
     }
 }
 
-/// Runs until the first failure. Returns the events, and the sagas that are done, undone and stuck.
-fn simulate(mutant: Mutant) -> Result<(Tally, [u64; 3]), Failure> {
+/// Runs until the first failure.
+fn simulate(mutant: Mutant) -> Result<(Tally, Counts), Failure> {
     let is_thorough = std::env::var("MAINSTAY_THOROUGH").is_ok_and(|set| set == "1");
     let seeds = match std::env::var("MAINSTAY_SEED") {
         Ok(seed) if mutant == Mutant::None => seed.parse().unwrap()..u64::MAX,
         _ => 0..u64::MAX,
     };
-    let (mut tally, mut ended) = (Tally::default(), [0; 3]);
+    let (mut tally, mut counts) = (Tally::default(), Counts::new());
     for seed in seeds.take(if is_thorough { 100_000 } else { 1000 }) {
         let options = Options::drawn(seed).length(Duration::from_secs(6));
         let options = options.delay(Duration::from_millis(1), Duration::from_millis(100));
         let run = run(&options.calm(Duration::from_secs(60)), shop(mutant))?;
         tally += run.tally;
-        for status in run.cluster.ended {
-            ended[usize::from(status != Status::Done) + usize::from(status == Status::Stuck)] += 1;
+        for (name, count) in run.cluster.counts {
+            *counts.entry(name).or_default() += count;
         }
     }
-    Ok((tally, ended))
+    Ok((tally, counts))
 }
 
 #[test]
 fn ended_sagas_have_each_effect_once_or_not_at_all() {
-    let (tally, ended @ [done, undone, stuck]) = simulate(Mutant::None)
+    let (tally, counts) = simulate(Mutant::None)
         .unwrap_or_else(|failure| unreachable!("{}", shrink(failure, |_| shop(Mutant::None))));
-    println!("{tally:?}; done, undone, stuck: {ended:?}");
+    println!("{tally:?}; {counts:?}");
     let runs = tally.runs();
     assert!(tally.crashes() > runs && tally.messages_lost() > runs);
-    assert!(done > runs / 2 && undone > runs / 2 && stuck < runs / 10);
+    assert!(counts["done"] > runs / 2 && counts["undone"] > runs / 2);
+    let verbs = [
+        "retry",
+        "confirm_happened",
+        "confirm_no_effect",
+        "undo",
+        "settle",
+    ];
+    for action in verbs.into_iter().chain(["late", "rejected"]) {
+        assert!(counts[action] > runs / 200, "{action}");
+    }
 }
 
 #[test]
 fn each_mutant_loses_or_keeps_an_effect() {
-    for mutant in [Mutant::NoBarrier, Mutant::NoUnsure, Mutant::NoRevision] {
+    for mutant in [
+        Mutant::NoBarrier,
+        Mutant::NoUnsure,
+        Mutant::NoRevision,
+        Mutant::LateFacts,
+        Mutant::Resume,
+    ] {
         let failure = simulate(mutant).unwrap_err();
         let (seed, violation) = (failure.options().seed(), failure.what());
         println!("{mutant:?} fails with seed {seed}: {violation}");

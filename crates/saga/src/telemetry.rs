@@ -1,8 +1,12 @@
 //! Metrics and events. They are described on the page of the crate.
 
+use mainstay::telemetry::without_secrets;
 use metrics::{counter, gauge};
+use tracing::Span;
+use tracing::field::Empty;
 
 use crate::log::{Backlog, Record, Status};
+use crate::policy::{Attempt, Failure, Outcome, Write};
 
 /// Records a claimed saga.
 pub(crate) fn claimed(record: &Record) {
@@ -11,18 +15,63 @@ pub(crate) fn claimed(record: &Record) {
     }
 }
 
-/// Records the result of an attempt, after the log has accepted it.
-pub(crate) fn saved(record: &Record) {
+/// Returns the span of an attempt.
+pub(crate) fn span(attempt: &Attempt, step: &str) -> Span {
+    let (name, is_undo) = (&*attempt.record.name, attempt.progress.undoing.is_some());
+    let undo = if is_undo { "undo " } else { "" };
+    tracing::info_span!(
+        target: "mainstay", "saga_step",
+        otel.name = %format_args!("{name} {undo}{step}"),
+        otel.status_code = Empty,
+        "error.type" = Empty,
+        saga.name = name,
+        saga.id = &*attempt.record.id,
+        saga.step = step,
+        saga.attempt = i64::from(attempt.progress.failures.saturating_add(1)),
+        saga.compensation = is_undo,
+    )
+}
+
+/// Marks the span of an attempt that has not succeeded.
+pub(crate) fn attempted(span: &Span, outcome: &Outcome) {
+    let kind = match outcome {
+        Outcome::Ran(_) | Outcome::Undone => return,
+        Outcome::Declined(_) | Outcome::DeclinedForGood(_) => "declined",
+        Outcome::Unknown(_) => "unknown_outcome",
+        Outcome::BadState(_) => "bad_state",
+    };
+    span.record("otel.status_code", "error");
+    span.record("error.type", kind);
+}
+
+/// Records the action of an operator, after the log has accepted it.
+pub(crate) fn steered(action: &str, record: &Record) {
+    let (name, id) = (&*record.name, &*record.id);
+    tracing::info!(target: "mainstay", layer = "saga", name, id, action, "an operator acted");
+}
+
+/// Records a write, after the log has accepted it.
+pub(crate) fn saved(write: &Write) {
+    let record = &write.record;
     let (name, id, step) = (&*record.name, &*record.id, &*record.step);
     let error = &record.reason;
-    let outcome = match record.status {
-        Status::Running if error.is_empty() => return,
-        Status::Running => {
+    let labels = || [("name", name.to_owned()), ("step", step.to_owned())];
+    match &write.failure {
+        Some(Failure::Retried) => {
             tracing::debug!(target: "mainstay", layer = "saga", name, id, step, ?error, "retrying");
-            let labels = [("name", name.to_owned()), ("step", step.to_owned())];
-            return counter!("mainstay_saga_retries_total", &labels).increment(1);
+            counter!("mainstay_saga_retries_total", &labels()).increment(1);
         }
+        Some(Failure::GivenUp(cause)) => {
+            let error = without_secrets(cause.reason());
+            tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "given up");
+            counter!("mainstay_saga_given_up_total", &labels()).increment(1);
+        }
+        None => {}
+    }
+    let outcome = match record.status {
+        Status::Running => return,
         Status::Stuck => {
+            let error = without_secrets(error);
             tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "stuck");
             "stuck"
         }
@@ -42,6 +91,7 @@ pub(crate) fn backlog(name: &str, backlog: Backlog) {
 
 /// Records that an operation of the log has begun to fail.
 pub(crate) fn log_fails(name: &str, operation: &str, error: &str) {
+    let error = without_secrets(error);
     tracing::warn!(target: "mainstay", layer = "saga", name, operation, error, "the log fails");
 }
 

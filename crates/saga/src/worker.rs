@@ -2,21 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mainstay::Rng;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::claims::Overflow;
 use crate::error::{BoxError, text};
-use crate::log::SagaLog;
-use crate::policy::Policy;
+use crate::log::{SagaLog, Status};
+use crate::policy::{Failure, Policy, Write};
 use crate::saga::Step;
-use crate::{Error, telemetry};
+use crate::slots::Slots;
+use crate::waiters::Waiters;
+use crate::{Cause, Error, telemetry};
 
-/// The most sagas of one claim, and of one cleanup.
-const CLAIM_BATCH: usize = 32;
+/// The most sagas of one cleanup.
 const CLEAN_UP_BATCH: u32 = 1000;
 /// The longest pause between two measurements of the gauges, and between two cleanups.
 const UPKEEP: Duration = Duration::from_secs(10);
@@ -27,8 +29,9 @@ pub(crate) struct Worker<L> {
     pub(crate) steps: Vec<Step>,
     pub(crate) policy: Policy,
     pub(crate) log: L,
-    /// A permit for each saga that may run.
-    pub(crate) slots: Arc<Semaphore>,
+    pub(crate) slots: Slots,
+    pub(crate) waiters: Waiters,
+    pub(crate) overflow: Overflow,
     pub(crate) phase: watch::Sender<Phase>,
     /// Held by `run`, so that the end of one call does not stop another.
     pub(crate) running: tokio::sync::Mutex<()>,
@@ -38,6 +41,15 @@ pub(crate) struct Worker<L> {
     pub(crate) stuck: Notify,
     /// The operations of the log that failed last time.
     pub(crate) failing: Mutex<BTreeSet<&'static str>>,
+    /// The last saga that was given up, until its step succeeds again.
+    pub(crate) given_up: Mutex<Option<GivenUp>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct GivenUp {
+    pub(crate) id: String,
+    pub(crate) cause: Cause,
+    pub(crate) at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,19 +70,6 @@ impl<L: SagaLog> Worker<L> {
         };
         self.phase.send_replace(Phase::Working);
         let _stop = Stop(&self.phase);
-        let claims = async {
-            let mut phase = self.phase.subscribe();
-            // A claim is never dropped, because its sagas would wait for their leases.
-            while self.is_working() {
-                if !self.claim().await {
-                    tokio::select! {
-                        () = sleep(jitter(self.policy.config.poll_interval)) => {}
-                        () = self.due.notified() => {}
-                        _ = phase.changed() => {}
-                    }
-                }
-            }
-        };
         let upkeep = async {
             tokio::select! {
                 () = shutdown => {}
@@ -79,12 +78,8 @@ impl<L: SagaLog> Worker<L> {
             }
             self.phase.send_replace(Phase::Draining);
         };
-        tokio::join!(claims, upkeep);
-        drop(
-            self.slots
-                .acquire_many(self.policy.config.concurrency)
-                .await,
-        );
+        tokio::join!(self.claims(), upkeep);
+        self.slots.all_free().await;
     }
 
     pub(crate) fn is_working(&self) -> bool {
@@ -117,26 +112,21 @@ impl<L: SagaLog> Worker<L> {
         result.map_err(Error::Log)
     }
 
-    /// Claims due sagas when a slot is free, and starts them. Returns true if more may be due.
-    async fn claim(self: &Arc<Self>) -> bool {
-        let first = Arc::clone(&self.slots).acquire_owned().await;
-        let Some(first) = first.ok().filter(|_| self.is_working()) else {
-            return false;
-        };
-        // The other half stays free for sagas that start meanwhile.
-        let more = (self.slots.available_permits() / 2).min(CLAIM_BATCH - 1);
-        let more = (0..more).map_while(|_| Arc::clone(&self.slots).try_acquire_owned().ok());
-        let slots: Vec<_> = more.chain([first]).collect();
-        let limit = u32::try_from(slots.len()).unwrap_or(1);
-        let (sent, lease) = (Instant::now(), self.policy.config.lease);
-        let claim = self.log.claim(&self.name, self.version, lease, limit);
-        let records = self.call("claim", claim).await.unwrap_or_default();
-        let is_full = records.len() >= slots.len();
-        for (record, slot) in records.into_iter().zip(slots) {
-            telemetry::claimed(&record);
-            tokio::spawn(Arc::clone(self).execute(record, sent, slot));
+    /// Publishes a write that the log has accepted.
+    pub(crate) fn saved(&self, write: &Write) {
+        telemetry::saved(write);
+        if let Some(Failure::GivenUp(cause)) = &write.failure {
+            let (id, cause, at) = (write.record.id.clone(), cause.clone(), Instant::now());
+            *self.given_up() = Some(GivenUp { id, cause, at });
         }
-        is_full
+        if write.record.status == Status::Stuck {
+            self.stuck.notify_one();
+        }
+        self.waiters.saved(&write.record);
+    }
+
+    pub(crate) fn given_up(&self) -> MutexGuard<'_, Option<GivenUp>> {
+        self.given_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn measure(&self) {
@@ -171,6 +161,12 @@ impl Drop for Stop<'_> {
     fn drop(&mut self) {
         self.0.send_replace(Phase::Stopped);
     }
+}
+
+/// Returns the instant after a pause of at most a day.
+pub(crate) fn after(pause: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_add(pause).unwrap_or(now)
 }
 
 /// Returns a time between half of `longest` and `longest`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::error::BoxError;
 
-use super::{Record, SagaLog, Status};
+use super::{HANDED_OVER, Lane, Record, SagaLog, Status};
 
 const NOW: Duration = Duration::ZERO;
 const HOUR: Duration = Duration::from_secs(3600);
@@ -19,6 +19,23 @@ pub async fn check<L: SagaLog<Error = E>, E: Into<BoxError>>(log: &L) -> Result<
     revisions(log, &mut rules).await.map_err(Into::into)?;
     claims(log, &mut rules).await.map_err(Into::into)?;
     endings(log, &mut rules).await.map_err(Into::into)?;
+    first_broken(rules)
+}
+
+/// Does the same as [`check`], and also checks the provided methods. Their defaults do not pass.
+///
+/// # Errors
+/// As [`check`].
+pub async fn check_all<L: SagaLog<Error = E>, E: Into<BoxError>>(log: &L) -> Result<(), BoxError> {
+    check(log).await?;
+    let mut rules = Vec::new();
+    lanes(log, &mut rules).await.map_err(Into::into)?;
+    ids(log, &mut rules).await.map_err(Into::into)?;
+    operators(log, &mut rules).await.map_err(Into::into)?;
+    first_broken(rules)
+}
+
+fn first_broken(rules: Rules) -> Result<(), BoxError> {
     match rules.into_iter().find(|(_, holds)| !holds) {
         Some((rule, _)) => Err(format!("the log breaks the rule: {rule}").into()),
         None => Ok(()),
@@ -122,5 +139,86 @@ async fn endings<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error>
     ];
     let rule = "clean_up removes only old, ended records of its name, up to its limit";
     rules.push((rule, removed == [0, 0, 1, 1]));
+    Ok(())
+}
+
+fn joined(records: &[Record]) -> String {
+    records.iter().map(|record| &*record.id).collect()
+}
+
+async fn lanes<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> {
+    let name = "conformance.lanes";
+    let reasons = [
+        "down",
+        "",
+        HANDED_OVER,
+        "the undo fails: down",
+        "the undoing",
+    ];
+    let cases = reasons
+        .into_iter()
+        .flat_map(|reason| [(reason, 0), (reason, 1)]);
+    let mut all = Vec::new();
+    for ((reason, claims), id) in cases.zip('a'..) {
+        let mut record = record(name, &id.to_string());
+        (record.reason, record.claims) = (reason.to_owned(), claims);
+        all.push(log.create(&record, NOW).await?);
+    }
+    for lane in [Lane::New, Lane::Undo, Lane::FailingTakeover, Lane::Takeover] {
+        let other = log.claim_lane(name, 1, HOUR, 9, lane).await?;
+        rules.push(("claim_lane takes only its version", other.is_empty()));
+        let mut claimed = log.claim_lane(name, u32::MAX, HOUR, 1, lane).await?;
+        rules.push(("claim_lane keeps its limit", claimed.len() == 1));
+        let mut rest = log.claim_lane(name, u32::MAX, HOUR, 9, lane).await?;
+        rest.sort_by(|one, other| one.id.cmp(&other.id));
+        claimed.append(&mut rest);
+        let expected = all.iter().filter(|record| record.lane() == Some(lane));
+        let is_lane = expected.map(|r| &r.id).eq(claimed.iter().map(|r| &r.id));
+        rules.push(("claim_lane takes its lane, the oldest first", is_lane));
+    }
+    Ok(())
+}
+
+async fn ids<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> {
+    let name = "conformance.ids";
+    for (id, due_in) in [("a", NOW), ("b", NOW), ("c", NOW), ("d", HOUR)] {
+        log.create(&record(name, id), due_in).await?;
+    }
+    let mut done = record(name, "e");
+    done.status = Status::Done;
+    log.create(&done, NOW).await?;
+    let ids = ["e", "d", "missing", "c", "b"].map(str::to_owned);
+    let other = log.claim_ids(name, 1, HOUR, 9, &ids).await?;
+    rules.push(("claim_ids takes only its version", other.is_empty()));
+    for expected in ["c", "b", ""] {
+        let claimed = log.claim_ids(name, u32::MAX, HOUR, 1, &ids).await?;
+        let rule = "claim_ids takes due records in the given order, up to its limit";
+        rules.push((rule, joined(&claimed) == expected));
+    }
+    let mut found = log.get_many(name, &ids).await?;
+    found.sort_by(|one, other| one.id.cmp(&other.id));
+    let is_whole = joined(&found) == "bcde" && found.last() == Some(&done);
+    rules.push(("get_many returns the known records", is_whole));
+    Ok(())
+}
+
+async fn operators<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> {
+    let name = "conformance.operators";
+    for id in ["c", "a", "B", "d"] {
+        log.create(&record(name, id), HOUR).await?;
+    }
+    let mut stuck = record(name, "c");
+    stuck.status = Status::Stuck;
+    rules.push(("replace accepts the revision", log.replace(&stuck).await?));
+    rules.push(("replace is accepted once", !log.replace(&stuck).await?));
+    rules.push(("replace ends a late save", !log.save(&stuck, NOW).await?));
+    stuck.revision = stuck.revision.saturating_add(2);
+    let listed = log.list(name, Status::Stuck, "", 9).await?;
+    rules.push(("list returns whole records", listed == Some(vec![stuck])));
+    for (after, expected) in [("", "Ba"), ("a", "d"), ("d", "")] {
+        let page = log.list(name, Status::Running, after, 2).await?;
+        let is_next = page.is_some_and(|page| joined(&page) == expected);
+        rules.push(("list returns the next ids with the status", is_next));
+    }
     Ok(())
 }

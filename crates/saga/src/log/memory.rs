@@ -1,6 +1,7 @@
 //! A log in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::error::BoxError;
 
-use super::{Backlog, Record, SagaLog, Status};
+use super::{Backlog, Lane, Record, SagaLog, Status};
 
 /// The most sagas of one name, with the ended ones.
 const CAPACITY: usize = 100_000;
@@ -124,6 +125,57 @@ impl SagaLog for MemoryLog {
             Ok(old.len())
         })
     }
+
+    async fn claim_lane(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        lane: Lane,
+    ) -> Result<Vec<Record>, BoxError> {
+        self.with(name, |table, now| {
+            let due = table.due(Queue::Lane(version, lane), now, limit);
+            Ok(table.lease(due, lease, now))
+        })
+    }
+
+    async fn claim_ids(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        ids: &[String],
+    ) -> Result<Vec<Record>, BoxError> {
+        self.with(name, |table, now| {
+            let found = ids.iter().filter_map(|id| table.records.get(id));
+            let due = found.filter(|(record, due)| {
+                record.status == Status::Running && record.version == version && *due <= now
+            });
+            let due = due.take(limit as usize).cloned().collect();
+            Ok(table.lease(due, lease, now))
+        })
+    }
+
+    async fn replace(&self, record: &Record) -> Result<bool, BoxError> {
+        Ok(self.with(&record.name, |table, now| table.replace(record, now)))
+    }
+
+    async fn list(
+        &self,
+        name: &str,
+        status: Status,
+        after: &str,
+        limit: u32,
+    ) -> Result<Option<Vec<Record>>, BoxError> {
+        self.with(name, |table, _| {
+            let later = table.records.range::<str, _>((Excluded(after), Unbounded));
+            let records = later.map(|(_, (record, _))| record);
+            let listed = records.filter(|record| record.status == status);
+            Ok(Some(listed.take(limit as usize).cloned().collect()))
+        })
+    }
 }
 
 /// The records of one name, each with its due time. The simulator uses it too.
@@ -137,6 +189,7 @@ pub(crate) struct Table {
 enum Queue {
     /// With the version.
     Running(u32),
+    Lane(u32, Lane),
     Stuck,
     Ended,
 }
@@ -168,6 +221,17 @@ impl Table {
         is_held
     }
 
+    pub(crate) fn replace(&mut self, record: &Record, now: Duration) -> bool {
+        let is_current =
+            self.get(&record.id).map(|stored| stored.revision) == Some(record.revision);
+        if is_current {
+            let mut record = record.clone();
+            record.revision = record.revision.saturating_add(2);
+            self.put(record, now);
+        }
+        is_current
+    }
+
     pub(crate) fn claim(
         &mut self,
         version: u32,
@@ -176,6 +240,15 @@ impl Table {
         now: Duration,
     ) -> Vec<Record> {
         let due = self.due(Queue::Running(version), now, limit);
+        self.lease(due, lease, now)
+    }
+
+    fn lease(
+        &mut self,
+        due: Vec<(Record, Duration)>,
+        lease: Duration,
+        now: Duration,
+    ) -> Vec<Record> {
         let claim = |(mut record, due): (Record, Duration)| {
             record.revision = record.revision.saturating_add(2);
             record.claims = record.claims.saturating_add(1);
@@ -195,22 +268,29 @@ impl Table {
 
     fn put(&mut self, record: Record, due: Duration) {
         self.remove(&record.id);
-        self.queue(&record).insert((due, record.id.clone()));
+        for queue in queues(&record) {
+            let waiting = self.queues.entry(queue).or_default();
+            waiting.insert((due, record.id.clone()));
+        }
         self.records.insert(record.id.clone(), (record, due));
     }
 
     fn remove(&mut self, id: &str) {
         if let Some((record, due)) = self.records.remove(id) {
-            self.queue(&record).remove(&(due, record.id));
+            for queue in queues(&record) {
+                let waiting = self.queues.entry(queue).or_default();
+                waiting.remove(&(due, record.id.clone()));
+            }
         }
     }
+}
 
-    fn queue(&mut self, record: &Record) -> &mut BTreeSet<(Duration, String)> {
-        let queue = match record.status {
-            Status::Running => Queue::Running(record.version),
-            Status::Stuck => Queue::Stuck,
-            Status::Done | Status::Undone => Queue::Ended,
-        };
-        self.queues.entry(queue).or_default()
-    }
+fn queues(record: &Record) -> impl Iterator<Item = Queue> + use<> {
+    let (queue, lane) = match record.status {
+        Status::Running => (Queue::Running(record.version), record.lane()),
+        Status::Stuck => (Queue::Stuck, None),
+        Status::Done | Status::Undone => (Queue::Ended, None),
+    };
+    let lane = lane.map(|lane| Queue::Lane(record.version, lane));
+    lane.into_iter().chain([queue])
 }

@@ -6,17 +6,27 @@ pub(crate) mod memory;
 use std::fmt;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use mainstay::ConfigError;
+use serde::{Deserialize, Serialize};
 
 use crate::error::BoxError;
 
-pub use conformance::check;
+pub use conformance::{check, check_all};
+
+/// The reason of a saga that a runner has released at its shutdown, and the beginning of the reason
+/// of an undo that waits. Logs have them in their indexes, so they must never change.
+pub(crate) const HANDED_OVER: &str = "handed over";
+pub(crate) const UNDO: &str = "the undo ";
 
 /// Stores one [`Record`] for each saga, with the time at which it is due.
 ///
 /// Each operation is atomic, and durable when it returns. Only the log's own clock counts. An
 /// operation that returned an error or was dropped may still take effect, also much later.
 /// [`check`] tests an implementation.
+///
+/// The provided methods are optional, and each names the cost of its default. [`check_all`] tests a
+/// log that implements them.
 pub trait SagaLog: Send + Sync + 'static {
     /// The error of all operations.
     type Error: Into<BoxError> + Send;
@@ -81,6 +91,89 @@ pub trait SagaLog: Send + Sync + 'static {
         retention: Duration,
         limit: u32,
     ) -> impl Future<Output = Result<usize, Self::Error>> + Send;
+
+    /// Does the same as [`claim`](Self::claim), among the records of one [lane](Record::lane).
+    ///
+    /// The default ignores the lane, so takeovers and undos wait behind a backlog.
+    fn claim_lane(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        _lane: Lane,
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send {
+        self.claim(name, version, lease, limit)
+    }
+
+    /// Does the same as [`claim`](Self::claim), among these distinct ids and in their order.
+    ///
+    /// The default ignores the ids, so a saga for which a caller waits does not pass a backlog.
+    fn claim_ids(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        _ids: &[String],
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send {
+        self.claim(name, version, lease, limit)
+    }
+
+    /// Returns the records with these distinct ids, in any order. A running one needs no data.
+    ///
+    /// The default calls [`get`](Self::get) for each id.
+    fn get_many(
+        &self,
+        name: &str,
+        ids: &[String],
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send {
+        async move {
+            let found = try_join_all(ids.iter().map(|id| self.get(name, id))).await?;
+            Ok(found.into_iter().flatten().collect())
+        }
+    }
+
+    /// Replaces the record for an operator, makes it due, and adds 2 to its revision. Returns
+    /// false and changes nothing unless the stored revision is `record.revision`.
+    ///
+    /// The default calls [`save`](Self::save). If two operators act at the same moment, it may
+    /// accept both actions, and keep only the later one.
+    fn replace(&self, record: &Record) -> impl Future<Output = Result<bool, Self::Error>> + Send {
+        self.save(record, Duration::ZERO)
+    }
+
+    /// Returns up to `limit` records of all versions with this status and an id above `after`, in
+    /// the order of their ids. Returns `None` if the log cannot list this status.
+    ///
+    /// The default lists only stuck records, and reads all their ids for each page.
+    fn list(
+        &self,
+        name: &str,
+        status: Status,
+        after: &str,
+        limit: u32,
+    ) -> impl Future<Output = Result<Option<Vec<Record>>, Self::Error>> + Send {
+        async move {
+            if status != Status::Stuck {
+                return Ok(None);
+            }
+            // The largest limit that every database accepts.
+            let stuck = self.stuck(name, i32::MAX.unsigned_abs()).await?;
+            let mut ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
+            ids.retain(|id| id.as_str() > after);
+            ids.sort_unstable();
+            let mut page = Vec::new();
+            for id in ids {
+                if page.len() >= limit as usize {
+                    break;
+                }
+                let found = self.get(name, &id).await?;
+                page.extend(found.filter(|record| record.status == status));
+            }
+            Ok(Some(page))
+        }
+    }
 }
 
 /// A saga in the log. Its name, id, version and fingerprint never change.
@@ -102,12 +195,41 @@ pub struct Record {
     pub claims: u32,
     /// The name of the present step, for operators.
     pub step: String,
-    /// The last error of that step, or an empty text. It may contain any character.
+    /// The reason why the saga waits, such as the last error, or an empty text. It may contain any
+    /// character.
     pub reason: String,
     /// The progress and the state. The log does not read them.
     pub data: Vec<u8>,
     /// The time for which the record was due when it was claimed. Zero from other operations.
     pub overdue: Duration,
+}
+
+impl Record {
+    /// Returns the lane of a running record, from its claims and its reason. A step that waits for
+    /// a retry has none.
+    pub fn lane(&self) -> Option<Lane> {
+        match (self.reason.as_str(), self.claims) {
+            (HANDED_OVER, _) | ("", 1..) => Some(Lane::Takeover),
+            ("", 0) => Some(Lane::New),
+            (reason, _) if reason.starts_with(UNDO) => Some(Lane::Undo),
+            (_, 1..) => Some(Lane::FailingTakeover),
+            (_, 0) => None,
+        }
+    }
+}
+
+/// Sagas that a runner claims apart from the others, so that a backlog does not delay them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Lane {
+    /// The runner has stopped, or has handed the saga over.
+    Takeover,
+    /// The runner has stopped during the retry of a step.
+    FailingTakeover,
+    /// An undo waits for its next attempt.
+    Undo,
+    /// A step waits for its first attempt, or an operator has retried it.
+    New,
 }
 
 /// Manual impl: the state does not belong into logs.
@@ -124,7 +246,8 @@ impl fmt::Debug for Record {
 }
 
 /// The status of a [`Record`]. A log must store each one, so a new one is a breaking change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Status {
     /// The saga runs or is being undone, or waits for its next attempt.
     Running,

@@ -60,6 +60,7 @@ async fn step_without_an_undo_that_may_have_run_is_never_undone() {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(deprecated, reason = "it keeps its meaning")]
 async fn resume_confirms_that_the_declined_step_has_no_effect() {
     let shop = Shop::new([("ship", Fail), ("ship", Decline), ("ship", Decline)]);
     let sagas = shop.runner();
@@ -85,7 +86,7 @@ async fn failing_step_is_retried_under_one_key_and_then_undone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failing_undo_or_last_step_is_stuck_until_it_is_resumed() {
+async fn failing_undo_or_last_step_is_stuck_until_it_is_retried() {
     let undo = [("ship", Decline)].into_iter();
     let undo: Vec<_> = undo.chain(repeat_n(("refund", Decline), 200)).collect();
     let cases = [
@@ -100,16 +101,16 @@ async fn failing_undo_or_last_step_is_stuck_until_it_is_resumed() {
             "done",
         ),
     ];
-    for (script, stuck, resumed) in cases {
+    for (script, stuck, retried) in cases {
         let (shop, began) = (Shop::new(script), Instant::now());
         let sagas = shop.runner();
         assert_eq!(order(&sagas, "7").await, stuck);
         assert!((secs(3599)..secs(3662)).contains(&began.elapsed()));
         assert!(!shop.called().contains("release"));
         shop.script.lock().unwrap().truncate(3);
-        assert!(shop.runner().resume("7").await.unwrap());
-        assert!(!sagas.resume("7").await.unwrap());
-        assert_eq!(order(&sagas, "7").await, resumed);
+        assert!(shop.runner().retry("7").await.unwrap());
+        assert!(!sagas.retry("7").await.unwrap());
+        assert_eq!(order(&sagas, "7").await, retried);
     }
 }
 
@@ -120,7 +121,7 @@ async fn oversized_state_stops_only_its_saga() {
     let stuck = "stuck at charge: the state has 123 bytes, and `max_state_bytes` is 100";
     assert_eq!(order(&sagas, "7").await, stuck);
     // The charge has happened, although its result is not stored.
-    sagas.resume("7").await.unwrap();
+    sagas.retry("7").await.unwrap();
     order(&sagas, "7").await;
     assert_eq!(shop.called(), "reserve charge charge refund release");
     assert_eq!(order(&sagas, "8").await, "done");
@@ -156,7 +157,7 @@ async fn invalid_and_unknown_ids_are_errors() {
     }
     assert_eq!(order(&sagas, &"~".repeat(255)).await, "done");
     assert!(matches!(sagas.outcome("7").await, Err(Error::NotFound)));
-    assert!(matches!(sagas.resume("7").await, Err(Error::NotFound)));
+    assert!(matches!(sagas.retry("7").await, Err(Error::NotFound)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,9 @@
 //! The runner as users see it, with a paused clock.
 
+mod backlogs;
 mod failures;
+mod operators;
+mod own_log;
 mod recovery;
 mod stored;
 mod telemetry;

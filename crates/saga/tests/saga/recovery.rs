@@ -5,6 +5,7 @@ use std::future::pending;
 use std::iter::repeat_n;
 use std::time::Duration;
 
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay_saga::log::SagaLog as _;
 use mainstay_saga::{Error, MemoryLog, Runner, Saga, SagaConfig};
 use tokio::time::{Instant, sleep};
@@ -62,6 +63,26 @@ async fn shutdown_ends_the_attempt_and_hands_the_saga_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lone_replica_answers_its_caller_and_hands_the_rest_over() {
+    let shop = Shop::new([("charge", Take(9)), ("ship", Take(3)), ("ship", Decline)]);
+    let (sagas, began) = (shop.idle(SagaConfig::default()), Instant::now());
+    sagas.start("left", State::new()).await.unwrap();
+    sleep(Duration::from_millis(1)).await;
+    let (handler, runner) = (sagas.clone(), sagas.clone());
+    let request = async move { assert_eq!(order(&handler, "awaited").await, "done") };
+    let shutdown = Shutdown::on(sleep(secs(1)), ShutdownConfig::default()).unwrap();
+    let shutdown = shutdown.server("http", |_| request);
+    shutdown
+        .worker("checkout", |stop| runner.run(stop))
+        .run()
+        .await
+        .unwrap();
+    // After a takeover, the saga would wait for its lease, and be stuck.
+    assert_eq!(order(&shop.runner(), "left").await, "undone at ship: no");
+    assert!(began.elapsed() < secs(10));
+}
+
+#[tokio::test(start_paused = true)]
 async fn run_continues_after_an_earlier_run_has_ended() {
     let shop = Shop::default();
     let (sagas, process) = shop.replica(SagaConfig::default());
@@ -87,7 +108,7 @@ async fn saga_that_ends_ten_runners_is_stuck() {
     let (sagas, stuck) = (shop.runner(), "stuck at reserve: 10 runners stopped");
     assert!(order(&sagas, "7").await.starts_with(stuck));
     shop.script.lock().unwrap().push_back(("reserve", Decline));
-    sagas.resume("7").await.unwrap();
+    sagas.retry("7").await.unwrap();
     order(&sagas, "7").await;
     assert!(shop.called().ends_with("reserve release"));
 }

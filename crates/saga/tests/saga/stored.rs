@@ -22,7 +22,7 @@ async fn open(shop: &Shop, data: &[u8]) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn log_in_memory_conforms() {
-    log::check(&MemoryLog::new()).await.unwrap();
+    log::check_all(&MemoryLog::new()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,6 +37,23 @@ async fn sample_continues_with_the_keys_of_its_release() {
     assert_eq!(*shop.calls.lock().unwrap(), expected);
     let record = shop.log.get("checkout", "7").await.unwrap().unwrap();
     assert_eq!(record.fingerprint, "4f53cda18c2baa0c0354bb5f9a3ecbe5");
+}
+
+/// Runners of the first release reject unknown fields.
+#[tokio::test(start_paused = true)]
+async fn traced_saga_has_only_the_fields_of_the_first_release() {
+    let fields = |data: &[u8]| {
+        let progress: serde_json::Value = serde_json::from_slice(data).unwrap();
+        assert_eq!(progress["format"], 1);
+        Vec::from_iter(progress.as_object().unwrap().keys().cloned())
+    };
+    let sagas = Shop::default().idle(SagaConfig::default());
+    let trace = mainstay::context::TraceContext::root(&mainstay::Rng::seeded(1));
+    let record = trace.in_scope(async { sagas.prepare("7", State::new()) });
+    assert_eq!(
+        fields(&record.await.unwrap().data),
+        fields(SAMPLE.as_bytes())
+    );
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! The status page, metrics and events.
 
 use std::fmt::{Debug, Write as _};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use mainstay::context::{TraceContext, TraceState};
 use mainstay::stack::Registry;
 use mainstay::status::{Check, Health};
 use mainstay_saga::log::SagaLog as _;
@@ -18,7 +19,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::Act::Fail;
-use super::{Shop, State, secs};
+use super::{Shop, State, order, secs};
 
 async fn page(router: &Router) -> String {
     let request = Request::get("/").body(Body::empty()).unwrap();
@@ -68,12 +69,61 @@ async fn stuck_saga_is_on_the_page_and_in_the_gauge() {
     assert!(shown.contains(text), "{shown}");
     assert_eq!(sagas.stuck(9).await.unwrap()[0].1.step(), "ship");
 
-    sagas.resume("order-7").await.unwrap();
+    sagas.retry("order-7").await.unwrap();
     sleep(secs(30)).await;
     let resumed = values();
     assert!(resumed.contains("mainstay_saga_stuck [checkout] 0\n"));
     assert!(resumed.contains("mainstay_saga_outcomes_total [checkout, done] 1\n"));
     sagas.check().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_fails_after_giving_up_until_the_step_succeeds() {
+    let shop = Shop::new([("charge", Fail); 2]);
+    let (sagas, _) = shop.replica(SagaConfig::default().give_up(secs(0)));
+    order(&sagas, "7").await;
+    let shown = sagas.check().await.unwrap_err().to_string();
+    assert_eq!(
+        shown,
+        "sagas are given up; the last is 7, at charge: <refused>"
+    );
+    sleep(secs(300)).await;
+    sagas.check().await.unwrap();
+    order(&sagas, "8").await;
+    assert!(matches!(sagas.check().await, Err(Error::GivenUp { .. })));
+    order(&sagas, "9").await;
+    sagas.check().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_attempt_runs_in_the_trace_of_the_first_start() {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let attempts = Arc::clone(&seen);
+    let step = move |_, ()| {
+        let mut attempts = attempts.lock().unwrap();
+        attempts.push(TraceContext::current());
+        let fails = attempts.len() == 2;
+        async move {
+            if fails {
+                Err(StepError::from("down"))
+            } else {
+                Ok(())
+            }
+        }
+    };
+    let saga = Saga::new("traced", 1).then("ship", step.clone());
+    let saga = saga.then("mail", step);
+    let sagas = Runner::new(saga, MemoryLog::new(), SagaConfig::default()).unwrap();
+    tokio::spawn(sagas.clone().run(std::future::pending()));
+    let trace = |seed| TraceContext::root(&mainstay::Rng::seeded(seed));
+    let first = trace(1).with_state(TraceState::parse(b"vendor=7").unwrap());
+    first.clone().in_scope(sagas.start("7", ())).await.unwrap();
+    let duplicate = trace(2).in_scope(sagas.start("7", ())).await.unwrap();
+    assert!(duplicate.outcome().await.is_ok());
+    assert!(sagas.start("8", ()).await.unwrap().outcome().await.is_ok());
+    let seen = seen.lock().unwrap();
+    assert_eq!(seen[..3], vec![Some(first); 3]);
+    assert_eq!(seen[3..], [None, None]);
 }
 
 static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -103,7 +153,7 @@ impl Subscriber for Warnings {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_saga_and_full_log_warn_once() {
+async fn stuck_saga_giving_up_and_full_log_warn_once() {
     tracing::subscriber::set_global_default(Warnings).unwrap();
     let fail = async |_, ()| Err(StepError::from("down"));
     let (log, config) = (MemoryLog::new(), SagaConfig::default());
@@ -120,11 +170,15 @@ async fn stuck_saga_and_full_log_warn_once() {
     for _ in 0..3 {
         assert!(matches!(sagas.start("more", ()).await, Err(Error::Log(_))));
     }
+    let saga = Saga::new("full.undone", 1).step("pay", fail, async |_, ()| Ok(()));
+    let sagas = Runner::new(saga, log, SagaConfig::default().give_up(secs(0))).unwrap();
+    assert!(sagas.start("7", ()).await.unwrap().outcome().await.is_ok());
     let mut warnings = WARNINGS.lock().unwrap().clone();
     warnings.retain(|warning| warning.contains("saga full"));
     let expected = [
         "stuck saga full last ship down ",
         "the log fails saga full create the log in memory is full with 100000 sagas ",
+        "given up saga full.undone 7 pay down ",
     ];
     assert_eq!(warnings, expected);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_saga::log::{Backlog, Record, SagaLog, Status};
+use mainstay_saga::log::{Backlog, Lane, Record, SagaLog, Status};
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 
@@ -84,14 +84,14 @@ impl PostgresLog {
         Call::new(&self.statements.stage, arguments)
     }
 
-    /// Runs a statement that takes a whole record. Returns true if it has written a row.
+    /// Runs a statement that takes a whole record, and returns the row that it has written.
     async fn write(
         &self,
         operation: &'static str,
         sql: &str,
         record: &Record,
         due_in: Duration,
-    ) -> Result<bool, Error> {
+    ) -> Result<Option<Row>, Error> {
         let parameters: [Parameter<'_>; 11] = [
             (&record.name, Type::TEXT),
             (&record.id, Type::TEXT),
@@ -105,8 +105,27 @@ impl PostgresLog {
             (&record.data, Type::BYTEA),
             (&micros(due_in), Type::INT8),
         ];
-        let written = self.server.query(operation, sql, &parameters).await?;
-        Ok(!written.is_empty())
+        Ok(self.server.query(operation, sql, &parameters).await?.pop())
+    }
+
+    /// Runs a claim. `among` selects the sagas, unless the statement takes the oldest of all.
+    async fn take(
+        &self,
+        sql: &str,
+        (name, version): (&str, u32),
+        lease: Duration,
+        limit: u32,
+        among: Option<Parameter<'_>>,
+    ) -> Result<Vec<Record>, Error> {
+        let (version, lease, limit) = (i64::from(version), micros(lease), i64::from(limit));
+        let mut parameters: Vec<Parameter<'_>> = vec![
+            (&name, Type::TEXT),
+            (&version, Type::INT8),
+            (&lease, Type::INT8),
+            (&limit, Type::INT8),
+        ];
+        parameters.extend(among);
+        self.read("saga_claim", sql, &parameters).await
     }
 
     async fn read(
@@ -116,7 +135,7 @@ impl PostgresLog {
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Record>, Error> {
         let rows = self.server.query(operation, sql, parameters).await?;
-        rows.iter().map(record).collect()
+        rows.iter().map(read_row).collect()
     }
 }
 
@@ -125,17 +144,24 @@ impl SagaLog for PostgresLog {
 
     async fn create(&self, record: &Record, due_in: Duration) -> Result<Record, Error> {
         let create = &self.statements.create;
-        if self.write("saga_create", create, record, due_in).await? {
-            return Ok(record.clone());
-        }
-        // A statement of its own sees the row that the first one has waited for.
-        let known = self.get(&record.name, &record.id).await?;
-        known.ok_or(Error::Contended)
+        let stored = self.write("saga_create", create, record, due_in).await?;
+        read_row(&stored.ok_or(Error::Contended)?)
     }
 
     async fn save(&self, record: &Record, due_in: Duration) -> Result<bool, Error> {
         let save = &self.statements.save;
-        self.write("saga_save", save, record, due_in).await
+        let saved = self.write("saga_save", save, record, due_in).await?;
+        Ok(saved.is_some())
+    }
+
+    async fn replace(&self, record: &Record) -> Result<bool, Error> {
+        let replaced = self.write(
+            "saga_replace",
+            &self.statements.replace,
+            record,
+            Duration::ZERO,
+        );
+        Ok(replaced.await?.is_some())
     }
 
     async fn renew(&self, record: &Record, due_in: Duration) -> Result<bool, Error> {
@@ -157,14 +183,64 @@ impl SagaLog for PostgresLog {
         lease: Duration,
         limit: u32,
     ) -> Result<Vec<Record>, Error> {
+        let sql = &self.statements.claim;
+        self.take(sql, (name, version), lease, limit, None).await
+    }
+
+    async fn claim_lane(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        lane: Lane,
+    ) -> Result<Vec<Record>, Error> {
+        let number: i32 = match lane {
+            Lane::Takeover => 1,
+            Lane::FailingTakeover => 2,
+            Lane::Undo => 3,
+            Lane::New => 4,
+            _ => return self.claim(name, version, lease, limit).await,
+        };
+        let (sql, among) = (&self.statements.claim_lane, (&number as _, Type::INT4));
+        self.take(sql, (name, version), lease, limit, Some(among))
+            .await
+    }
+
+    async fn claim_ids(
+        &self,
+        name: &str,
+        version: u32,
+        lease: Duration,
+        limit: u32,
+        ids: &[String],
+    ) -> Result<Vec<Record>, Error> {
+        let (sql, among) = (&self.statements.claim_ids, (&ids as _, Type::TEXT_ARRAY));
+        self.take(sql, (name, version), lease, limit, Some(among))
+            .await
+    }
+
+    async fn get_many(&self, name: &str, ids: &[String]) -> Result<Vec<Record>, Error> {
+        let parameters: [Parameter<'_>; 2] = [(&name, Type::TEXT), (&ids, Type::TEXT_ARRAY)];
+        let get_many = &self.statements.get_many;
+        self.read("saga_get", get_many, &parameters).await
+    }
+
+    async fn list(
+        &self,
+        name: &str,
+        status: Status,
+        after: &str,
+        limit: u32,
+    ) -> Result<Option<Vec<Record>>, Error> {
         let parameters: [Parameter<'_>; 4] = [
             (&name, Type::TEXT),
-            (&i64::from(version), Type::INT8),
-            (&micros(lease), Type::INT8),
+            (&label(status), Type::TEXT),
+            (&after, Type::TEXT),
             (&i64::from(limit), Type::INT8),
         ];
-        let claim = &self.statements.claim;
-        self.read("saga_claim", claim, &parameters).await
+        let list = &self.statements.list;
+        self.read("saga_list", list, &parameters).await.map(Some)
     }
 
     async fn get(&self, name: &str, id: &str) -> Result<Option<Record>, Error> {
@@ -215,7 +291,7 @@ const fn label(status: Status) -> &'static str {
 }
 
 /// No value fails this, so a row that was changed by hand stops no other saga.
-fn record(row: &Row) -> Result<Record, Error> {
+fn read_row(row: &Row) -> Result<Record, Error> {
     let number = |column| Ok::<u32, Error>(row.get::<i64>(column)?.try_into().unwrap_or(u32::MAX));
     let stored: &str = row.get("status")?;
     let mut statuses = [Status::Running, Status::Done, Status::Undone].into_iter();

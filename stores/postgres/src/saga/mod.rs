@@ -11,12 +11,21 @@ pub use barrier::{Barrier, Verdict};
 pub use log::PostgresLog;
 
 const SAGAS: Migrations = Migrations {
-    files: &[Migration {
-        part: "sagas",
-        version: 1,
-        sql: include_str!("../../sql/sagas/1.sql"),
-        last: Object::Function("saga_barrier", "(text, text, text)"),
-    }],
+    files: &[
+        Migration {
+            part: "sagas",
+            version: 1,
+            sql: include_str!("../../sql/sagas/1.sql"),
+            last: Object::Function("saga_barrier", "(text, text, text)"),
+        },
+        Migration {
+            part: "sagas",
+            version: 2,
+            sql: include_str!("../../sql/sagas/2.sql"),
+            // The server derives the name of an index from its table and its columns.
+            last: Object::Table("sagas_name_status_id_idx"),
+        },
+    ],
     tables: &["sagas", "saga_barriers"],
 };
 

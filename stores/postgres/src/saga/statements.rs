@@ -33,7 +33,12 @@ pub(super) struct Statements {
     pub(super) save: String,
     pub(super) renew: String,
     pub(super) claim: String,
+    pub(super) claim_lane: String,
+    pub(super) claim_ids: String,
+    pub(super) replace: String,
     pub(super) get: String,
+    pub(super) get_many: String,
+    pub(super) list: String,
     pub(super) stuck: String,
     pub(super) backlog: String,
     pub(super) clean_up: String,
@@ -42,13 +47,19 @@ pub(super) struct Statements {
 impl Statements {
     pub(super) fn new(tables: &Tables) -> Self {
         let fill = |sql: &str| tables.sql(&sql.replace("{columns}", COLUMNS));
+        let claim = |waiting| fill(&CLAIM.replace("{waiting}", waiting));
         Self {
             stage: fill("mainstay.stage_saga"),
             create: fill(CREATE),
             save: fill(SAVE),
             renew: fill(RENEW),
-            claim: fill(CLAIM),
+            claim: claim(OLDEST),
+            claim_lane: claim(OF_LANE),
+            claim_ids: claim(WITH_IDS),
+            replace: fill(REPLACE),
             get: fill(GET),
+            get_many: fill(GET_MANY),
+            list: fill(LIST),
             stuck: fill(STUCK),
             backlog: fill(BACKLOG),
             clean_up: fill(CLEAN_UP),
@@ -56,10 +67,13 @@ impl Statements {
     }
 }
 
+/// Writes a known row again. A transaction that writes nothing waits for no standby, and the row
+/// may be from a commit that the standby has never confirmed.
 const CREATE: &str = "
-INSERT INTO mainstay.sagas ({columns}, data, due)
+INSERT INTO mainstay.sagas AS known ({columns}, data, due)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, clock_timestamp() + $11 * interval '1 microsecond')
-ON CONFLICT DO NOTHING RETURNING id";
+ON CONFLICT (id, name) DO UPDATE SET revision = known.revision
+RETURNING {columns}, data, 0::float8 AS overdue";
 
 /// Has the parameters of [`CREATE`].
 const SAVE: &str = "
@@ -68,22 +82,57 @@ UPDATE mainstay.sagas SET revision = $5 + 1, status = $6, claims = $7, step = $8
 WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision IN ($5, $5 + 1)
 RETURNING id";
 
+/// Has the parameters of [`CREATE`].
+const REPLACE: &str = "
+UPDATE mainstay.sagas SET revision = $5 + 2, status = $6, claims = $7, step = $8, reason = $9,
+    data = $10, due = clock_timestamp() + $11 * interval '1 microsecond'
+WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision = $5
+RETURNING id";
+
 const RENEW: &str = "
 UPDATE mainstay.sagas SET due = clock_timestamp() + $4 * interval '1 microsecond'
 WHERE name = $1 AND id = $2 AND revision = $3 RETURNING id";
 
-/// `statement_timestamp()` can use the index, unlike `clock_timestamp()`.
 const CLAIM: &str = "
 WITH waiting AS MATERIALIZED (
     SELECT id, extract(epoch FROM statement_timestamp()) - extract(epoch FROM due) AS overdue
-    FROM mainstay.sagas
-    WHERE name = $1 AND version = $2 AND status = 'running' AND due <= statement_timestamp()
-    ORDER BY due LIMIT $4 FOR UPDATE SKIP LOCKED
+    FROM {waiting}
 )
 UPDATE mainstay.sagas s SET revision = revision + 2, claims = claims + 1,
     due = clock_timestamp() + $3 * interval '1 microsecond'
 WHERE name = $1 AND id = ANY (ARRAY(SELECT id FROM waiting))
 RETURNING {columns}, data, (SELECT overdue::float8 FROM waiting w WHERE w.id = s.id) AS overdue";
+
+/// `statement_timestamp()` can use the index, unlike `clock_timestamp()`.
+const OLDEST: &str = "mainstay.sagas
+    WHERE name = $1 AND version = $2 AND status = 'running' AND due <= statement_timestamp()
+    ORDER BY due LIMIT $4 FOR UPDATE SKIP LOCKED";
+
+/// The expressions are those of the index in `sql/sagas/2.sql`.
+const OF_LANE: &str = "mainstay.sagas
+    WHERE name = $1 AND version = $2 AND status = 'running' AND $5 = CASE
+        WHEN reason = 'handed over' OR (reason = '' AND claims > 0) THEN 1
+        WHEN reason = '' THEN 4
+        WHEN substr(reason, 1, 9) = 'the undo ' THEN 3
+        WHEN claims > 0 THEN 2
+    END AND due AT TIME ZONE 'UTC' <= statement_timestamp() AT TIME ZONE 'UTC'
+    ORDER BY due AT TIME ZONE 'UTC' LIMIT $4 FOR UPDATE SKIP LOCKED";
+
+/// The condition on the status is written so that it fits no index.
+const WITH_IDS: &str = "unnest($5) wanted, LATERAL (
+        SELECT id, due FROM mainstay.sagas
+        WHERE name = $1 AND id = wanted AND version = $2 AND status || '' = 'running'
+            AND due <= statement_timestamp()
+        FOR UPDATE SKIP LOCKED
+    ) found LIMIT $4";
+
+const GET_MANY: &str = "
+SELECT {columns}, CASE status WHEN 'running' THEN '' ELSE data END AS data, 0::float8 AS overdue
+FROM mainstay.sagas WHERE name = $1 AND id = ANY ($2)";
+
+const LIST: &str = "
+SELECT {columns}, data, 0::float8 AS overdue FROM mainstay.sagas
+WHERE name = $1 AND status = $2 AND id > $3 ORDER BY id LIMIT $4";
 
 const GET: &str = "
 SELECT {columns}, data, 0::float8 AS overdue FROM mainstay.sagas WHERE name = $1 AND id = $2";

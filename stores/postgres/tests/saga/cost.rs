@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use mainstay_postgres::saga::{Barrier, PostgresLog};
 use mainstay_postgres::{Database, Tables};
-use mainstay_saga::log::SagaLog as _;
-use mainstay_saga::{Ended, Runner, SagaConfig};
+use mainstay_saga::log::{Lane, SagaLog as _};
+use mainstay_saga::{Ended, Runner, SagaConfig, Status};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -66,6 +66,13 @@ async fn three_steps_write_four_times_and_read_no_other_sagas() {
     log.create(&staged, Duration::ZERO).await.unwrap();
     assert_eq!(sagas.outcome("staged").await.unwrap(), Ended::Done(1));
     sagas.check().await.unwrap();
+    for (lane, size) in [(Lane::Takeover, 0), (Lane::Undo, 0), (Lane::New, 3)] {
+        let claimed = log.claim_lane("checkout", 2, Duration::MAX, 3, lane).await;
+        assert_eq!(claimed.unwrap().len(), size);
+    }
+    for (status, size) in [(Status::Stuck, 0), (Status::Done, 3)] {
+        assert_eq!(sagas.list(status, None, 3).await.unwrap().len(), size);
+    }
     let removed = log.clean_up("checkout", Duration::ZERO, 10).await;
     assert_eq!(removed.unwrap(), 10);
     let (bank, day) = (Barrier::new(&database, "bank"), Duration::from_secs(86_400));

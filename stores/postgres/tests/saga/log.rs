@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, Driver, Error, Tables};
-use mainstay_saga::{Ended, Runner};
+use mainstay_saga::{Ended, Runner, Settled, Status};
 use tokio_postgres::Client;
 
 use super::support::{self, Pooler, Postgres, pool};
@@ -15,7 +15,7 @@ async fn conforms(pool: impl Driver, schema: &str) {
     let replicas = (0..4).map(|_| database.migrate_sagas());
     try_join_all(replicas).await.unwrap();
     let log = PostgresLog::new(&database);
-    mainstay_saga::log::check(&log).await.unwrap();
+    mainstay_saga::log::check_all(&log).await.unwrap();
     let sagas = spawn(empty(), &log, config());
     let order = async |_| sagas.start("7", 7).await?.outcome().await;
     let ended = try_join_all((0..8).map(order)).await.unwrap();
@@ -65,9 +65,59 @@ async fn tables_are_optional_and_the_sample_opens() {
     assert_eq!(started.outcome().await.unwrap(), Ended::Done(8));
     let ended = sagas.outcome("unreadable").await.unwrap();
     assert!(matches!(ended, Ended::Stuck(_)), "{ended:?}");
-    assert!(sagas.resume("stuck").await.unwrap());
+    assert!(sagas.retry("stuck").await.unwrap());
     let ended = sagas.outcome("stuck").await.unwrap();
     assert!(matches!(ended, Ended::Undone(cause) if cause.reason() == "no funds"));
+}
+
+#[tokio::test]
+async fn tables_of_the_first_release_work_and_are_migrated() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let admin = postgres.pool().get().await.unwrap();
+    let first = include_str!("../../sql/sagas/1.sql");
+    for sql in [
+        "CREATE SCHEMA mainstay",
+        first,
+        include_str!("first_release.sql"),
+    ] {
+        admin.batch_execute(sql).await.unwrap();
+    }
+    let database = Database::new(postgres.pool());
+    let log = PostgresLog::new(&database);
+    mainstay_saga::log::check_all(&log).await.unwrap();
+    let rows = "SELECT string_agg(s::text, ' ' ORDER BY id, name) FROM mainstay.sagas s";
+    let rows = async || -> String { admin.query_one(rows, &[]).await.unwrap().get(0) };
+    let before = rows().await;
+    for _ in 0..2 {
+        database.migrate_sagas().await.unwrap();
+        assert_eq!(
+            count(&admin, "pg_indexes WHERE tablename = 'sagas'").await,
+            6
+        );
+    }
+    assert_eq!(rows().await, before);
+
+    let sagas = spawn(empty(), &log, config());
+    assert_eq!(sagas.outcome("running").await.unwrap(), Ended::Done(8));
+    assert!(matches!(
+        sagas.outcome("unreadable").await,
+        Ok(Ended::Stuck(_))
+    ));
+    let stuck = sagas.list(Status::Stuck, None, 9).await.unwrap();
+    assert_eq!(stuck.len(), 2);
+    // Of several operators who act at once, one succeeds.
+    for saga in stuck {
+        let settle = |order| sagas.settle(saga.id(), saga.revision(), Settled::Done(order));
+        let settled = try_join_all((0..8).map(settle)).await.unwrap();
+        let accepted: Vec<_> = (0..).zip(settled).filter(|(_, is)| *is).collect();
+        assert_eq!(accepted.len(), 1);
+        assert_eq!(
+            sagas.outcome(saga.id()).await.unwrap(),
+            Ended::Done(accepted[0].0)
+        );
+    }
 }
 
 async fn set_level(client: &Client, level: &str) {

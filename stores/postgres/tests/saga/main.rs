@@ -1,5 +1,6 @@
 //! Sagas and barriers on a real server.
 
+mod backlog;
 mod barrier;
 mod cost;
 mod kills;

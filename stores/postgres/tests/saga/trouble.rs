@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, Driver};
-use mainstay_saga::{Ended, Error, Saga};
+use mainstay_saga::log::SagaLog as _;
+use mainstay_saga::{Ended, Error, Runner, Saga};
 use mainstay_store_tests::{Proxy, rounds};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -132,4 +133,45 @@ async fn no_step_begins_and_nothing_piles_up_while_writes_hang() {
         assert_eq!(shipped.swap(0, SeqCst), 10);
         gate.acquire().await.unwrap().forget();
     }
+}
+
+#[tokio::test]
+async fn start_waits_again_after_its_stalled_session_is_ended() {
+    let Some((postgres, database)) = server(&[]).await else {
+        return;
+    };
+    let admin = postgres.pool().get().await.unwrap();
+    let charges = Arc::new(AtomicU32::new(0));
+    let charged = Arc::clone(&charges);
+    let saga = Saga::new("checkout", 1).then("charge", move |_, order| {
+        charged.fetch_add(1, SeqCst);
+        async move { Ok(order) }
+    });
+    let log = PostgresLog::new(&database.time_limit(Duration::from_secs(30)));
+    let sagas = Runner::new(saga, log.clone(), config()).unwrap();
+    let waiting = "pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let terminate = format!("SELECT pg_terminate_backend(pid, 60000) FROM {waiting}");
+    set_standby(&admin, "absent").await;
+    // The setting has reached the server when the start of another saga waits.
+    let probe = Saga::new("probe", 1).then("a", async |_, order: i32| Ok(order));
+    let probe = Runner::new(probe, log.clone(), config()).unwrap();
+    eventually(async || {
+        let record = probe.prepare(rand::random::<u64>().to_string(), 1).unwrap();
+        let log = log.clone();
+        tokio::spawn(async move { log.create(&record, Duration::ZERO).await });
+        count(&admin, waiting).await > 0
+    })
+    .await;
+    sleep(Duration::from_millis(200)).await;
+    admin.batch_execute(&terminate).await.unwrap();
+
+    let start = tokio::spawn(async move { sagas.start("7", 7).await?.outcome().await });
+    eventually(async || count(&admin, waiting).await > 0).await;
+    admin.batch_execute(&terminate).await.unwrap();
+    // The primary has the row now, and the standby has not.
+    assert_eq!(count(&admin, "mainstay.sagas WHERE id = '7'").await, 1);
+    eventually(async || count(&admin, waiting).await > 0).await;
+    assert_eq!(charges.load(SeqCst), 0);
+    set_standby(&admin, "").await;
+    assert_eq!(start.await.unwrap().unwrap(), Ended::Done(7));
 }

@@ -1,0 +1,226 @@
+//! The calls with which an operator finds and steers sagas.
+
+use futures_util::future::try_join_all;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::shorten;
+use crate::log::{Record, SagaLog, Status};
+use crate::policy::Write;
+use crate::progress::{State, encode};
+use crate::runner::check_id;
+use crate::verb::{self, Verb};
+use crate::{Cause, Error, Revision, Runner, SagaInfo, telemetry};
+
+/// The number of sagas that `retry_all` reads and writes at once.
+const PAGE: u32 = 64;
+
+/// The outcome that an operator has brought about by hand, for [`Runner::settle`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Settled<T> {
+    /// All steps have their effect. This has the last state.
+    Done(T),
+    /// No step has an effect. This has the reason.
+    Undone(String),
+}
+
+/// The calls for operators work on any replica, also without [`run`](Self::run). The page of the
+/// crate has a [runbook](crate#stuck-sagas).
+///
+/// A call that takes a [`Revision`] applies to a saga that is stuck or waits for its next attempt.
+/// It returns false and does nothing if the saga has changed since. So it is safe to call it again,
+/// also after [`Error::Log`].
+impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
+    /// Returns a saga of any version as it is now.
+    ///
+    /// # Errors
+    /// Returns [`Error::InvalidId`], [`Error::NotFound`] or [`Error::Log`].
+    pub async fn inspect(&self, id: &str) -> Result<SagaInfo, Error> {
+        self.record(id).await.map(SagaInfo::new)
+    }
+
+    /// Returns up to `limit` sagas of all versions that have this status, in the order of their
+    /// ids. For the next page, pass the last id as `after`.
+    ///
+    /// # Errors
+    /// Returns [`Error::InvalidId`], [`Error::Log`], or [`Error::NotAllowed`] if the log cannot
+    /// list this status.
+    pub async fn list(
+        &self,
+        status: Status,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<SagaInfo>, Error> {
+        after.map(check_id).transpose()?;
+        let page = self.page(status, after.unwrap_or_default(), limit).await?;
+        Ok(page.into_iter().map(SagaInfo::new).collect())
+    }
+
+    /// Returns the ids and causes of up to `limit` stuck sagas of all versions, the oldest first.
+    ///
+    /// # Errors
+    /// Returns [`Error::Log`].
+    pub async fn stuck(&self, limit: u32) -> Result<Vec<(String, Cause)>, Error> {
+        let worker = &self.worker;
+        let stuck = worker.call("stuck", worker.log.stuck(&worker.name, limit));
+        let describe = |record: Record| {
+            let (step, reason) = (record.step, record.reason);
+            (record.id, Cause { step, reason })
+        };
+        Ok(stuck.await?.into_iter().map(describe).collect())
+    }
+
+    /// Tries the step or the undo of a stuck saga again, with a new time for its retries. It
+    /// asserts nothing, so it is always safe. Returns false if the saga is not stuck.
+    ///
+    /// # Errors
+    /// As [`inspect`](Self::inspect).
+    pub async fn retry(&self, id: &str) -> Result<bool, Error> {
+        self.retry_record(self.record(id).await?).await
+    }
+
+    /// [Retries](Self::retry) each stuck saga of all versions once, and returns their number.
+    ///
+    /// # Errors
+    /// Returns [`Error::Log`]. Some sagas may have been retried.
+    pub async fn retry_all(&self) -> Result<usize, Error> {
+        let (mut after, mut retried) = (String::new(), 0_usize);
+        loop {
+            let page = self.page(Status::Stuck, &after, PAGE).await?;
+            let Some(last) = page.last() else {
+                return Ok(retried);
+            };
+            after.clone_from(&last.id);
+            let retries = page.into_iter().map(|record| self.retry_record(record));
+            let accepted = try_join_all(retries).await?.into_iter().filter(|is| *is);
+            retried = retried.saturating_add(accepted.count());
+        }
+    }
+
+    /// Asserts that the present step **has happened**, and returned `state`. The saga continues
+    /// with the next step. If the saga is being undone, the step's undo runs with this state.
+    ///
+    /// # Errors
+    /// As [`confirm_no_effect`](Self::confirm_no_effect), and [`Error::State`].
+    pub async fn confirm_happened(
+        &self,
+        id: &str,
+        revision: Revision,
+        state: T,
+    ) -> Result<bool, Error> {
+        let verb = Verb::Happened(self.encode(&state)?);
+        self.steer(id, revision, verb).await
+    }
+
+    /// Asserts that the present step **has no effect, now or later**: it never happened, or you
+    /// have undone it. The earlier steps are undone. After a [`then`](crate::Saga::then) step has
+    /// succeeded, that is impossible, and the step is tried again.
+    ///
+    /// # Errors
+    /// As [`inspect`](Self::inspect). Returns [`Error::NotAllowed`] if the saga has ended, is in
+    /// an attempt, has another version than this runner, or cannot be read.
+    pub async fn confirm_no_effect(&self, id: &str, revision: Revision) -> Result<bool, Error> {
+        self.steer(id, revision, Verb::NoEffect).await
+    }
+
+    /// Undoes the present step and the earlier ones. It asserts nothing.
+    ///
+    /// # Errors
+    /// As [`confirm_no_effect`](Self::confirm_no_effect). Also returns [`Error::NotAllowed`] at a
+    /// [`then`](crate::Saga::then) step, which may have happened.
+    pub async fn undo(&self, id: &str, revision: Revision) -> Result<bool, Error> {
+        self.steer(id, revision, Verb::Undo).await
+    }
+
+    /// Asserts that you have **settled the whole saga by hand**, and ends it without another call.
+    /// The saga may have any version, and need not be readable.
+    ///
+    /// # Errors
+    /// As [`inspect`](Self::inspect), and [`Error::State`]. Returns [`Error::NotAllowed`] if the
+    /// saga has ended or is in an attempt.
+    pub async fn settle(
+        &self,
+        id: &str,
+        revision: Revision,
+        outcome: Settled<T>,
+    ) -> Result<bool, Error> {
+        let verb = match outcome {
+            Settled::Done(state) => Verb::SettleDone(self.encode(&state)?),
+            Settled::Undone(reason) => Verb::SettleUndone(shorten(&reason)),
+        };
+        self.steer(id, revision, verb).await
+    }
+
+    /// Lets a stuck saga of any version continue. Returns false if it is not stuck.
+    ///
+    /// If the first `then` step declined after an unknown outcome, this also confirms that the step
+    /// has no effect. **A second call can so confirm a cause that you never saw.**
+    ///
+    /// # Errors
+    /// As [`inspect`](Self::inspect).
+    #[deprecated(since = "0.1.2", note = "use `retry`, or `confirm_no_effect`")]
+    pub async fn resume(&self, id: &str) -> Result<bool, Error> {
+        let worker = &self.worker;
+        let Some(write) = verb::resume(self.record(id).await?) else {
+            return Ok(false);
+        };
+        // A rejection shows that the saga was resumed, and that a runner has claimed it since.
+        let save = || worker.log.save(&write.record, write.due_in);
+        worker.insist("save", save).await?;
+        self.steered("resume", &write);
+        Ok(true)
+    }
+
+    async fn record(&self, id: &str) -> Result<Record, Error> {
+        check_id(id)?;
+        let worker = &self.worker;
+        let found = worker.insist("get", || worker.log.get(&worker.name, id));
+        found.await?.ok_or(Error::NotFound)
+    }
+
+    async fn page(&self, status: Status, after: &str, limit: u32) -> Result<Vec<Record>, Error> {
+        let worker = &self.worker;
+        let page = worker.log.list(&worker.name, status, after, limit);
+        let reason = "this log lists only stuck sagas; implement `SagaLog::list`";
+        let page = worker.call("list", page).await?;
+        page.ok_or_else(|| Error::NotAllowed(reason.to_owned()))
+    }
+
+    fn encode(&self, state: &T) -> Result<State, Error> {
+        encode(state, self.worker.policy.config.max_state_bytes).map_err(Error::State)
+    }
+
+    async fn retry_record(&self, record: Record) -> Result<bool, Error> {
+        match verb::retry(record) {
+            Some(write) => self.replace("retry", write).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn steer(&self, id: &str, revision: Revision, verb: Verb) -> Result<bool, Error> {
+        let (record, name) = (self.record(id).await?, verb.name());
+        if record.revision != revision.0 {
+            return Ok(false);
+        }
+        let write = self.worker.policy.steer(record, self.worker.version, verb);
+        self.replace(name, write.map_err(Error::NotAllowed)?).await
+    }
+
+    /// Sends the write once. After a lost reply, a second one would be rejected, and report false.
+    async fn replace(&self, verb: &str, write: Write) -> Result<bool, Error> {
+        let replace = self.worker.log.replace(&write.record);
+        let is_accepted = self.worker.call("replace", replace).await?;
+        if is_accepted {
+            self.steered(verb, &write);
+        }
+        Ok(is_accepted)
+    }
+
+    fn steered(&self, verb: &str, write: &Write) {
+        telemetry::steered(verb, &write.record);
+        self.worker.saved(write);
+        self.worker.due.notify_one();
+        self.worker.stuck.notify_one();
+    }
+}

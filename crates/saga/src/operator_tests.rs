@@ -1,0 +1,98 @@
+//! The operators of the simulation. They assert only true facts, and send each action again later.
+
+use mainstay::test_util::simulator::Context;
+
+use crate::log::memory::Table;
+use crate::log::{Record, Status};
+use crate::progress::Progress;
+use crate::simulation_tests::{Body, LOG, Mutant, Node, PARTICIPANTS, SAGAS, STEPS, state};
+use crate::verb::{Verb, resume, retry};
+
+/// An action, and the saga as the operator saw it. Without a verb, it is a retry.
+#[derive(Clone, Debug)]
+pub(crate) struct Action {
+    id: String,
+    revision: i64,
+    verb: Option<Verb>,
+}
+
+#[derive(Default)]
+pub(crate) struct Operator {
+    /// The saga about which a participant is being asked.
+    seen: Option<Record>,
+    sent: Vec<Action>,
+}
+
+impl Operator {
+    pub(crate) fn wake(&mut self, cx: &mut Context<'_, Node>) -> (usize, Body) {
+        self.seen = None;
+        let index = usize::try_from(cx.random() % 8).unwrap();
+        if let Some(old) = self.sent.get(index) {
+            cx.send(LOG, (0, Body::Act(old.clone())));
+        }
+        (LOG, Body::Inspect(index % SAGAS.len()))
+    }
+
+    /// Returns the next request, and its receiver.
+    pub(crate) fn receive(&mut self, response: Body, random: u64) -> Option<(usize, Body)> {
+        let (record, verb) = match (self.seen.take(), response) {
+            (None, Body::Found(Some(record))) => {
+                let waits = record.status == Status::Running && record.claims == 0;
+                if record.status != Status::Stuck && !(waits && random % 3 == 0) {
+                    return None;
+                }
+                match random % 5 {
+                    0 | 1 => (record, None),
+                    2 => (record, Some(Verb::Undo)),
+                    choice => return Some(self.ask(record, choice == 3)),
+                }
+            }
+            (Some(record), Body::Effect(has_effect)) => {
+                let verb = true_fact(&record, has_effect, random % 2 == 0);
+                (record, verb)
+            }
+            _ => return None,
+        };
+        let (id, revision) = (record.id, record.revision);
+        let action = Action { id, revision, verb };
+        self.sent.push(action.clone());
+        Some((LOG, Body::Act(action)))
+    }
+
+    fn ask(&mut self, record: Record, undoes_by_hand: bool) -> (usize, Body) {
+        let progress = Progress::read(&record.data).unwrap();
+        let (saga, step) = (usize::from(record.id == "b"), progress.step());
+        let undo = undoes_by_hand && progress.undoing.is_some();
+        self.seen = Some(record);
+        (PARTICIPANTS[step % 2], Body::Ask { saga, step, undo })
+    }
+}
+
+fn true_fact(record: &Record, has_effect: bool, settles: bool) -> Option<Verb> {
+    let step = Progress::read(&record.data).unwrap().step();
+    let is_last = step == STEPS.len() - 1;
+    match has_effect {
+        true if is_last && settles => Some(Verb::SettleDone(state())),
+        true => Some(Verb::Happened(state())),
+        false if is_last => None,
+        false if step == 0 && settles => Some(Verb::SettleUndone("by hand".into())),
+        false => Some(Verb::NoEffect),
+    }
+}
+
+/// Applies an action as a runner does. Returns its name, or `late`, or `rejected`.
+pub(crate) fn act(node: &Node, table: &mut Table, action: Action) -> &'static str {
+    let record = table.get(&action.id).unwrap().clone();
+    let (name, write) = match action.verb {
+        None if node.mutant == Mutant::Resume => ("retry", resume(record)),
+        None => ("retry", retry(record)),
+        Some(_) if record.revision != action.revision && node.mutant != Mutant::LateFacts => {
+            return "late";
+        }
+        Some(verb) => (verb.name(), node.policy.steer(record, 1, verb).ok()),
+    };
+    match write {
+        Some(write) if table.replace(&write.record, node.disk.time) => name,
+        _ => "rejected",
+    }
+}

@@ -1,0 +1,109 @@
+//! Logs that have only the required methods, and the reads that waiting callers cause.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+use mainstay_saga::log::{self, Backlog, Record, SagaLog};
+use mainstay_saga::{Ended, Error, MemoryLog, Runner, SagaConfig, Status};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tower::BoxError;
+
+use super::Act::Fail;
+use super::{Shop, State, secs};
+
+/// Defines a log that passes the required methods on, and has these further ones.
+macro_rules! log {
+    ($name:ident { $($further:item)* }) => {
+        impl SagaLog for $name {
+            type Error = BoxError;
+            log!(create(record: &Record, due_in: Duration) -> Record);
+            log!(save(record: &Record, due_in: Duration) -> bool);
+            log!(renew(record: &Record, due_in: Duration) -> bool);
+            log!(claim(name: &str, version: u32, lease: Duration, limit: u32) -> Vec<Record>);
+            log!(get(name: &str, id: &str) -> Option<Record>);
+            log!(stuck(name: &str, limit: u32) -> Vec<Record>);
+            log!(backlog(name: &str) -> Backlog);
+            log!(clean_up(name: &str, retention: Duration, limit: u32) -> usize);
+            $($further)*
+        }
+    };
+    ($method:ident($($argument:ident: $type:ty),*) -> $result:ty) => {
+        async fn $method(&self, $($argument: $type),*) -> Result<$result, BoxError> {
+            self.0.$method($($argument),*).await
+        }
+    };
+}
+
+struct Required(MemoryLog);
+log!(Required {});
+
+struct Counting(MemoryLog, Arc<AtomicU32>);
+log!(Counting {
+    async fn get_many(&self, name: &str, ids: &[String]) -> Result<Vec<Record>, BoxError> {
+        self.1.fetch_add(1, SeqCst);
+        self.0.get_many(name, ids).await
+    }
+});
+
+#[tokio::test(start_paused = true)]
+async fn log_with_only_the_required_methods_runs_and_is_steered() {
+    log::check(&Required(MemoryLog::new())).await.unwrap();
+    assert!(log::check_all(&Required(MemoryLog::new())).await.is_err());
+    let shop = Shop::new([("ship", Fail); 3]);
+    let config = SagaConfig::default().stuck_after(secs(0));
+    let sagas = Runner::new(shop.saga(1), Required(shop.log.clone()), config).unwrap();
+    tokio::spawn(sagas.clone().run(pending()));
+    for id in ["c", "b", "a"] {
+        let staged = sagas.prepare(id, State::new()).unwrap();
+        shop.log.create(&staged, secs(0)).await.unwrap();
+        assert!(matches!(sagas.outcome(id).await, Ok(Ended::Stuck(_))));
+    }
+    let page = sagas.list(Status::Stuck, Some("a"), 1).await.unwrap();
+    assert_eq!((page.len(), page[0].id()), (1, "b"));
+    for is_first in [true, false] {
+        let confirmed = sagas.confirm_no_effect("b", page[0].revision()).await;
+        assert_eq!(confirmed.unwrap(), is_first);
+    }
+    assert_eq!(sagas.retry_all().await.unwrap(), 2);
+    assert!(matches!(sagas.outcome("a").await, Ok(Ended::Done(_))));
+    assert!(matches!(sagas.outcome("b").await, Ok(Ended::Undone(_))));
+    let done = sagas.list(Status::Done, None, 1).await;
+    assert!(matches!(done, Err(Error::NotAllowed(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_callers_share_their_reads_and_leave_none_behind() {
+    let (shop, reads) = (Shop::default(), Arc::new(AtomicU32::new(0)));
+    let log = Counting(shop.log.clone(), Arc::clone(&reads));
+    let sagas = Runner::new(shop.saga(1), log, SagaConfig::default()).unwrap();
+    let mut callers = JoinSet::new();
+    for caller in 0..2000 {
+        let (sagas, id) = (sagas.clone(), (caller % 1500).to_string());
+        let staged = sagas.prepare(&id, State::new()).unwrap();
+        shop.log.create(&staged, secs(0)).await.unwrap();
+        callers.spawn(async move { sagas.outcome(&id).await });
+        if caller % 20 == 0 {
+            sleep(Duration::from_millis(7)).await;
+        }
+    }
+    sleep(secs(5)).await;
+    reads.store(0, SeqCst);
+    sleep(secs(10)).await;
+    assert!((20..=40).contains(&reads.load(SeqCst)), "{reads:?}");
+    assert!(timeout(secs(1), sagas.outcome("7")).await.is_err());
+    assert!(matches!(sagas.outcome("none").await, Err(Error::NotFound)));
+    // Another replica runs the sagas.
+    shop.runner();
+    let ended = timeout(secs(2), callers.join_all()).await.unwrap();
+    assert!(
+        ended
+            .iter()
+            .all(|ended| matches!(ended, Ok(Ended::Done(_))))
+    );
+    reads.store(0, SeqCst);
+    sleep(secs(10)).await;
+    assert_eq!(reads.load(SeqCst), 0);
+}
