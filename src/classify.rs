@@ -2,8 +2,11 @@
 //!
 //! Retry and breaker use the same classifier, so that they agree.
 
+use std::error::Error as StdError;
 use std::num::NonZeroU16;
 use std::time::Duration;
+
+use tower::BoxError;
 
 use crate::error::{Class, Executed, Kind, StackError};
 
@@ -231,6 +234,18 @@ pub trait Classify<Res, Err> {
     /// does. A balancer does not take such a response for quick work. Default: false.
     fn is_error_response(&self, _response: &Res) -> bool {
         false
+    }
+
+    /// Returns the client's error inside an `Error<E>`, which has no bound on `E`.
+    #[doc(hidden)]
+    fn read_client_error<'e>(&self, _error: &'e Err) -> Option<&'e (dyn StdError + 'static)> {
+        None
+    }
+
+    /// Returns the client's error in a box, or else `error` as it is.
+    #[doc(hidden)]
+    fn box_client_error(&self, error: Err) -> Result<BoxError, Err> {
+        Err(error)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::classify::{Failure, Pushback};
 use crate::error::ConfigError;
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::sync::{Lock, Padded, Sharded, thread_number};
+use crate::sync::{Lock, Padded, Sharded, is_unsharded, thread_number};
 use crate::time::{self, Instant};
 use crate::value::Ratio;
 
@@ -193,7 +193,7 @@ pub(super) struct EnteredCalls {
 
 impl Default for EnteredCalls {
     fn default() -> Self {
-        Self::with_own(16)
+        Self::with_own(if is_unsharded() { 0 } else { 16 })
     }
 }
 

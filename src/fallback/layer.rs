@@ -9,7 +9,9 @@ use crate::context::Degraded;
 use crate::error::{Kind, Rejection};
 use crate::layer::{Figures, Steer, Validate, handle};
 use crate::sync::{Lock, ShardedArc, Toggle};
-use crate::telemetry::{Calls, Counter, Metered, Scope, decided};
+use crate::telemetry::{
+    Calls, Cause, Counter, Metered, Scope, decided, fell_back, without_secrets,
+};
 use crate::time::{self, Age, Instant};
 use crate::value::Name;
 
@@ -80,7 +82,8 @@ impl Shared {
             None if was_error => "error",
             None => "response",
         };
-        self.count(&self.answered, "fell back", label);
+        fell_back(self.calls.scope(), label, || describe(cause));
+        count(&self.answered, label);
         let now = time::now();
         let mut totals = self.totals.lock();
         totals.answered = totals.answered.saturating_add(1);
@@ -88,16 +91,25 @@ impl Shared {
     }
 
     pub(super) fn count_miss(&self, why: &'static str) {
-        self.count(&self.missed, "did not fall back", why);
+        decided(self.calls.scope(), "did not fall back", why);
+        count(&self.missed, why);
         let mut totals = self.totals.lock();
         totals.missed = totals.missed.saturating_add(1);
     }
+}
 
-    fn count(&self, counters: &[(&str, Counter)], event: &'static str, label: &'static str) {
-        decided(self.calls.scope(), event, label);
-        if let Some((_, counter)) = counters.iter().find(|(own, _)| *own == label) {
-            counter.increment(1);
-        }
+fn count(counters: &[(&str, Counter)], label: &str) {
+    if let Some((_, counter)) = counters.iter().find(|(own, _)| *own == label) {
+        counter.increment(1);
+    }
+}
+
+/// Returns the failure that a fallback has replaced, without secrets.
+fn describe(cause: &Degraded) -> String {
+    match (cause.rejection(), cause.error()) {
+        (Some(rejection), _) => Cause::Error(rejection).to_string(),
+        (None, Some(error)) => without_secrets(error),
+        (None, None) => Cause::Response(cause.code()).to_string(),
     }
 }
 

@@ -227,6 +227,10 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByCode {
         let code = Code::of_metadata(response.headers());
         response.status() != StatusCode::OK || code.is_some_and(|code| code != Code::Ok)
     }
+
+    fn read_client_error<'e>(&self, error: &'e E) -> Option<&'e (dyn std::error::Error + 'static)> {
+        transport::stack::service_error(error)
+    }
 }
 
 #[cfg(test)]

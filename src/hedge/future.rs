@@ -195,6 +195,8 @@ where
             && this.replay.is_intact(&plan.copy)
             && this.guard.withdraw(now);
         if let Some(plan) = this.plan.take().filter(|_| sends) {
+            let began = this.began.unwrap_or(now);
+            this.guard.log_hedge(now.saturating_duration_since(began));
             // This future may be polled outside the caller's scope.
             let _deadline = enter_deadline(plan.deadline);
             Tried::change(Tried::leave);

@@ -11,7 +11,7 @@ use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{Figures, Steer, Validate, handle};
 use crate::replay::ByClone;
-use crate::sync::{Lock, ShardedArc, Toggle};
+use crate::sync::{Lock, ServiceArc, Toggle};
 use crate::telemetry::{Calls, Counter, Metered, Scope};
 use crate::time::{self, Instant};
 use crate::value::Name;
@@ -153,7 +153,7 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for HedgeLayer<K, R, X> {
 
     fn layer(&self, inner: S) -> Self::Service {
         Hedge {
-            shared: ShardedArc::new(PerService {
+            shared: ServiceArc::new(PerService {
                 layer: Arc::clone(&self.shared),
                 budget: Arc::clone(&self.budget),
                 spare: Lock::new(inner.clone()),

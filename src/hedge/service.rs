@@ -11,8 +11,8 @@ use crate::classify::{ByError, Classify, Outcome};
 use crate::context::{Ambient, CallContext, Deadline};
 use crate::error::StackError;
 use crate::replay::{ByClone, Replay};
-use crate::sync::{ShardedArc, ShardedRef};
-use crate::telemetry::{End, Tally};
+use crate::sync::{ServiceArc, ServiceRef};
+use crate::telemetry::{End, Metered as _, Tally, further_attempt};
 use crate::time::{self, Instant};
 
 use super::ResponseFuture;
@@ -25,7 +25,7 @@ use super::layer::PerService;
 pub struct Hedge<S, K = ByError, R = ByClone, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost), S: Clone, Request: Clone */
 {
     pub(super) inner: S,
-    pub(super) shared: ShardedArc<PerService<S>>,
+    pub(super) shared: ServiceArc<PerService<S>>,
     pub(super) classify: K,
     pub(super) replay: R,
     pub(super) context: X,
@@ -103,7 +103,7 @@ impl<S, Req> Plan<S, Req> {
 
 /// Reports a call to the counters and the budget, once, however the call ends.
 pub(super) struct HedgeGuard<S> {
-    tally: Tally<PerService<S>, ShardedRef<PerService<S>>>,
+    tally: Tally<PerService<S>, ServiceRef<PerService<S>>>,
     /// False if an outer retry layer reports the call to the budget.
     has_entered: bool,
     first: Outcome,
@@ -112,7 +112,7 @@ pub(super) struct HedgeGuard<S> {
 }
 
 impl<S> HedgeGuard<S> {
-    fn new(shared: &ShardedArc<PerService<S>>, enters: bool) -> Self {
+    fn new(shared: &ServiceArc<PerService<S>>, enters: bool) -> Self {
         if enters {
             shared.budget.enter();
         }
@@ -159,6 +159,12 @@ impl<S> HedgeGuard<S> {
             self.tally.layer.denied.increment(1);
         }
         self.receipt.is_some()
+    }
+
+    /// Logs the hedge of an attempt that has run for `wait`. Only first attempts have one.
+    pub(super) fn log_hedge(&self, wait: Duration) {
+        let cause = &"the first attempt is slow";
+        further_attempt(self.tally.calls().scope(), "hedging", 2, cause, wait);
     }
 
     pub(super) const fn settle_first(&mut self, outcome: Outcome) {

@@ -79,6 +79,10 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
     fn is_error_response(&self, response: &http::Response<B>) -> bool {
         response.status().as_u16() >= 300
     }
+
+    fn read_client_error<'e>(&self, error: &'e E) -> Option<&'e (dyn std::error::Error + 'static)> {
+        transport::stack::service_error(error)
+    }
 }
 
 /// For SDKs whose transport returns reqwest's response. Other errors than reqwest's own are
@@ -102,6 +106,10 @@ impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
 
     fn is_error_response(&self, response: &reqwest::Response) -> bool {
         response.status().as_u16() >= 300
+    }
+
+    fn read_client_error<'e>(&self, error: &'e E) -> Option<&'e (dyn std::error::Error + 'static)> {
+        transport::stack::service_error(error)
     }
 }
 

@@ -40,6 +40,9 @@ impl<L, X> TimeoutLayer<L, X> {
     /// KiB is not tracked: the limit of this layer applies to its whole call, as without this
     /// setting.
     ///
+    /// `send_with` and the middleware of reqwest pass on a body in memory of up to 256 KiB in one
+    /// piece. A longer one becomes a stream, with which reqwest follows no 307 or 308.
+    ///
     /// Data that the transport has taken may still be in buffers. hyper buffers up to 1 MiB, and
     /// the operating system a few MiB. On a slow connection, `idle` and the limit must leave time
     /// to send that data.
@@ -163,6 +166,12 @@ impl Drop for ProgressGuard {
 }
 
 impl<B: Body> UploadBody<B> {
+    /// Returns the original body, unless a part of a frame has been taken from it.
+    #[cfg(feature = "reqwest")]
+    pub(crate) fn original(&self) -> Option<&B> {
+        self.rest.is_empty().then_some(&self.inner)
+    }
+
     /// Returns true if `body` is known to fit into one chunk. Such an upload is not tracked.
     fn is_short(body: &B) -> bool {
         let length = body.size_hint().upper();

@@ -11,7 +11,7 @@ use crate::classify::Classify;
 use crate::context::CallContext;
 use crate::error::{Rejection, StackError};
 use crate::replay::Replay;
-use crate::sync::ShardedRef;
+use crate::sync::ServiceRef;
 use crate::telemetry::{End, Tally};
 
 use super::layer::Shared;
@@ -52,7 +52,7 @@ struct Forwarded<F, S, K> {
     #[pin]
     inner: F,
     classify: K,
-    tally: Tally<Shared<S>, ShardedRef<Shared<S>>>,
+    tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
 }
 
 /// `stage` comes first, so that the attempt is dropped before the call is counted.
@@ -83,7 +83,7 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
     pub(super) const fn forwarded(
         inner: S::Future,
         classify: K,
-        tally: Tally<Shared<S>, ShardedRef<Shared<S>>>,
+        tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {
@@ -156,7 +156,7 @@ where
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
                         retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(
-                            result.map_err(|error| retrier.correct_executed(error)),
+                            result.map_err(|error| retrier.complete_rejection(error)),
                         );
                     };
                     // This drops the attempt before the wait starts.
@@ -166,7 +166,7 @@ where
                     Ok(attempt) => stage.set(Stage::Attempt(attempt)),
                     Err(result) => {
                         return Poll::Ready(
-                            result.map_err(|error| retrier.correct_executed(error)),
+                            result.map_err(|error| retrier.complete_rejection(error)),
                         );
                     }
                 },

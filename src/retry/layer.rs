@@ -10,14 +10,17 @@ use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{Figures, Steer, Validate, handle};
-use crate::sync::{Lock, Settings, ShardedArc, Toggle};
+use crate::sync::{Lock, ServiceArc, Settings, Toggle};
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
 use super::waiters::Waiters;
-use super::{Budget, ByClone, Resend, Retry, RetryConfig, RetrySnapshot, Stop, WindowedBudget};
+use super::watch::Watcher;
+use super::{
+    Budget, ByClone, Resend, Retry, RetryConfig, RetryEvent, RetrySnapshot, Stop, WindowedBudget,
+};
 
 /// Creates [`Retry`] services.
 ///
@@ -31,6 +34,7 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     pub(crate) budget: Arc<dyn Budget>,
     is_budget_set: bool,
     pub(crate) rng: Rng,
+    watcher: Option<Watcher>,
     pub(crate) classify: K,
     pub(crate) replay: R,
     pub(crate) context: X,
@@ -47,6 +51,7 @@ pub(super) struct Shared<S> {
     /// False for the default budget, which does not limit jobs.
     pub(super) is_budget_set: bool,
     pub(super) rng: Rng,
+    pub(super) watcher: Option<Watcher>,
     spare: Lock<S>,
 }
 
@@ -107,6 +112,7 @@ impl RetryLayer {
             budget: Arc::new(WindowedBudget::default()),
             is_budget_set: false,
             rng: Rng::thread(),
+            watcher: None,
             classify: ByError,
             replay: ByClone,
             context: Ambient,
@@ -118,12 +124,17 @@ impl<K, R, X> RetryLayer<K, R, X> {
     /// Sets the classifier, which decides which results are failures, and of which kind.
     #[must_use]
     pub fn classify<C>(self, classify: C) -> RetryLayer<C, R, X> {
+        self.map_classifier(|_| classify)
+    }
+
+    pub(crate) fn map_classifier<C>(self, change: impl FnOnce(K) -> C) -> RetryLayer<C, R, X> {
         RetryLayer {
             handle: self.handle,
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            classify,
+            watcher: self.watcher,
+            classify: change(self.classify),
             replay: self.replay,
             context: self.context,
         }
@@ -137,6 +148,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
+            watcher: self.watcher,
             classify: self.classify,
             replay,
             context: self.context,
@@ -152,6 +164,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
+            watcher: self.watcher,
             classify: self.classify,
             replay: self.replay,
             context,
@@ -163,6 +176,22 @@ impl<K, R, X> RetryLayer<K, R, X> {
     pub fn budget(mut self, budget: impl Budget) -> Self {
         self.budget = Arc::new(budget);
         self.is_budget_set = true;
+        self
+    }
+
+    /// Calls `watch` for each retry, before its wait. It runs in the call's task, so it must be
+    /// quick. A retry is still not sent if the call is dropped or runs out of time during the wait.
+    ///
+    /// ```
+    /// use mainstay::retry::RetryLayer;
+    ///
+    /// let layer = RetryLayer::new("db", 3)?
+    ///     .on_retry(|retry| eprintln!("next attempt in {:?}: {retry}", retry.wait()));
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    #[must_use]
+    pub fn on_retry(mut self, watch: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
+        self.watcher = Some(Watcher(Arc::new(watch)));
         self
     }
 
@@ -189,11 +218,12 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
             budget: Arc::clone(&self.budget),
             is_budget_set: self.is_budget_set,
             rng: self.rng.clone(),
+            watcher: self.watcher.clone(),
             spare: Lock::new(inner.clone()),
         };
         Retry::new(
             inner,
-            ShardedArc::new(shared),
+            ServiceArc::new(shared),
             self.classify.clone(),
             self.replay.clone(),
             self.context.clone(),

@@ -182,7 +182,19 @@
 //!
 //! - info: the budget is exhausted; retries are allowed again after ten seconds without a denied
 //!   retry.
-//! - debug: a call is not retried (again), with the reason.
+//! - debug: `retrying`, with `attempt`, `cause` and `wait`; a call is not retried (again), with the
+//!   reason.
+//!
+//! # Causes
+//! [`RetryLayer::on_retry`] passes each retry to a closure. If a call ends in a rejection after a
+//! failed attempt, that failure is the rejection's `source()`.
+//!
+//! | Way in | The log and the closure get | The source is |
+//! |---|---|---|
+//! | `send_with`, the middleware of reqwest | the error | the error |
+//! | `FunctionStack` | the error's `Debug` text | the error |
+//! | a tower service with `BoxError`, or with [an error of a known client](crate::transport) and the classifier of `http` or `grpc` | the error | its text |
+//! | any other `Error<E>`, also of `StackLayer::run` | the name of the type | the name of the type |
 //!
 //! # Anti-patterns
 //! - **Retrying at every level.** Three levels of three attempts turn one request into 27.
@@ -226,6 +238,7 @@ mod presets;
 mod retrier;
 mod service;
 mod waiters;
+mod watch;
 
 #[expect(deprecated, reason = "the old name keeps working")]
 pub use crate::budget::ThrottleConfig;
@@ -239,3 +252,4 @@ pub use counters::{RetrySnapshot, Stop};
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};
 pub use service::Retry;
+pub use watch::RetryEvent;

@@ -1,17 +1,21 @@
 //! Decides on the retries of one call, waits for them and sends them.
 
+use std::any::type_name;
+use std::error::Error as StdError;
+use std::num::NonZeroU16;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use pin_project::pin_project;
 use tokio::task::coop;
-use tower::Service;
+use tower::{BoxError, Service};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
 use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_deadline};
-use crate::error::{Executed, Kind, StackError};
+use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::replay::Replay;
-use crate::telemetry::End;
+use crate::telemetry::{Cause, End};
 use crate::time::{self, Instant, Timer};
 
 use super::Stop;
@@ -32,6 +36,8 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) replay: R,
     pub(super) context: X,
     pub(super) tried: Tried,
+    /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
+    pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
     pub(super) guard: RetryGuard<S>,
 }
 
@@ -151,11 +157,46 @@ where
             }
             RetryDecision::Stop(stop) => stop,
             RetryDecision::RetryAt(_) if !self.guard.withdraw(now, failure) => Stop::Budget,
-            RetryDecision::RetryAt(at) if at > now => return Some(Timer::at("retry", at)),
-            RetryDecision::RetryAt(_) => return Some(Timer::unarmed()),
+            RetryDecision::RetryAt(at) => {
+                let wait = at.saturating_duration_since(now);
+                self.guard.announce(self.cause(result, failure), wait);
+                return Some(Timer::armed("retry", (at > now).then_some(at)));
+            }
         };
         self.stop(stop, result);
         None
+    }
+
+    fn cause<'r>(&self, result: &'r AttemptResult<S, Req>, failure: Failure) -> Cause<'r> {
+        let Err(error) = result else {
+            return Cause::Response(failure.code().map(NonZeroU16::get));
+        };
+        let rejection = error.rejection().map(|rejection| rejection as _);
+        let read = rejection.or_else(|| self.classify.read_client_error(error));
+        let read = read.or_else(|| error.service_error());
+        read.map_or(Cause::Unreadable(type_name::<S::Error>()), Cause::Error)
+    }
+
+    /// Drops the result of the previous attempt, and keeps its error or a description of it.
+    fn keep_failure(&mut self, last: AttemptResult<S, Req>) {
+        // A job also waits after a rejection, which is no failure of the service.
+        let is_retry = self.guard.is_retry_due();
+        let Some(failure) = self.guard.state.attempt().previous().filter(|_| is_retry) else {
+            return;
+        };
+        let last = match last.map_err(|error| self.classify.box_client_error(error)) {
+            Err(Ok(error)) => return self.failed = Some(error.into()),
+            Err(Err(error)) => Err(error),
+            Ok(response) => Ok(response),
+        };
+        let rejection = last.as_ref().err().and_then(StackError::rejection);
+        let error: BoxError = match rejection {
+            // A classifier can retry an open circuit, which must not hide the failure before it.
+            Some(rejection) if rejection.executed() == Executed::No => return,
+            Some(rejection) => rejection.clone().into(),
+            None => self.cause(&last, failure).to_string().into(),
+        };
+        self.failed = Some(error.into());
     }
 
     /// Counts why the call is not retried, and notes the reason on the response.
@@ -209,7 +250,9 @@ where
                 None if !self.replay.is_intact(&request) => Stop::NotReplayable,
                 None => {
                     // Dropped first: it may hold a connection that the next attempt can use.
-                    drop(wait.last.take());
+                    if let Some(last) = wait.last.take() {
+                        self.keep_failure(last);
+                    }
                     return Poll::Ready(Ok(self.send(service, request)));
                 }
                 Some(stop) => stop,
@@ -262,16 +305,24 @@ where
         sent
     }
 
-    /// Corrects `executed` of a final rejection. It describes the last attempt only, but the caller
-    /// reads it as a statement about the whole call.
-    pub(super) fn correct_executed(&self, error: S::Error) -> S::Error {
-        match error.rejection() {
-            Some(rejection)
-                if rejection.executed() == Executed::No && self.guard.state.may_have_run() =>
-            {
-                rejection.clone().may_have_run().into()
-            }
-            _ => error,
+    /// Adds the earlier attempts to a final rejection: whether they can have run, and the newest
+    /// failure. The caller reads the rejection as a statement about the whole call.
+    pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
+        let was_retried = self.guard.state.attempt().number() > 1;
+        let Some(last) = error.rejection().filter(|_| was_retried) else {
+            return error;
+        };
+        let mut rejection = last.clone();
+        if last.executed() == Executed::No && self.guard.state.may_have_run() {
+            rejection = rejection.may_have_run();
+        }
+        let is_news = |failed: &Arc<dyn StdError + Send + Sync>| {
+            let kind = failed.downcast_ref().map(Rejection::kind);
+            last.source().is_none() && kind != Some(last.kind())
+        };
+        match self.failed.take().filter(is_news) {
+            Some(failed) => rejection.with_source(failed).into(),
+            None => rejection.into(),
         }
     }
 

@@ -168,6 +168,10 @@ impl<L> StackLayer<L> {
         &self.layers
     }
 
+    pub(super) fn into_parts(self) -> (L, StackHandle) {
+        (self.layers, self.handle)
+    }
+
     /// Returns a handle that reads and changes the settings of all parts.
     pub const fn handle(&self) -> &StackHandle {
         &self.handle

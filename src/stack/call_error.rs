@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::error::{Cause, Error, Executed, Rejection};
 
-/// The error of [`run`](super::StackLayer::run), [`run_if`](super::StackLayer::run_if) and
+/// The error of [`run`](super::FunctionStack::run), [`run_if`](super::FunctionStack::run_if) and
 /// `send_with`: a rejection, or the error `E` of the last attempt.
 ///
 /// It prints like that error, and has it as its [`source`](StdError::source). So the chain of an
@@ -24,6 +24,28 @@ pub struct CallError<E> {
 }
 
 impl<E> CallError<E> {
+    /// For an error of a function that is not transient.
+    pub(super) const fn answer(error: E) -> Self {
+        Self {
+            error: Error::Inner(error),
+            executed: Executed::Unknown,
+            is_outage: false,
+        }
+    }
+
+    /// For a rejection, or a transient error of a function.
+    pub(super) const fn outage_of_function(error: Error<E>) -> Self {
+        let executed = match &error {
+            Error::Rejected(rejection) => rejection.executed(),
+            Error::Inner(_) => Executed::Unknown,
+        };
+        Self {
+            error,
+            executed,
+            is_outage: true,
+        }
+    }
+
     /// Returns whether the request can have run, in any attempt of the call.
     pub const fn executed(&self) -> Executed {
         self.executed

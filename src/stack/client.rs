@@ -13,7 +13,7 @@ use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
     SafeMethods,
 };
-use crate::retry::{RetryConfig, RetryLayer};
+use crate::retry::{RetryConfig, RetryEvent, RetryLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 use crate::value::Name;
@@ -293,6 +293,13 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         change: impl FnOnce(T) -> N,
     ) -> ClientBuilder<O, R, M, K, C, Y, N, I> {
         self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, k, c, y, change(t), i)))
+    }
+}
+
+impl<O, KR, P, X, M, K, C, Y, T, I> ClientBuilder<O, RetryLayer<KR, P, X>, M, K, C, Y, T, I> {
+    /// Calls `watch` for each retry, before its wait; see [`RetryLayer::on_retry`].
+    pub fn on_retry(self, watch: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
+        self.map_retry(|retry| retry.on_retry(watch))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The handle that reads and changes a whole stack.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::sync::{Arc, Weak};
 
 use crate::error::ConfigError;
@@ -91,6 +91,15 @@ impl StackHandle {
     /// room.
     pub fn parts(&self) -> &[Part] {
         &self.parts
+    }
+
+    /// Prints the name and the kinds of the parts, as the `Debug` form of the type `of`.
+    pub(super) fn summarize(&self, of: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts: Vec<_> = self.parts.iter().map(Part::kind).collect();
+        f.debug_struct(of)
+            .field("name", &&*self.name)
+            .field("parts", &parts)
+            .finish()
     }
 
     /// Returns the parts, each with its place among those of its kind.

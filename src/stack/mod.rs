@@ -52,11 +52,11 @@
 //! ```
 //!
 //! # Without a tower service
-//! | Code | Call |
-//! |---|---|
-//! | reqwest | `request.send_with(&stack)`; see `SendWith` |
-//! | reqwest-middleware | `ClientBuilder::new(client).with(stack)` |
-//! | an async function | [`stack.run_if(is_transient, call)`](StackLayer::run_if) |
+//! | Code | Type, by `stack.into()` | Call |
+//! |---|---|---|
+//! | reqwest | `ClientStack` | `request.send_with(&stack)`; see `SendWith` |
+//! | reqwest-middleware | `ClientStack` | `ClientBuilder::new(client).with(stack)` |
+//! | an async function | [`FunctionStack`] | [`stack.run_if(is_transient, call)`](FunctionStack::run_if) |
 //!
 //! [`Outage`] asks the result whether the service was down.
 //!
@@ -155,6 +155,7 @@ mod copy_body;
 mod defaults;
 #[cfg(feature = "stack-file")]
 mod file;
+mod function_stack;
 #[cfg(feature = "tonic")]
 mod grpc;
 mod handle;
@@ -165,6 +166,7 @@ mod per_key;
 #[expect(missing_docs, reason = "`Innermost` is hidden")]
 mod places;
 mod preset;
+mod readable;
 mod registry;
 #[cfg(feature = "reqwest")]
 mod reqwest;
@@ -185,6 +187,7 @@ pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainC
 pub use copy_body::CopyBody;
 #[cfg(feature = "stack-file")]
 pub use file::{FileWatch, SettingsError};
+pub use function_stack::FunctionStack;
 #[cfg(feature = "tonic")]
 pub use grpc::{GrpcServer, TonicClient};
 pub use handle::StackHandle;
@@ -202,7 +205,7 @@ pub(crate) use registry::SourceState;
 #[cfg(feature = "reqwest-middleware")]
 pub use reqwest::BuildWith;
 #[cfg(feature = "reqwest")]
-pub use reqwest::{HttpStack, SendWith};
+pub use reqwest::{ClientStack, HttpStack, SendWith};
 pub use server::{HttpServer, RateLimits, Server, ServerBuilder};
 
 /// Starts a stack.
@@ -224,7 +227,7 @@ impl Stack {
 
     /// Starts the stack of a client whose requests are of any type. Every error counts as a failure
     /// and is retried, unless it says otherwise: see [`ByError`](crate::classify::ByError).
-    /// [`StackLayer::run_if`] runs a function through it.
+    /// [`FunctionStack::run_if`] runs a function through it.
     pub fn plain_client(name: impl Into<Name>) -> StackBuilder<PlainClient> {
         StackBuilder::<PlainClient>::plain(name.into())
     }

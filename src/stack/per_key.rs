@@ -15,7 +15,7 @@ use tower::util::Oneshot;
 use tower::{Layer, Service};
 
 use crate::error::ConfigError;
-use crate::sync::{AtRest, Keyed, Lock, short_key};
+use crate::sync::{AtRest, Keyed, Lock, short_key, unsharded};
 use crate::telemetry::{Counter, Scope};
 use crate::time::Instant;
 use crate::value::Name;
@@ -202,7 +202,7 @@ impl<L> Family<L> {
         let mut changes = None;
         let stack = self.stacks.get(key, || {
             let name = Name::from(key).in_family(self.name.label());
-            let layer = (self.make)(name).ok()?;
+            let layer = unsharded(|| (self.make)(name)).ok()?;
             // A switch of all keys has had the changes, and maybe later ones by its handle.
             let own = layer.handle().apart_from(shared.layer.handle());
             changes.insert(self.changes.lock()).replay(key, &own);
@@ -245,7 +245,7 @@ impl<L> Instance<L> {
         let in_use = |built: &Built| built.inner.strong_count() > 0;
         let (used, ended) = mem::take(&mut *services).into_iter().partition(in_use);
         *services = used;
-        let service = self.layer.layer(inner.service.clone());
+        let service = unsharded(|| self.layer.layer(inner.service.clone()));
         services.push(Built {
             inner: Arc::downgrade(&inner.id),
             service: Box::new(service.clone()),

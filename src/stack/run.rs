@@ -4,12 +4,11 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use pin_project::pin_project;
 use tower::util::Oneshot;
 use tower::{Layer, Service};
 
-use crate::error::{Error, Executed};
-use crate::sync::Lock;
+use crate::error::Error;
+use crate::sync::{Lock, unsharded};
 
 use super::{CallError, StackLayer};
 
@@ -29,41 +28,11 @@ impl<L> StackLayer<L> {
             .await
     }
 
-    /// Runs `call` through a [plain client's](super::Stack::plain_client) stack, once for each
-    /// attempt. The closure may borrow, and each call may have another result type.
+    /// Runs `call` as [`FunctionStack::run_if`](super::FunctionStack::run_if) does. Use this method
+    /// if a part knows the type of the result, as a fallback does, or if `call` is not `Send`.
     ///
-    /// An error for which `is_transient` returns true is retried and counted by the breaker, as a
-    /// timeout is. Any other error is an answer of a working service: it ends the call at once, and
-    /// the breaker counts a success.
-    ///
-    /// **`call` must be safe to run twice,** because an attempt that timed out may have run.
-    /// Otherwise build the stack [`without_retry`](super::ClientBuilder::without_retry).
-    ///
-    /// ```
-    /// use mainstay::stack::{PlainClient, Stack, StackLayer};
-    /// use std::io;
-    ///
-    /// struct Prices {
-    ///     stack: StackLayer<PlainClient>,
-    /// }
-    ///
-    /// impl Prices {
-    ///     async fn of(&self, item: &str) -> Result<usize, Box<dyn std::error::Error>> {
-    ///         let is_transient = |error: &io::Error| error.kind() != io::ErrorKind::NotFound;
-    ///         Ok(self.stack.run_if(is_transient, || query(item)).await?)
-    ///     }
-    /// }
-    /// # async fn query(item: &str) -> io::Result<usize> {
-    /// #     Ok(item.len())
-    /// # }
-    ///
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let prices = Prices { stack: Stack::plain_client("prices").build()? };
-    /// assert_eq!(prices.of("tea").await?, 3);
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// `E` has no bounds here. So the log shows only its type, and a rejection does not have it as
+    /// its source. Each place that calls this method compiles all layers again.
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails.
@@ -75,26 +44,15 @@ impl<L> StackLayer<L> {
         L: for<'a> PlainStack<Function<'a, (F, P), Fut, T, E>>,
     {
         let closures = Lock::new((call, is_transient));
-        let service = self.layers().around(Function {
+        let function = Function {
             closures: &closures,
-            start: |(call, _)| call(),
+            start: |(call, _)| Box::pin(call()),
             poll: Fut::poll,
             is_transient: |(_, is_transient), error| is_transient(error),
-        });
-        let (error, is_outage) = match Oneshot::new(service, ()).await {
-            Ok(Ok(value)) => return Ok(value),
-            Ok(Err(answer)) => (Error::Inner(answer), false),
-            Err(error) => (error, true),
         };
-        let executed = match &error {
-            Error::Rejected(rejection) => rejection.executed(),
-            Error::Inner(_) => Executed::Unknown,
-        };
-        Err(CallError {
-            error,
-            executed,
-            is_outage,
-        })
+        let attempts = Oneshot::new(unsharded(|| self.layers().around(function)), ());
+        let answer = attempts.await.map_err(CallError::outage_of_function)?;
+        answer.map_err(CallError::answer)
     }
 }
 
@@ -131,7 +89,9 @@ where
 pub struct Function<'a, C, Fut, T, E> {
     /// Locked, because the retry and the hedge clone their inner service.
     closures: &'a Lock<C>,
-    start: fn(&mut C) -> Fut,
+    /// Boxed, because the layers move an attempt about 30 times, which overflows the stack in a
+    /// debug build.
+    start: fn(&mut C) -> Pin<Box<Fut>>,
     poll: PollFn<Fut, Result<T, E>>,
     is_transient: fn(&C, &E) -> bool,
 }
@@ -168,11 +128,9 @@ impl<'a, C, Fut, T, E> Service<()> for Function<'a, C, Fut, T, E> {
 }
 
 /// One attempt of a [`Function`].
-#[pin_project]
 #[derive(Debug)]
 pub struct Running<'a, C, Fut, T, E> {
-    #[pin]
-    attempt: Fut,
+    attempt: Pin<Box<Fut>>,
     function: Function<'a, C, Fut, T, E>,
 }
 
@@ -180,9 +138,9 @@ impl<C, Fut, T, E> Future for Running<'_, C, Fut, T, E> {
     type Output = Result<Result<T, E>, E>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        let function = this.function;
-        Poll::Ready(match ready!((function.poll)(this.attempt, cx)) {
+        let this = self.get_mut();
+        let function = &this.function;
+        Poll::Ready(match ready!((function.poll)(this.attempt.as_mut(), cx)) {
             Err(error) if (function.is_transient)(&function.closures.lock(), &error) => Err(error),
             answer => Ok(answer),
         })

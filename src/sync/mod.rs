@@ -14,11 +14,15 @@ mod primitives {
 }
 
 mod keyed;
+mod service;
 mod sharded;
 
 pub(crate) use keyed::{AtRest, Keyed, short_key};
 pub(crate) use primitives::{MutexGuard, atomic};
-pub(crate) use sharded::{Padded, Sharded, ShardedArc, ShardedRef, thread_number};
+pub(crate) use service::{ServiceArc, ServiceRef};
+pub(crate) use sharded::{
+    Padded, Sharded, ShardedArc, ShardedRef, is_unsharded, thread_number, unsharded,
+};
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;

@@ -1,5 +1,6 @@
 //! Values and reference counts that are sharded by thread.
 
+use std::cell::Cell;
 use std::fmt;
 use std::hint::black_box;
 use std::ops::Deref;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Weak};
 /// different threads do not contend for one line.
 ///
 /// The number of shards is the number of processors, rounded up to a power of two, and at most
-/// [`SHARDS_MAX`].
+/// [`SHARDS_MAX`]. Inside [`unsharded`], it is one.
 #[derive(Debug)]
 pub(crate) struct Sharded<T> {
     /// Always [`SHARDS_MAX`] entries, so that a lookup needs no length. The `distinct` shards
@@ -43,7 +44,39 @@ impl<T> Sharded<T> {
 
 const SHARDS_MAX: usize = 16;
 
+thread_local! {
+    static IS_UNSHARDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `make`, and gives all state that it makes one shard, on any number of processors.
+///
+/// This is for the services of one call and the stack of one key. Their calls share a lock or a
+/// reference count anyway, and each further shard costs a key 3 KB.
+#[inline]
+pub(crate) fn unsharded<T>(make: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+
+    impl Drop for Restore {
+        #[inline]
+        fn drop(&mut self) {
+            IS_UNSHARDED.set(self.0);
+        }
+    }
+
+    let _restore = Restore(IS_UNSHARDED.replace(true));
+    make()
+}
+
+/// Returns true inside [`unsharded`].
+#[inline]
+pub(crate) fn is_unsharded() -> bool {
+    IS_UNSHARDED.get()
+}
+
 fn shards() -> usize {
+    if is_unsharded() {
+        return 1;
+    }
     threads::parallelism().next_power_of_two().min(SHARDS_MAX)
 }
 
@@ -238,6 +271,15 @@ mod tests {
         assert_eq!(Arc::strong_count(&value), 2, "still held");
         drop(again);
         assert_eq!(Arc::strong_count(&value), 1);
+    }
+
+    #[test]
+    fn unsharded_state_has_one_shard_and_later_state_has_all() {
+        let count = || Sharded::new(|| ()).iter().count();
+        let all = count();
+        assert_eq!(unsharded(|| (unsharded(count), count())), (1, 1));
+        std::panic::catch_unwind(|| unsharded(|| panic!("in `make`"))).unwrap_err();
+        assert_eq!(count(), all);
     }
 
     #[test]

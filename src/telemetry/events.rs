@@ -1,13 +1,18 @@
 //! Events through `tracing`. Without the `tracing` feature, the same functions do nothing.
 
 #[cfg(not(feature = "tracing"))]
-pub(crate) use disabled::{CallSpan, decided, event, record, rejected, warning};
+pub(crate) use disabled::{
+    CallSpan, decided, event, fell_back, further_attempt, record, rejected, warning,
+};
 #[cfg(feature = "tracing")]
-pub(crate) use enabled::{CallSpan, decided, event, record, rejected, warning};
+pub(crate) use enabled::{
+    CallSpan, decided, event, fell_back, further_attempt, record, rejected, warning,
+};
 
 #[cfg(feature = "tracing")]
 mod enabled {
     use std::fmt;
+    use std::time::Duration;
 
     use tracing::Instrument as _;
     use tracing::instrument::Instrumented;
@@ -62,6 +67,37 @@ mod enabled {
         );
     }
 
+    /// Logs a retry or a hedge at debug level. `attempt` is sent after `wait`.
+    pub(crate) fn further_attempt(
+        scope: &Scope,
+        what: &'static str,
+        attempt: u32,
+        cause: &dyn fmt::Display,
+        wait: Duration,
+    ) {
+        tracing::debug!(
+            target: "mainstay",
+            layer = scope.layer,
+            name = &*scope.name,
+            attempt,
+            cause = cause.to_string(),
+            ?wait,
+            "{what}"
+        );
+    }
+
+    /// Logs at debug level that a fallback has responded.
+    pub(crate) fn fell_back(scope: &Scope, why: &'static str, cause: impl FnOnce() -> String) {
+        tracing::debug!(
+            target: "mainstay",
+            layer = scope.layer,
+            name = &*scope.name,
+            why,
+            cause = cause(),
+            "fell back"
+        );
+    }
+
     /// Logs at debug level that a layer rejected a call, with the id of the call's trace if there
     /// is one.
     pub(crate) fn rejected(scope: &Scope, kind: Kind) {
@@ -104,6 +140,7 @@ mod enabled {
 #[cfg(not(feature = "tracing"))]
 mod disabled {
     use std::fmt;
+    use std::time::Duration;
 
     use crate::error::Kind;
     use crate::telemetry::Scope;
@@ -113,6 +150,17 @@ mod disabled {
     pub(crate) fn warning(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
     pub(crate) fn decided(_scope: &Scope, _what: &'static str, _why: &'static str) {}
+
+    pub(crate) fn further_attempt(
+        _scope: &Scope,
+        _what: &'static str,
+        _attempt: u32,
+        _cause: &dyn fmt::Display,
+        _wait: Duration,
+    ) {
+    }
+
+    pub(crate) fn fell_back(_scope: &Scope, _why: &'static str, _cause: impl FnOnce() -> String) {}
 
     pub(crate) fn rejected(_scope: &Scope, _kind: Kind) {}
 

@@ -33,12 +33,15 @@
 //! - at level info each change of state, such as a circuit that opens, with the fields `layer`,
 //!   `name` and `detail`;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
-//!   not to retry, with `why`. Healthy calls are not logged.
+//!   not to retry, with `why`;
+//! - at level debug each retry and hedge, with `attempt`, `cause` and `wait`, and each fallback,
+//!   with `why` and `cause`. Healthy calls are not logged.
 //!
 //! No event has the path, the query or the password of a URL. [`without_secrets`] removes them from
 //! your own texts.
 
 mod calls;
+mod cause;
 mod events;
 #[cfg(feature = "metrics")]
 mod gauges;
@@ -60,7 +63,8 @@ use crate::value::Name;
 pub use secrets::without_secrets;
 
 pub(crate) use calls::{Calls, End, Metered, Tally};
-pub(crate) use events::{CallSpan, decided, event, record, warning};
+pub(crate) use cause::Cause;
+pub(crate) use events::{CallSpan, decided, event, fell_back, further_attempt, record, warning};
 pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};
 #[cfg(feature = "metrics")]

@@ -51,7 +51,10 @@ pub(crate) fn was_shed<E: StackError + 'static>(error: &E) -> bool {
     service_error(error).is_some_and(<dyn StdError>::is::<Overloaded>)
 }
 
-fn service_error<E: StackError + 'static>(error: &E) -> Option<&(dyn StdError + 'static)> {
+/// Returns the error of the client, if its type is known.
+pub(crate) fn service_error<E: StackError + 'static>(
+    error: &E,
+) -> Option<&(dyn StdError + 'static)> {
     if error.rejection().is_some() {
         return None;
     }

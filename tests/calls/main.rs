@@ -1,8 +1,14 @@
 //! Stacks in code that has no tower service: reqwest's requests, async functions and handlers.
 
 mod bodies;
+mod causes;
 mod functions;
 mod handlers;
+mod memory;
 mod middleware;
 mod mock;
+mod one_type;
+mod requests;
 mod send_with;
+#[path = "../support/mod.rs"]
+pub mod support;

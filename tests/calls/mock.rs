@@ -19,6 +19,8 @@ pub(crate) enum Act {
     Status(u16),
     Redirect(u16, String),
     Hang,
+    HangInBody,
+    Delay(Duration),
 }
 
 pub(crate) struct Mock {
@@ -71,6 +73,14 @@ async fn respond(act: Option<Act>) -> Response {
         None => "done".into_response(),
         Some(Act::Status(code)) => status(code).into_response(),
         Some(Act::Redirect(code, to)) => (status(code), [("location", to)]).into_response(),
+        Some(Act::Delay(time)) => {
+            tokio::time::sleep(time).await;
+            "late".into_response()
+        }
+        Some(Act::HangInBody) => {
+            let frames = futures::stream::pending::<std::io::Result<Bytes>>();
+            axum::body::Body::from_stream(frames).into_response()
+        }
         Some(Act::Hang) => std::future::pending().await,
     }
 }

@@ -76,7 +76,7 @@ async fn timed_layer_records_durations_including_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_stops_and_budget_changes_are_logged() {
+async fn only_retries_stops_and_budget_changes_are_logged() {
     let events = Events::capture();
     let one_a_second = WindowedConfig::default()
         .ratio(Ratio::ZERO)
@@ -95,15 +95,21 @@ async fn only_stops_and_budget_changes_are_logged() {
     drop(service.oneshot(Request::default()).await);
     let stop = |why| format!("DEBUG message=call not retried layer=retry name=test why={why}");
     let change = |what| format!("INFO message={what} layer=retry name=test detail=");
+    let error = std::any::type_name::<<Server as tower::Service<Request>>::Error>();
+    let retry = format!(
+        "DEBUG message=retrying layer=retry name=test attempt=2 cause=an error of the type {error} wait=1ms"
+    );
     let lines = events.lines().into_iter();
     let lines = lines.map(|line| format!("{} {}", line.level, line.fields));
     assert_eq!(
         lines.collect::<Vec<_>>(),
         [
+            retry.clone(),
             stop("not_transient"),
             change("retry budget exhausted"),
             stop("budget"),
             change("retry budget available again"),
+            retry,
             stop("attempts"),
         ]
     );

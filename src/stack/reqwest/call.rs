@@ -4,17 +4,18 @@ use std::any::Any;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use http_body::{Body as _, Frame, SizeHint};
 use pin_project::pin_project;
-use reqwest::{Body, Response};
+use reqwest::{Body, Response, Url};
 use tower::{BoxError, Service};
 
 use crate::error::{Executed, Kind, StackError as _};
-use crate::http::{ReplayBody, Spare, at_url, is_fetch, with_url};
+use crate::http::{ReplayBody, Spare, UploadBody, at_url, is_fetch, with_url};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
@@ -26,15 +27,20 @@ pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The request that the layers get.
 pub(super) type Request = http::Request<ReplayBody<Body>>;
 
+pub(super) type Sent<'a> = BoxFuture<'a, Result<Response, BoxError>>;
+
 /// Sends one request, with a client or with the rest of a middleware chain.
-type Sender<'a> =
-    dyn Fn(reqwest::Request) -> BoxFuture<'a, Result<Response, BoxError>> + Send + Sync + 'a;
+pub(super) type Sender<'a> = dyn Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a;
 
 /// The longest recording of a stream, in bytes.
 const STREAM_MAX: usize = 64 << 10;
 
 /// The same for a multipart body of a known length. reqwest streams it even if it is in memory.
 const MULTIPART_MAX: usize = 64 << 20;
+
+/// The longest body in memory that `while_uploading` leaves whole, in bytes. The buffers of a
+/// connection take about as much at once, so its chunks would show no progress.
+const WHOLE_UPLOAD_MAX: usize = 256 << 10;
 
 /// Converts the caller's request, so that the layers can copy it.
 pub(super) fn to_http(request: reqwest::Request) -> reqwest::Result<Request> {
@@ -75,27 +81,106 @@ fn poll_now(body: &mut Body) -> Option<reqwest::Result<Frame<Bytes>>> {
     }
 }
 
-/// Converts the request of one attempt. A body in memory stays one: reqwest follows a 307 only with
-/// such a body, and a middleware that signs requests reads it.
-fn to_reqwest<B>(
-    request: http::Request<B>,
-    witness: &mut Witness,
-) -> reqwest::Result<reqwest::Request>
-where
-    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
-{
-    let (head, body) = request.into_parts();
-    let replayed = (&body as &dyn Any).downcast_ref::<ReplayBody<Body>>();
-    let body: Option<Body> = match replayed.and_then(ReplayBody::bytes) {
-        Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
-        Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
-        None => Some(Body::wrap(witness.mark(body))),
-    };
-    let mut request = reqwest::Request::try_from(http::Request::from_parts(head, Bytes::new()))?;
-    let is_stream = body.as_ref().is_some_and(|body| body.as_bytes().is_none());
-    witness.stream_url = is_stream.then(|| request.url().clone());
-    *request.body_mut() = body;
-    Ok(request)
+/// The parts of the caller's request that are slow to get back from an `http::Request`.
+pub(super) struct Original {
+    url: Url,
+    timeout: Option<Duration>,
+    /// True if a later middleware can read the extensions of an attempt. A client reads none but
+    /// the timeout.
+    has_readers: bool,
+}
+
+impl Original {
+    pub(super) fn for_client(request: &reqwest::Request) -> Self {
+        let mut url = request.url().clone();
+        // The URL of a response has no fragment, and a different URL counts as a redirect.
+        url.set_fragment(None);
+        Self {
+            url,
+            timeout: request.timeout().copied(),
+            has_readers: false,
+        }
+    }
+
+    #[cfg(feature = "reqwest-middleware")]
+    pub(super) fn for_chain(request: &reqwest::Request) -> Self {
+        Self {
+            has_readers: true,
+            ..Self::for_client(request)
+        }
+    }
+
+    /// Converts the head of an attempt. reqwest's conversion prints and parses the URL, which takes
+    /// 7,600 instructions (`benches/server`, table `reqwest`).
+    fn restore(&self, mut head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
+        let convert = |head| reqwest::Request::try_from(http::Request::from_parts(head, ""));
+        if head.uri != self.url.as_str() {
+            return convert(head);
+        }
+        if self.has_readers {
+            head.uri = http::Uri::from_static("a:1");
+            let mut request = convert(head)?;
+            request.url_mut().clone_from(&self.url);
+            return Ok(request);
+        }
+        let mut request = reqwest::Request::new(head.method, self.url.clone());
+        *request.headers_mut() = head.headers;
+        *request.version_mut() = head.version;
+        if self.timeout.is_some() {
+            *request.timeout_mut() = self.timeout;
+        }
+        Ok(request)
+    }
+}
+
+/// Returns the bytes of a body that is in memory.
+fn in_memory(body: &dyn Any) -> Option<&Bytes> {
+    if let Some(body) = body.downcast_ref::<ReplayBody<Body>>() {
+        return body.bytes();
+    }
+    let upload: &UploadBody<ReplayBody<Body>> = body.downcast_ref()?;
+    let bytes = upload.original()?.bytes()?;
+    (bytes.len() <= WHOLE_UPLOAD_MAX).then_some(bytes)
+}
+
+/// A request that is ready to be sent.
+pub(super) struct Outgoing {
+    request: reqwest::Request,
+    /// `None` for a second request of one attempt.
+    witness: Option<Witness>,
+}
+
+impl Outgoing {
+    /// Converts the request of one attempt. A body in memory stays one: reqwest follows a 307 only
+    /// with such a body, and a middleware that signs requests reads it.
+    fn new<B>(request: http::Request<B>, original: &Original) -> reqwest::Result<Self>
+    where
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+    {
+        let ((head, body), mut witness) = (request.into_parts(), Witness::default());
+        let body: Option<Body> = match in_memory(&body) {
+            Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
+            Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
+            None => Some(Body::wrap(witness.mark(body))),
+        };
+        let mut request = original.restore(head)?;
+        let is_stream = body.as_ref().is_some_and(|body| body.as_bytes().is_none());
+        witness.stream_url = is_stream.then(|| request.url().clone());
+        *request.body_mut() = body;
+        let witness = Some(witness);
+        Ok(Self { request, witness })
+    }
+
+    /// Starts the request with `send`.
+    pub(super) fn send<'a, F>(self, send: impl FnOnce(reqwest::Request) -> F) -> Sent<'a>
+    where
+        F: Future<Output = Result<Response, BoxError>> + Send + 'a,
+    {
+        match self.witness {
+            Some(witness) => Box::pin(witness.watch(send(self.request))),
+            None => Box::pin(send(self.request)),
+        }
+    }
 }
 
 /// Returns reqwest's own error, or else the error as it is.
@@ -182,6 +267,7 @@ struct Attempts<F: ?Sized> {
     /// The attempts that have started, without those that are known to have stayed here.
     sent: Lock<u32>,
     origin: Origin,
+    original: Original,
     send: F,
 }
 
@@ -192,11 +278,13 @@ pub struct Transport<'a>(Arc<Attempts<Sender<'a>>>);
 impl<'a> Transport<'a> {
     pub(super) fn new(
         origin: Origin,
-        send: impl Fn(reqwest::Request) -> BoxFuture<'a, Result<Response, BoxError>> + Send + Sync + 'a,
+        original: Original,
+        send: impl Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a,
     ) -> Self {
         Self(Arc::new(Attempts {
             sent: Lock::new(0),
             origin,
+            original,
             send,
         }))
     }
@@ -218,25 +306,32 @@ impl<'a> Transport<'a> {
         *sent = sent.saturating_add_signed(change);
     }
 
+    /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
+    /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
+    fn lift_timeout(&self, fetch: &mut reqwest::Request) {
+        *fetch.timeout_mut() = self.0.original.timeout.map(|_| Duration::MAX);
+    }
+
     async fn attempt(
         self,
-        request: reqwest::Result<reqwest::Request>,
-        witness: Witness,
+        outgoing: reqwest::Result<Outgoing>,
         is_fetch: bool,
     ) -> Result<http::Response<Body>, BoxError> {
-        let mut request = request?;
-        let spare = is_fetch.then(|| Spare::of(&request));
+        let mut outgoing = outgoing?;
+        let spare = is_fetch.then(|| Spare::of(&outgoing.request));
         if is_fetch {
-            *request.timeout_mut() = None;
+            self.lift_timeout(&mut outgoing.request);
         }
         self.count(1);
-        let result = witness.watch((self.0.send)(request)).await;
+        let result = (self.0.send)(outgoing).await;
         if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
             self.count(-1);
         }
         let mut response = result?;
-        if let Some(request) = spare.and_then(|spare| spare.needed_after(&mut response)) {
-            response = (self.0.send)(request).await?;
+        if let Some(mut request) = spare.and_then(|spare| spare.needed_after(&mut response)) {
+            self.lift_timeout(&mut request);
+            let witness = None;
+            response = (self.0.send)(Outgoing { request, witness }).await?;
         }
         Ok(with_url(response))
     }
@@ -262,8 +357,8 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let (mut witness, is_fetch) = (Witness::default(), is_fetch(request.extensions()));
-        let request = to_reqwest(request, &mut witness);
-        Box::pin(self.clone().attempt(request, witness, is_fetch))
+        let is_fetch = is_fetch(request.extensions());
+        let outgoing = Outgoing::new(request, &self.0.original);
+        Box::pin(self.clone().attempt(outgoing, is_fetch))
     }
 }

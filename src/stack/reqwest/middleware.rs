@@ -13,13 +13,15 @@ use reqwest_middleware::{
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::error::Error;
+use crate::error::{ConfigError, Error};
+use crate::stack::readable::Readable;
 use crate::stack::{Client, HasFront, KeyOf, PerKeyLayer, StackLayer};
-use crate::sync::Lock;
+use crate::sync::{Lock, unsharded};
 
-use super::call::{self, Transport};
+use super::call::{self, Original, Outgoing, Sent, Transport};
 use super::origin::Origin;
-use super::{ForHttp, HttpStack, Sending};
+use super::relay::relay;
+use super::{ClientStack, ForHttp, HttpStack, Sending};
 
 /// Sends each request as [`send_with`](super::SendWith::send_with) does. A middleware that is added
 /// later runs for each attempt. A stack with a cache needs [`BuildWith`] instead.
@@ -57,24 +59,57 @@ where
     }
 }
 
+/// The same for a stack of any type. If it has a cache, each call fails: use [`BuildWith`].
+#[async_trait]
+impl Middleware for ClientStack {
+    async fn handle(
+        &self,
+        request: Request,
+        extensions: &mut Extensions,
+        next: Next<'_>,
+    ) -> Result<Response, TheirError> {
+        if self.handle().parts().iter().any(|it| it.kind() == "cache") {
+            let allowed = "added by `stack::BuildWith::build_with`";
+            let wrong = ConfigError::new("a stack with a cache", "added by `with`", allowed);
+            return Err(TheirError::middleware(wrong));
+        }
+        let original = Original::for_chain(&request);
+        let request = to_http(request, extensions)?;
+        let extensions = Lock::new(extensions);
+        let send = |outgoing| send_next(outgoing, &next, &extensions);
+        relay(self, original, request, send)
+            .await
+            .map_err(to_theirs)
+    }
+}
+
 async fn handle(
     stack: &dyn InChain,
     request: Request,
     extensions: &mut Extensions,
     next: Next<'_>,
 ) -> Result<Response, TheirError> {
+    let original = Original::for_chain(&request);
     let request = to_http(request, extensions)?;
-    // A hedge runs beside another attempt, so each attempt has a copy and writes it back.
-    let extensions = &Lock::new(extensions);
-    let transport = Transport::new(Origin::default(), move |request| {
-        let (next, mut own) = (next.clone(), extensions.lock().clone());
-        Box::pin(async move {
-            let result = next.run(request, &mut own).await;
-            **extensions.lock() = own;
-            result.map_err(from_theirs)
-        })
-    });
+    let extensions = Lock::new(extensions);
+    let send = |outgoing| send_next(outgoing, &next, &extensions);
+    let transport = Transport::new(Origin::default(), original, send);
     stack.send(transport, request).await.map_err(to_theirs)
+}
+
+/// Sends one attempt through the rest of the chain.
+fn send_next<'a>(
+    outgoing: Outgoing,
+    next: &Next<'a>,
+    extensions: &'a Lock<&mut Extensions>,
+) -> Sent<'a> {
+    // A hedge runs beside another attempt, so each attempt has a copy and writes it back.
+    let (next, mut own) = (next.clone(), extensions.lock().clone());
+    outgoing.send(|request| async move {
+        let result = next.run(request, &mut own).await;
+        **extensions.lock() = own;
+        result.map_err(from_theirs)
+    })
 }
 
 /// Adds [`build_with`](Self::build_with) to the `ClientBuilder` of reqwest-middleware.
@@ -124,12 +159,13 @@ impl Middleware for Last {
         _: Next<'_>,
     ) -> Result<Response, TheirError> {
         let origin = Origin::known(self.id, self.client.as_ref(), &request);
+        let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let written = Arc::new(Lock::new(extensions.clone()));
         let (client, latest) = (self.client.clone(), Arc::clone(&written));
-        let transport = Transport::new(origin, move |request| {
+        let transport = Transport::new(origin, original, move |outgoing| {
             let (client, latest) = (client.clone(), Arc::clone(&latest));
-            Box::pin(async move {
+            outgoing.send(|request| async move {
                 let mut own = latest.lock().clone();
                 let result = client.execute_with_extensions(request, &mut own).await;
                 *latest.lock() = own;
@@ -183,16 +219,17 @@ impl<A, D, B, R, M, K, C, Y, T, I> WithoutCache for Client<(A, D, B), R, M, K, C
 #[diagnostic::do_not_recommend]
 impl<L, B> InChain for StackLayer<L>
 where
-    L: ForHttp + WithoutCache + Send + Sync + for<'a> Layer<Transport<'a>, Service: Send + 'a>,
-    for<'a> <L as Layer<Transport<'a>>>::Service:
+    L: ForHttp + WithoutCache + Readable + Clone + Send + Sync,
+    L::Layers: for<'a> Layer<Transport<'a>, Service: Send + 'a>,
+    for<'a> <L::Layers as Layer<Transport<'a>>>::Service:
         Service<call::Request, Response = http::Response<B>, Error = Error<BoxError>, Future: Send>,
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
         let uri = request.uri().clone();
         let convert = move |response| call::to_response::<B>(response, &uri);
-        let service = self.service(transport).map_response(convert);
-        Box::pin(service.oneshot(request))
+        let service = unsharded(|| self.layers().clone().readable().layer(transport));
+        Box::pin(service.map_response(convert).oneshot(request))
     }
 }
 

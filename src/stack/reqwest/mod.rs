@@ -1,13 +1,18 @@
 //! Sends reqwest's own requests through a stack.
 
 mod call;
+mod client_stack;
 #[cfg(feature = "cache")]
 mod client_text;
 #[cfg(feature = "reqwest-middleware")]
 mod middleware;
 mod origin;
+#[cfg(feature = "reqwest-middleware")]
+mod relay;
 mod witness;
 
+use std::error::Error as _;
+use std::iter::successors;
 use std::ops::Deref;
 
 use bytes::Bytes;
@@ -15,16 +20,20 @@ use reqwest::{RequestBuilder, Response};
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::error::{Error, Executed, Kind};
-use crate::http::RequestContext;
+use crate::classify::Classify as _;
+use crate::error::{Error, Executed, Kind, Rejection};
+use crate::http::{ByStatus, RequestContext};
 use crate::retry::RetryLayer;
+use crate::sync::unsharded;
 use crate::transport;
 
 use super::outage::of_last_attempt;
+use super::readable::Readable;
 use super::{CallError, Client, KeyOf, PerKeyLayer, StackLayer};
-use call::{BoxFuture, Request, Transport};
+use call::{BoxFuture, Original, Request, Transport};
 use origin::Origin;
 
+pub use client_stack::ClientStack;
 #[cfg(feature = "reqwest-middleware")]
 pub use middleware::BuildWith;
 
@@ -63,15 +72,20 @@ pub trait SendWith {
 impl SendWith for RequestBuilder {
     async fn send_with(self, stack: &dyn HttpStack) -> Result<Response, CallError<reqwest::Error>> {
         let (client, request) = self.build_split();
-        let origin = Origin::any(&client, request.as_ref().ok());
-        let request = request.and_then(call::to_http).map_err(|error| CallError {
+        let invalid = |error| CallError {
             error: Error::Inner(error),
             executed: Executed::No,
             is_outage: false,
-        })?;
-        let attempts = Transport::new(origin, move |request| {
-            let response = client.execute(request);
-            Box::pin(async { Ok(response.await?) })
+        };
+        let origin = Origin::any(&client, request.as_ref().ok());
+        let request = request.map_err(invalid)?;
+        let original = Original::for_client(&request);
+        let request = call::to_http(request).map_err(invalid)?;
+        let attempts = Transport::new(origin, original, move |outgoing| {
+            outgoing.send(|request| {
+                let response = client.execute(request);
+                async { Ok(response.await?) }
+            })
         });
         let error = match stack.send(attempts.clone(), request).await {
             Ok(response) => return Ok(response),
@@ -113,10 +127,35 @@ impl CallError<reqwest::Error> {
     }
 }
 
+/// Lets `?` convert the errors of `error_for_status`, `text` and `json` after `send_with`.
+///
+/// The request may have run. If a time limit of the stack ended the body, the result is that
+/// rejection.
+impl From<reqwest::Error> for CallError<reqwest::Error> {
+    fn from(error: reqwest::Error) -> Self {
+        let mut causes = successors(error.source(), |&cause| cause.source());
+        let rejection = causes.find_map(|cause| cause.downcast_ref::<Rejection>());
+        let rejection = rejection.map(|rejection| rejection.clone().may_have_run());
+        let outcome = match error.status() {
+            Some(status) => {
+                let mut response = http::Response::new(());
+                *response.status_mut() = status;
+                ByStatus.classify(Ok::<_, &BoxError>(&response))
+            }
+            None => transport::outcome(&error),
+        };
+        Self {
+            is_outage: rejection.is_some() || of_last_attempt(outcome).is_some(),
+            error: rejection.map_or(Error::Inner(error), Error::Rejected),
+            executed: Executed::Unknown,
+        }
+    }
+}
+
 /// A stack that can send reqwest's requests: that of [`Stack::client`](super::Stack::client), a
 /// [`PerKeyLayer`] of such stacks, or a pointer to either.
 ///
-/// `Arc<dyn HttpStack>` is a short type for a struct field, whichever parts the stack has.
+/// [`ClientStack`] is one type for all of them, for the field of a struct.
 ///
 /// The layers get an `http::Request<ReplayBody<reqwest::Body>>`, and the error is
 /// `Error<BoxError>`. The services are made for each call. So a layer of your own must keep its
@@ -144,8 +183,9 @@ type Sending<'a> = BoxFuture<'a, Result<Response, Error<BoxError>>>;
 #[diagnostic::do_not_recommend]
 impl<L, B> HttpStack for StackLayer<L>
 where
-    L: ForHttp + Send + Sync + Layer<Transport<'static>, Service: Send + 'static>,
-    L::Service:
+    L: ForHttp + Readable + Clone + Send + Sync,
+    L::Layers: Layer<Transport<'static>, Service: Send + 'static>,
+    <L::Layers as Layer<Transport<'static>>>::Service:
         Service<Request, Response = http::Response<B>, Error = Error<BoxError>, Future: Send>,
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
@@ -154,7 +194,7 @@ where
         transport.origin().describe(self.handle(), &mut request);
         let uri = request.uri().clone();
         Box::pin(
-            self.service(transport)
+            unsharded(|| self.layers().clone().readable().layer(transport))
                 .map_response(move |response| call::to_response::<B>(response, &uri))
                 .oneshot(request),
         )

@@ -1,0 +1,285 @@
+//! One type for all stacks of functions.
+//!
+//! The layers see neither the function nor its results. The results wait in the caller's future,
+//! and markers pass through the layers. So the layers are compiled once, not for each function.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use pin_project::pin_project;
+use tower::util::Oneshot;
+use tower::{BoxError, Layer, Service};
+
+use crate::error::Error;
+use crate::sync::{Lock, unsharded};
+
+use super::readable::Readable;
+use super::{CallError, StackHandle, StackLayer};
+
+/// Any stack of [`Stack::plain_client`](super::Stack::plain_client), whichever parts it has. It
+/// runs async functions. Its clones share all state.
+///
+/// ```
+/// use mainstay::stack::{FunctionStack, Stack};
+/// use std::{io, time::Duration};
+///
+/// #[derive(Clone, Debug)]
+/// struct Prices {
+///     stack: FunctionStack,
+/// }
+///
+/// impl Prices {
+///     async fn of(&self, item: &str) -> Result<usize, Box<dyn std::error::Error>> {
+///         let is_transient = |error: &io::Error| error.kind() != io::ErrorKind::NotFound;
+///         Ok(self.stack.run_if(is_transient, || query(item)).await?)
+///     }
+/// }
+/// # async fn query(item: &str) -> io::Result<usize> {
+/// #     Ok(item.len())
+/// # }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let stack = Stack::plain_client("prices").deadline(Duration::from_secs(2)).build()?;
+/// assert_eq!(Prices { stack: stack.into() }.of("tea").await?, 3);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// A part that knows the type of the result, such as a fallback, does not fit. Neither does a
+/// function that is not `Send`. For these, keep the [`StackLayer`], which has the same methods.
+#[derive(Clone)]
+pub struct FunctionStack(Arc<Parts<dyn FunctionLayers>>);
+
+struct Parts<L: ?Sized> {
+    handle: StackHandle,
+    layers: L,
+}
+
+impl FunctionStack {
+    /// Returns a handle that reads and changes the settings of all parts.
+    pub fn handle(&self) -> &StackHandle {
+        &self.0.handle
+    }
+
+    /// Runs `call` once for each attempt. Every error is retried and counted by the breaker;
+    /// [`run_if`](Self::run_if) selects errors.
+    ///
+    /// # Errors
+    /// If a layer rejects the call, or the last attempt fails.
+    pub fn run<F, Fut, T, E>(&self, call: F) -> impl Future<Output = Result<T, CallError<E>>> + Send
+    where
+        F: FnMut() -> Fut + Send, // for `&mut`, lock a `tokio::sync::Mutex` inside the closure
+        Fut: Future<Output = Result<T, E>> + Send,
+        T: Send,
+        E: fmt::Debug + Into<BoxError> + Send,
+    {
+        self.run_if(|_| true, call)
+    }
+
+    /// Runs `call` once for each attempt. The closure may borrow, and each call may have another
+    /// result type.
+    ///
+    /// An error for which `is_transient` returns true is retried and counted by the breaker, as a
+    /// timeout is. Any other error is an answer of a working service: it ends the call at once, and
+    /// the breaker counts a success.
+    ///
+    /// **`call` must be safe to run twice,** because an attempt that timed out may have run.
+    /// Otherwise build the stack [`without_retry`](super::ClientBuilder::without_retry).
+    ///
+    /// # Errors
+    /// If a layer rejects the call, or the last attempt fails. A rejection has the last error of
+    /// `call` as its source.
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the caller cannot prove `Send` if `E` has a lifetime, as `BoxError` has"
+    )]
+    pub fn run_if<P, F, Fut, T, E>(
+        &self,
+        is_transient: P,
+        call: F,
+    ) -> impl Future<Output = Result<T, CallError<E>>> + Send
+    where
+        P: Fn(&E) -> bool + Send,
+        F: FnMut() -> Fut + Send, // for `&mut`, lock a `tokio::sync::Mutex` inside the closure
+        Fut: Future<Output = Result<T, E>> + Send,
+        T: Send,
+        E: fmt::Debug + Into<BoxError> + Send,
+    {
+        async move {
+            let state = Lock::new(Call {
+                function: call,
+                is_transient,
+                answer: None,
+                failure: None,
+                attempt: PhantomData,
+            });
+            let end = self.0.layers.run(Function(&state)).await;
+            let mut state = state.lock();
+            let error = match (end, state.answer.take(), state.failure.take()) {
+                (Ok(Answered), Some(answer), _) => return answer.map_err(CallError::answer),
+                (Err(Error::Inner(_)), _, Some(failure)) => Error::Inner(failure),
+                (Err(Error::Rejected(rejection)), _, None) => Error::Rejected(rejection),
+                (Err(Error::Rejected(rejection)), _, Some(failure)) => {
+                    Error::Rejected(rejection.with_source(Arc::from(failure.into())))
+                }
+                _ => unreachable!("only an attempt makes a marker, after it has stored its result"),
+            };
+            Err(CallError::outage_of_function(error))
+        }
+    }
+}
+
+impl<L> From<StackLayer<L>> for FunctionStack
+where
+    L: Readable<Layers: FunctionLayers + 'static>,
+{
+    fn from(stack: StackLayer<L>) -> Self {
+        let (layers, handle) = stack.into_parts();
+        let layers = layers.readable();
+        Self(Arc::new(Parts { handle, layers }))
+    }
+}
+
+impl fmt::Debug for FunctionStack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.handle().summarize("FunctionStack", f)
+    }
+}
+
+type BoxFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Answered, E>> + Send + 'a>>;
+
+/// The layers of a stack that can run any function.
+#[diagnostic::on_unimplemented(
+    message = "this stack cannot run every function; build it with `Stack::plain_client`",
+    label = "needs a stack for calls of any type",
+    note = "with a fallback, a classifier or a layer that needs the result's type or `'static`, keep the `StackLayer` and call its `run`"
+)]
+pub trait FunctionLayers: Send + Sync {
+    fn run<'a>(&self, function: Function<'a>) -> BoxFuture<'a, Error<Failed>>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<L> FunctionLayers for L
+where
+    L: Send + Sync + 'static + for<'a> Layer<Function<'a>, Service: Send>,
+    for<'a> <L as Layer<Function<'a>>>::Service:
+        Service<(), Response = Answered, Error = Error<Failed>, Future: Send>,
+{
+    fn run<'a>(&self, function: Function<'a>) -> BoxFuture<'a, Error<Failed>> {
+        Box::pin(Oneshot::new(unsharded(move || self.layer(function)), ()))
+    }
+}
+
+/// Marks an attempt that has stored a value, or an error that is not transient.
+#[derive(Debug)]
+pub struct Answered;
+
+/// Marks an attempt that has stored a transient error. It has that error's text, for the log.
+#[derive(Debug)]
+pub struct Failed(BoxError);
+
+impl AsRef<dyn StdError + Send + Sync> for Failed {
+    fn as_ref(&self) -> &(dyn StdError + Send + Sync + 'static) {
+        &*self.0
+    }
+}
+
+impl From<Failed> for BoxError {
+    fn from(failed: Failed) -> Self {
+        failed.0
+    }
+}
+
+/// The innermost service of one call.
+#[derive(Clone, Copy)]
+pub struct Function<'a>(&'a (dyn Start + Sync + 'a));
+
+impl fmt::Debug for Function<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Function").finish_non_exhaustive()
+    }
+}
+
+impl<'a> Service<()> for Function<'a> {
+    type Response = Answered;
+    type Error = Failed;
+    type Future = BoxFuture<'a, Failed>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Failed>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, (): ()) -> Self::Future {
+        self.0.start()
+    }
+}
+
+/// The closures of one call, and the newest results of its attempts.
+struct Call<F, P, Fut, T, E> {
+    function: F,
+    is_transient: P,
+    answer: Option<Result<T, E>>,
+    failure: Option<E>,
+    attempt: PhantomData<fn() -> Fut>,
+}
+
+trait Start {
+    fn start(&self) -> BoxFuture<'_, Failed>;
+}
+
+impl<F, P, Fut, T, E> Start for Lock<Call<F, P, Fut, T, E>>
+where
+    P: Fn(&E) -> bool + Send,
+    F: FnMut() -> Fut + Send,
+    Fut: Future<Output = Result<T, E>> + Send,
+    T: Send,
+    E: fmt::Debug + Send,
+{
+    fn start(&self) -> BoxFuture<'_, Failed> {
+        let attempt = (self.lock().function)();
+        Box::pin(Running {
+            attempt,
+            call: self,
+        })
+    }
+}
+
+/// One attempt. An async block would hold the attempt's future twice.
+#[pin_project]
+struct Running<'a, C, Fut> {
+    #[pin]
+    attempt: Fut,
+    call: &'a Lock<C>,
+}
+
+impl<F, P, Fut, T, E> Future for Running<'_, Call<F, P, Fut, T, E>, Fut>
+where
+    P: Fn(&E) -> bool,
+    Fut: Future<Output = Result<T, E>>,
+    E: fmt::Debug,
+{
+    type Output = Result<Answered, Failed>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.project();
+        let result = ready!(this.attempt.poll(cx));
+        let mut call = this.call.lock();
+        Poll::Ready(match result {
+            Err(error) if (call.is_transient)(&error) => {
+                // `Display` leaves out the sources, and `{:?}` makes anyhow resolve a backtrace.
+                let text = format!("{error:#?}");
+                call.failure = Some(error);
+                Err(Failed(text.into()))
+            }
+            answer => {
+                call.answer = Some(answer);
+                Ok(Answered)
+            }
+        })
+    }
+}

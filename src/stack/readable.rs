@@ -1,0 +1,92 @@
+//! Lets the retry layer read the errors of `send_with` and of a `FunctionStack`.
+//!
+//! `Error<E>` has no bound on `E`, so only a classifier can read it, and a closure does not.
+
+use std::error::Error as StdError;
+
+use tower::BoxError;
+use tower::layer::util::Identity;
+
+use crate::classify::{Classify, Outcome};
+use crate::error::Error;
+use crate::retry::RetryLayer;
+
+use super::Client;
+
+/// Layers whose retry can be given a [`Reader`].
+pub trait Readable {
+    type Layers;
+
+    fn readable(self) -> Self::Layers;
+}
+
+impl<O, R: Readable, M, K, C, Y, T, I> Readable for Client<O, R, M, K, C, Y, T, I> {
+    type Layers = Client<O, R::Layers, M, K, C, Y, T, I>;
+
+    fn readable(self) -> Self::Layers {
+        let (outer, retry, middle, bulkhead, breaker, body, limit, inner) = self.0;
+        Client((
+            outer,
+            retry.readable(),
+            middle,
+            bulkhead,
+            breaker,
+            body,
+            limit,
+            inner,
+        ))
+    }
+}
+
+impl<K, R, X> Readable for RetryLayer<K, R, X> {
+    type Layers = RetryLayer<Reader<K>, R, X>;
+
+    fn readable(self) -> Self::Layers {
+        self.map_classifier(Reader)
+    }
+}
+
+impl Readable for Identity {
+    type Layers = Self;
+
+    fn readable(self) -> Self {
+        self
+    }
+}
+
+/// Classifies as `K` does, and reads boxed errors.
+#[derive(Clone, Debug)]
+pub struct Reader<K>(K);
+
+impl<K, Res, E> Classify<Res, Error<E>> for Reader<K>
+where
+    K: Classify<Res, Error<E>>,
+    E: AsRef<dyn StdError + Send + Sync> + Into<BoxError>,
+{
+    #[inline]
+    fn classify(&self, result: Result<&Res, &Error<E>>) -> Outcome {
+        self.0.classify(result)
+    }
+
+    fn note<T: Clone + Send + Sync + 'static>(&self, response: &mut Res, note: T) {
+        self.0.note(response, note);
+    }
+
+    fn is_error_response(&self, response: &Res) -> bool {
+        self.0.is_error_response(response)
+    }
+
+    fn read_client_error<'e>(&self, error: &'e Error<E>) -> Option<&'e (dyn StdError + 'static)> {
+        match error {
+            Error::Inner(error) => Some(error.as_ref()),
+            Error::Rejected(_) => None,
+        }
+    }
+
+    fn box_client_error(&self, error: Error<E>) -> Result<BoxError, Error<E>> {
+        match error {
+            Error::Inner(error) => Ok(error.into()),
+            rejected @ Error::Rejected(_) => Err(rejected),
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! One type for all stacks of HTTP clients.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::stack::{PerKeyLayer, StackHandle, StackLayer};
+
+use super::call::{Request, Transport};
+use super::{HttpStack, Sending};
+
+/// Any stack of [`Stack::client`](crate::stack::Stack::client), whichever parts it has, or a
+/// [`PerKeyLayer`] of such stacks. Its clones share all state.
+///
+/// It works with [`send_with`](super::SendWith::send_with), and as a middleware of
+/// reqwest-middleware.
+///
+/// ```no_run
+/// use mainstay::stack::{CallError, ClientStack, Preset, SendWith, Stack};
+///
+/// #[derive(Clone, Debug)]
+/// struct Payments {
+///     client: reqwest::Client,
+///     stack: ClientStack,
+/// }
+///
+/// impl Payments {
+///     async fn receipt(&self, url: &str) -> Result<String, CallError<reqwest::Error>> {
+///         let response = self.client.get(url).send_with(&self.stack).await?;
+///         Ok(response.error_for_status()?.text().await?)
+///     }
+/// }
+///
+/// let stack = Stack::preset(Preset::Critical, "payments").build()?.into();
+/// let payments = Payments { client: reqwest::Client::new(), stack };
+/// # Ok::<(), mainstay::ConfigError>(())
+/// ```
+#[derive(Clone)]
+pub struct ClientStack(Arc<Parts<dyn HttpStack>>);
+
+struct Parts<S: ?Sized> {
+    handle: StackHandle,
+    stack: S,
+}
+
+impl ClientStack {
+    /// Returns a handle that reads and changes the settings of all parts, and of all keys.
+    pub fn handle(&self) -> &StackHandle {
+        &self.0.handle
+    }
+}
+
+impl<L: 'static> From<StackLayer<L>> for ClientStack
+where
+    StackLayer<L>: HttpStack,
+{
+    fn from(stack: StackLayer<L>) -> Self {
+        let handle = stack.handle().clone();
+        Self(Arc::new(Parts { handle, stack }))
+    }
+}
+
+impl<K: 'static, L: Send + Sync + 'static> From<PerKeyLayer<K, L>> for ClientStack
+where
+    PerKeyLayer<K, L>: HttpStack,
+{
+    fn from(stack: PerKeyLayer<K, L>) -> Self {
+        let handle = stack.handle();
+        Self(Arc::new(Parts { handle, stack }))
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl HttpStack for ClientStack {
+    fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
+        self.0.stack.send(transport, request)
+    }
+}
+
+impl fmt::Debug for ClientStack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.handle().summarize("ClientStack", f)
+    }
+}

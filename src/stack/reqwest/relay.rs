@@ -1,0 +1,110 @@
+//! Sends the attempts of a stack through a chain of middleware that the call only borrows.
+//!
+//! The layers of a `ClientStack` may need a `'static` transport. So the transport only queues each
+//! attempt, and the caller's future runs it.
+
+use std::future::poll_fn;
+use std::mem;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
+
+use reqwest::Response;
+use tokio::sync::oneshot;
+use tower::BoxError;
+
+use crate::context::Carried;
+use crate::error::Error;
+use crate::sync::Lock;
+use crate::telemetry::CallSpan;
+
+use super::HttpStack;
+use super::call::{BoxFuture, Original, Outgoing, Request, Sent, Transport};
+use super::origin::Origin;
+
+#[derive(Default)]
+struct Queue {
+    attempts: Vec<Queued>,
+    /// The caller's task while it waits. A layer may send from another task.
+    caller: Option<Waker>,
+}
+
+/// An attempt, with the context that the layers have given it.
+struct Queued {
+    outgoing: Outgoing,
+    context: Carried,
+    span: CallSpan,
+    reply: oneshot::Sender<Result<Response, BoxError>>,
+}
+
+/// Runs a call through `stack`, and sends each attempt with `send`.
+pub(super) async fn relay<'a>(
+    stack: &dyn HttpStack,
+    original: Original,
+    request: Request,
+    send: impl Fn(Outgoing) -> Sent<'a>,
+) -> Result<Response, Error<BoxError>> {
+    let queue = Arc::new(Lock::<Queue>::default());
+    let weak = Arc::downgrade(&queue);
+    let transport = Transport::new(Origin::default(), original, move |it| enqueue(&weak, it));
+    let mut call = stack.send(transport, request);
+    // Declared last, so that a cancelled call drops its attempts before their permits.
+    let mut running: Vec<BoxFuture<'a, ()>> = Vec::new();
+    let (call, running, queue) = (&mut call, &mut running, &queue);
+    poll_fn(move |cx| {
+        loop {
+            queue.lock().caller = None;
+            running.retain_mut(|attempt| attempt.as_mut().poll(cx).is_pending());
+            if let Poll::Ready(result) = call.as_mut().poll(cx) {
+                return Poll::Ready(result);
+            }
+            let mut locked = queue.lock();
+            if locked.attempts.is_empty() {
+                locked.caller = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
+            let attempts = mem::take(&mut locked.attempts);
+            drop(locked);
+            running.extend(attempts.into_iter().map(|attempt| attempt.start(&send)));
+        }
+    })
+    .await
+}
+
+fn enqueue(queue: &Weak<Lock<Queue>>, outgoing: Outgoing) -> Sent<'static> {
+    let (reply, result) = oneshot::channel();
+    if let Some(queue) = queue.upgrade() {
+        let attempt = Queued {
+            outgoing,
+            context: Carried::take(),
+            span: CallSpan::take(),
+            reply,
+        };
+        let mut locked = queue.lock();
+        locked.attempts.push(attempt);
+        let caller = locked.caller.take();
+        drop(locked);
+        if let Some(caller) = caller {
+            caller.wake();
+        }
+    }
+    Box::pin(async { result.await.map_err(|_| "the call has ended")? })
+}
+
+impl Queued {
+    /// Returns a future that ends with the attempt, or when the layers drop their side of it.
+    fn start<'a>(self, send: impl Fn(Outgoing) -> Sent<'a>) -> BoxFuture<'a, ()> {
+        let (attempt, mut reply) = (send(self.outgoing), self.reply);
+        let attempt = self.span.over(self.context.over(attempt));
+        Box::pin(async move {
+            let mut attempt = pin!(attempt);
+            let result = poll_fn(|cx| match reply.poll_closed(cx) {
+                Poll::Ready(()) => Poll::Ready(None),
+                Poll::Pending => attempt.as_mut().poll(cx).map(Some),
+            });
+            if let Some(result) = result.await {
+                drop(reply.send(result));
+            }
+        })
+    }
+}

@@ -1,0 +1,27 @@
+//! The cause of a failed attempt, in a form that is safe to log.
+
+use std::error::Error as StdError;
+use std::fmt;
+
+use super::{Causes, without_secrets};
+
+/// The reason why an attempt failed. It prints on one line, without secrets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cause<'a> {
+    Error(&'a (dyn StdError + 'static)),
+    /// A response that is a failure, with its HTTP status or gRPC code.
+    Response(Option<u16>),
+    /// The name of an error's type, which has no bound by which to print the error.
+    Unreadable(&'static str),
+}
+
+impl fmt::Display for Cause<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Error(error) => f.write_str(&without_secrets(Causes(error))),
+            Self::Response(Some(code)) => write!(f, "the service responded with {code}"),
+            Self::Response(None) => f.write_str("the service responded with a failure"),
+            Self::Unreadable(name) => write!(f, "an error of the type {name}"),
+        }
+    }
+}

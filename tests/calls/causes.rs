@@ -1,0 +1,165 @@
+//! The cause of a retry: in the log, in a closure, and as the source of a rejection.
+
+use std::error::Error as StdError;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mainstay::breaker::BreakerConfig;
+use mainstay::retry::{Jitter, RetryConfig, RetryEvent};
+use mainstay::stack::{FunctionStack, SendWith, Stack};
+use mainstay::{Attempt, Error, Failure, Kind, Outcome, Rejection, StackError, fallback};
+use tower::{BoxError, ServiceExt, service_fn};
+
+use crate::mock::{Act, Mock, Refusing, client, stack};
+use crate::support::Events;
+
+const LOGIN: &str = "password authentication failed";
+
+fn exact() -> RetryConfig {
+    RetryConfig::default().jitter(Jitter::None)
+}
+
+/// The second attempt of the first call finds the circuit open.
+fn opens_at_once() -> BreakerConfig {
+    BreakerConfig::default().consecutive_failures(std::num::NonZeroU32::MIN)
+}
+
+fn lines_of(events: &Events, message: &str) -> Vec<String> {
+    let start = format!("message={message} ");
+    let lines = events.lines().into_iter();
+    let lines = lines.filter(|line| line.level == tracing::Level::DEBUG);
+    let rest = lines.filter_map(|line| Some(line.fields.strip_prefix(&start)?.to_owned()));
+    rest.collect()
+}
+
+fn find<'a, T: StdError + 'static>(error: &'a (dyn StdError + 'static)) -> Option<&'a T> {
+    std::iter::successors(Some(error), |&error| error.source()).find_map(|it| it.downcast_ref())
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_login_shows_in_the_error_and_in_the_log() {
+    let events = Events::capture();
+    let stack = Stack::plain_client("db").retry(exact());
+    let stack: FunctionStack = stack.breaker(opens_at_once()).build().unwrap().into();
+    let login = async || Err::<(), _>(io::Error::other(LOGIN));
+    let error = stack.run(login).await.unwrap_err();
+    assert_eq!(find(&error).map(Rejection::kind), Some(Kind::CircuitOpen));
+    assert_eq!(find::<io::Error>(&error).unwrap().to_string(), LOGIN);
+    let [line] = &lines_of(&events, "retrying")[..] else {
+        panic!("{:?}", events.fields())
+    };
+    assert!(line.starts_with("layer=retry name=db attempt=2 cause="));
+    assert!(
+        line.contains(LOGIN) && line.ends_with("wait=50ms"),
+        "{line}"
+    );
+
+    let error = stack.run(login).await.unwrap_err();
+    assert!(error.rejection().unwrap().source().is_none(), "no attempt");
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_keeps_the_error_of_an_earlier_attempt() {
+    let stack = Stack::plain_client("db").deadline(Duration::from_secs(1));
+    let stack: FunctionStack = stack.build().unwrap().into();
+    let login = async || match Attempt::current().unwrap().number() {
+        1 => Err::<(), _>(anyhow::anyhow!(LOGIN)),
+        _ => std::future::pending().await,
+    };
+    let error = stack.run(login).await.unwrap_err().merge();
+    assert_eq!(error.root_cause().to_string(), LOGIN);
+    assert_eq!(
+        error.downcast_ref().map(Rejection::kind),
+        Some(Kind::DeadlineExceeded)
+    );
+}
+
+#[tokio::test]
+async fn error_of_reqwest_is_kept_and_logged_without_secrets() {
+    let (events, refusing) = (Events::capture(), Refusing::new());
+    let url = refusing.url.replace("//", "//user:SECRET@") + "SECRET?key=SECRET";
+    // A closure cannot read errors for the retry layer, as `ByStatus` does.
+    let all_fail =
+        |_: Result<&http::Response<_>, &Error<BoxError>>| Outcome::Failure(Failure::transient());
+    let stack = stack().map_retry(|retry| retry.classify(all_fail));
+    let stack = stack.breaker(opens_at_once()).build().unwrap();
+    let error = client().get(url).send_with(&stack).await.unwrap_err();
+    assert_eq!(error.rejection().unwrap().kind(), Kind::CircuitOpen);
+    assert!(find::<reqwest::Error>(&error).unwrap().is_connect());
+    let log = events.fields().concat();
+    assert!(log.contains("refused") && !log.contains("SECRET"), "{log}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejection_of_a_tower_service_describes_the_last_failure() {
+    let responded = "the service responded with 502";
+    for (status, expected) in [(Some(502), responded), (None, LOGIN)] {
+        let transport = service_fn(async |_: http::Request<String>| {
+            let status = status.ok_or_else(|| io::Error::other(LOGIN))?;
+            let response = http::Response::builder().status(status);
+            Ok::<_, io::Error>(response.body(String::new()).unwrap())
+        });
+        let stack = stack().breaker(opens_at_once()).build().unwrap();
+        let call = stack.service(transport).oneshot(http::Request::default());
+        let error = call.await.unwrap_err();
+        assert_eq!(error.rejection().unwrap().kind(), Kind::CircuitOpen);
+        assert_eq!(error.source().unwrap().to_string(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeout_is_the_source_of_other_rejections_only() {
+    let hangs = std::future::pending::<io::Result<()>>;
+    for (breaker, source) in [
+        (opens_at_once(), Some(Kind::Timeout)),
+        (BreakerConfig::default(), None),
+    ] {
+        let stack = Stack::plain_client("db").breaker(breaker).build().unwrap();
+        let error = stack.run(hangs).await.unwrap_err();
+        let found = error.rejection().unwrap().source().and_then(find);
+        assert_eq!(found.map(Rejection::kind), source);
+    }
+}
+
+#[tokio::test]
+async fn closure_sees_each_retry_and_nothing_else() {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let list = Arc::clone(&seen);
+    let watch = move |retry: &RetryEvent<'_>| {
+        let refused = retry.error().and_then(find).map(reqwest::Error::is_connect);
+        let entry = (
+            retry.attempt(),
+            retry.wait().as_millis(),
+            retry.code(),
+            refused,
+        );
+        list.lock().unwrap().push(entry);
+    };
+    let quick = exact().base_delay(Duration::from_millis(1));
+    let stack = stack().retry(quick).on_retry(watch).build().unwrap();
+    let (mock, refusing) = (
+        Mock::start([Act::Status(502), Act::Status(404)]).await,
+        Refusing::new(),
+    );
+    for url in [&mock.url, &mock.url, &refusing.url] {
+        drop(client().get(url).send_with(&stack).await);
+    }
+    let expected = [
+        (2, 1, Some(502), None),
+        (2, 1, None, Some(true)),
+        (3, 2, None, Some(true)),
+    ];
+    assert_eq!(*seen.lock().unwrap(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn fallback_logs_the_failure_that_it_replaces() {
+    let events = Events::capture();
+    let stack = Stack::plain_client("db").fallback(fallback::value(7));
+    let login = async || Err::<i32, _>(LOGIN);
+    assert_eq!(stack.build().unwrap().run(login).await.unwrap(), 7);
+    let expected = format!("layer=fallback name=db why=error cause=Inner({LOGIN:?})");
+    assert_eq!(lines_of(&events, "fell back"), [expected]);
+    assert_eq!(lines_of(&events, "retrying").len(), 2);
+}

@@ -1,0 +1,36 @@
+//! The allocations of a call and the memory of a key, which no number of processors changes.
+
+use std::convert::Infallible;
+
+use allocation_counter::measure;
+use futures::FutureExt;
+use http::{Request, Response};
+use mainstay::stack::{FunctionStack, PerKeyLayer, Stack};
+use tower::{Layer, ServiceExt, service_fn};
+
+#[tokio::test(start_paused = true)]
+async fn run_allocates_the_retry_state_and_two_futures() {
+    let stack: FunctionStack = Stack::plain_client("db").build().unwrap().into();
+    let call = || {
+        let result = stack.run(async || Ok::<_, Infallible>(7)).now_or_never();
+        assert_eq!(result.unwrap().unwrap(), 7);
+    };
+    call();
+    assert_eq!(measure(call).count_total, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_takes_at_most_8_kb() {
+    let keys = PerKeyLayer::per_host("hosts", |host| Stack::client(host).build()).unwrap();
+    let respond = async |_: Request<String>| Ok::<_, Infallible>(Response::new(String::new()));
+    let service = keys.layer(service_fn(respond));
+    let held = measure(|| {
+        for host in 0..500 {
+            let request = Request::get(format!("http://host-{host}/")).body(String::new());
+            let call = service.clone().oneshot(request.unwrap());
+            call.now_or_never().unwrap().unwrap();
+        }
+    });
+    assert_eq!(keys.handle().keys().len(), 500);
+    assert!(held.bytes_current / 500 <= 8000, "{held:?}");
+}
