@@ -19,8 +19,7 @@ mod enabled {
 
     use crate::context::TraceContext;
     use crate::error::Kind;
-    use crate::telemetry::Scope;
-    use crate::telemetry::secrets::{Paths, without_url_secrets};
+    use crate::telemetry::{Paths, Scope, without_url_secrets};
 
     /// Logs a change of state at info level: `what` is a fixed phrase, `detail` the particulars.
     ///

@@ -69,7 +69,6 @@ pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};
 #[cfg(feature = "metrics")]
 pub(crate) use recorded::{Counter, Gauge, Histogram};
-#[cfg(feature = "status")]
 pub(crate) use secrets::{Paths, without_url_secrets};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use silent::{Counter, Gauge, Histogram};

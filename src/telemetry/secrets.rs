@@ -5,10 +5,6 @@ use std::fmt::Display;
 /// The treatment of the paths of URLs. A path can hold a secret, as that of a webhook does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Paths {
-    #[cfg_attr(
-        not(feature = "status"),
-        expect(dead_code, reason = "for names on the page")
-    )]
     Keep,
     Remove,
 }

@@ -76,7 +76,7 @@ fn status_of_body(error: BoxError) -> Status {
 fn foreign(error: BoxError) -> Status {
     let first: &(dyn std::error::Error + 'static) = &*error;
     let mut causes = std::iter::successors(Some(first), |&cause| cause.source());
-    let is_status = causes.any(|cause| cause.is::<Status>());
+    let is_status = causes.any(<dyn std::error::Error>::is::<Status>);
     let status = Status::from_error(error);
     if is_status || !status.message().contains("://") {
         return status;
