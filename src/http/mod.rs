@@ -324,7 +324,7 @@ pub(crate) use hold::limit_permits;
 #[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
-pub(crate) use idempotency::Judge;
+pub(crate) use idempotency::{Ending, Judge, Verdicts};
 #[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, RecordResponse, ResultPolicy, Verdict};
 #[cfg(feature = "quota")]

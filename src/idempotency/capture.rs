@@ -54,8 +54,9 @@ pub enum Disposition {
     Tombstone(Tombstone),
     /// Keep nothing and free the key, because it is certain that nothing ran.
     Release,
-    /// It is unknown if the request ran. The claim stays until its lease lapses, and then
-    /// [`OnLeaseExpired`](super::OnLeaseExpired) decides.
+    /// It is unknown if the request ran. Duplicates get `OutcomeUnknown` at once. With
+    /// [`OnLeaseExpired::TakeOver`], the key stays in flight until its lease lapses, because work
+    /// of the request may still take effect. The next duplicate then runs.
     Unknown,
 }
 
@@ -67,7 +68,7 @@ impl Disposition {
     /// rejections count as follows:
     ///
     /// - [`Executed::No`] frees the key, as tower's `Overloaded` does.
-    /// - [`Executed::Unknown`] keeps the claim until its lease lapses.
+    /// - [`Executed::Unknown`] is [`Unknown`](Self::Unknown).
     /// - [`Executed::Yes`] keeps the fact that the request ran.
     ///
     /// `otherwise` applies to all other errors.
@@ -117,8 +118,7 @@ pub enum OnError {
     Tombstone,
     /// Free the key at once. Choose it if a failed handler has no effects, or may run again.
     Release,
-    /// Treat the outcome as unknown. The lease lapses, and then
-    /// [`OnLeaseExpired`](super::OnLeaseExpired) decides.
+    /// Treat the outcome as [unknown](Disposition::Unknown).
     Unknown,
 }
 

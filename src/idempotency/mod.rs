@@ -318,7 +318,7 @@ mod wait;
 pub use capture::{Capture, Disposition, OnError, Unreadable};
 pub use client::{All, IdempotencyKey, IdempotencyKeyLayer, Which};
 pub use config::{Duplicates, IdempotencyConfig, StoreDown};
-pub use execution::{Execution, Work};
+pub use execution::{Execution, Work, release_key};
 pub use future::ResponseFuture;
 pub use handle::{AnyStoreHandle, IdempotencyHandle, IdempotencySnapshot};
 pub use key::{ClientKey, Fingerprint, Hasher, Owner, StoreKey};

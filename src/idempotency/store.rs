@@ -41,7 +41,8 @@ pub trait Store: Send + Sync + 'static {
     /// Claims the key.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
 
-    /// Restarts the lease.
+    /// Restarts the lease. The layer sends a lease of zero when an execution has ended without a
+    /// result. A store that cannot shorten a lease shows the key as in flight until it lapses.
     fn renew(&self, claim: &Claim) -> impl Future<Output = Result<Fenced, Self::Error>> + Send;
 
     /// Stores the result, ends the lease and starts `claim.retention`.

@@ -147,13 +147,7 @@ async fn handler_panic_reaches_the_caller_and_outcome_is_unknown() {
             let panic = call.expect_err("it panicked");
             assert_eq!(panic.downcast_ref::<&str>(), Some(&"scripted panic"));
 
-            assert_eq!(
-                kind(&app.call(pay()).await),
-                Kind::InFlight,
-                "its lease runs"
-            );
             assert_eq!(app.layer.handle().snapshot().executing(), 0);
-            sleep(LEASE).await;
             let answer = app.call(pay()).await;
             if let Some(run) = after {
                 assert_eq!(text(&answer), run);

@@ -11,8 +11,8 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::kit::{
-    Act, App, LEASE, Request, Response, TextCapture, kind, layer_of, pay, response,
-    run_ready_tasks, text, without_key,
+    Act, App, Request, Response, TextCapture, kind, layer_of, pay, response, run_ready_tasks, text,
+    without_key,
 };
 use crate::map_store::MapStore;
 use crate::support::SECOND;
@@ -139,12 +139,5 @@ async fn handler_can_release_its_key() {
     let call = tokio::spawn(app.service.clone().oneshot(pay()));
     assert!(call.await.unwrap_err().is_panic());
     assert_eq!(app.handler.runs(), 3);
-    let rejected = app.call(pay()).await;
-    assert_eq!(
-        kind(&rejected),
-        mainstay::Kind::InFlight,
-        "a panic is unknown"
-    );
-    sleep(LEASE).await;
     assert_eq!(kind(&app.call(pay()).await), mainstay::Kind::OutcomeUnknown);
 }

@@ -61,7 +61,7 @@ async fn inner_rejection_decides_by_its_executed_value() {
     for on_error in [OnError::Tombstone, OnError::Release, OnError::Unknown] {
         for (executed, then) in [
             (Executed::No, None),
-            (Executed::Unknown, Some(Kind::InFlight)),
+            (Executed::Unknown, Some(Kind::OutcomeUnknown)),
             (Executed::Yes, Some(Kind::ResultUnavailable)),
         ] {
             let node = MapStore::default().node();
@@ -77,12 +77,25 @@ async fn inner_rejection_decides_by_its_executed_value() {
     }
 }
 
+/// Work of the first execution may still take effect, so the next one waits for the lease.
+#[tokio::test(start_paused = true)]
+async fn takeover_after_an_unknown_outcome_waits_for_the_lease() {
+    let app = App::new(
+        IdempotencyConfig::at_least_once(),
+        [Act::Reject(Executed::Unknown)],
+    );
+    app.call(pay()).await.unwrap_err();
+    assert_eq!(kind(&app.call(pay()).await), Kind::InFlight);
+    sleep(LEASE).await;
+    assert_eq!(text(&app.call(pay()).await), "run 2");
+}
+
 /// Fault 25: the capture decides about errors of the handler.
 #[tokio::test(start_paused = true)]
 async fn handler_error_follows_on_error() {
     for (on_error, then) in [
         (OnError::Release, None),
-        (OnError::Unknown, Some(Kind::InFlight)),
+        (OnError::Unknown, Some(Kind::OutcomeUnknown)),
         (OnError::Tombstone, Some(Kind::ResultUnavailable)),
     ] {
         let node = MapStore::default().node();

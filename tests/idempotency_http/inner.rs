@@ -56,13 +56,6 @@ async fn inner_rejection_frees_the_key_and_a_timeout_does_not() {
         "the request had not run"
     );
 
-    let again = send(&app, with_key("/slow", "slow", "")).await;
-    assert_eq!(
-        again.problem().1,
-        Kind::InFlight.label(),
-        "until its lease ends"
-    );
-    tokio::time::sleep(31 * SECOND).await;
     let lapsed = problem(409, Kind::OutcomeUnknown, Some(false), None);
     assert_eq!(
         send(&app, with_key("/slow", "slow", "")).await.problem(),

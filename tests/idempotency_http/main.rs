@@ -5,6 +5,7 @@ mod app;
 mod client;
 #[path = "../support/connection.rs"]
 mod connection;
+mod failures;
 mod handler;
 mod inner;
 mod keys;

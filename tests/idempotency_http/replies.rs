@@ -55,22 +55,29 @@ async fn replay_has_the_message_and_its_status() {
 #[tokio::test(start_paused = true)]
 async fn error_status_is_found_in_trailers_and_headers() {
     // Fault 32.
+    let again = RecordResponse::new(ResultPolicy::at_least_once());
     for (status, expected) in [
         ("1", Disposition::Unknown),
-        ("2", Disposition::Unknown),
+        ("2", Disposition::Release),
         ("4", Disposition::Unknown),
-        ("8", Disposition::Unknown),
-        ("10", Disposition::Unknown),
-        ("14", Disposition::Unknown),
-        ("99", Disposition::Unknown),
+        ("8", Disposition::Release),
+        ("10", Disposition::Release),
+        ("14", Disposition::Release),
+        ("99", Disposition::Release),
     ] {
-        let (first, kept) = capture(&rule(), reply(status)).await;
+        let (first, kept) = capture(&again, reply(status)).await;
         assert_eq!(kept, expected, "{status} in the trailers");
         let (bytes, after, _) = drain(first.into_body()).await;
         assert_eq!((&*bytes, after), (MESSAGE, Some(trailers(status))));
         let head = status_in_head(status, streamed([Step::Panic]));
-        let (_, kept) = capture(&rule(), head).await;
+        let (_, kept) = capture(&again, head).await;
         assert_eq!(kept, expected, "{status} in the head");
+
+        let (_, kept) = capture(&rule(), reply(status)).await;
+        assert_eq!(
+            drain(read(kept).into_body()).await.1,
+            Some(trailers(status))
+        );
     }
     let (_, kept) = capture(&rule(), reply("5")).await;
     assert_eq!(drain(read(kept).into_body()).await.1, Some(trailers("5")));

@@ -271,17 +271,8 @@ async fn only_the_handler_frees_a_key_not_its_status() {
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     assert_eq!(send(&app, with_key("/busy", "k", "")).await.status, 503);
-    let in_flight = problem(409, Kind::InFlight, Some(false), Some(1));
-    assert_eq!(
-        send(&app, with_key("/busy", "k", "")).await.problem(),
-        in_flight
-    );
-    tokio::time::sleep(31 * SECOND).await;
-    let unknown = problem(409, Kind::OutcomeUnknown, Some(false), None);
-    assert_eq!(
-        send(&app, with_key("/busy", "k", "")).await.problem(),
-        unknown
-    );
+    let again = send(&app, with_key("/busy", "k", "")).await;
+    assert_eq!((again.status, again.is_replay()), (503, true));
     assert_eq!(run_counter.count(), 1);
     for number in ["2", "3"] {
         assert_eq!(send(&app, with_key("/said", "s", "")).await.body, number);

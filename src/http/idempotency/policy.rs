@@ -33,8 +33,8 @@ pub enum Verdict {
     /// Records that the request ran, without its response. Duplicates are rejected with
     /// [`Kind::ResultUnavailable`](crate::Kind::ResultUnavailable).
     Tombstone,
-    /// Records nothing, because it is unknown whether the request ran. The lease expires, and then
-    /// [`OnLapse`](crate::idempotency::OnLapse) decides.
+    /// Records nothing, because it is unknown whether the request ran. See
+    /// [`Disposition::Unknown`].
     Unknown,
 }
 
@@ -55,9 +55,7 @@ impl Verdict {
 ///
 /// | Result | [`at_most_once`](Self::at_most_once) | [`at_least_once`](Self::at_least_once) |
 /// |---|---|---|
-/// | 408, 425, 429, 503 | unknown: "try again" is not a result, and the request may have run | release |
-/// | 409 | store | release |
-/// | other 5xx | store: a layer cannot see how much was done before the handler failed | release |
+/// | 408, 409, 425, 429, 5xx | store: a layer cannot see how much was done before the handler failed | release |
 /// | all other statuses | store | store |
 /// | a rejection by an inner layer | decided by its [`Executed`](crate::Executed) | decided by its `Executed` |
 /// | another error | tombstone | release |
@@ -65,8 +63,8 @@ impl Verdict {
 /// # No status proves that nothing was done
 /// A timeout returns 408 for a handler that it has stopped midway. A proxy returns 503 for a
 /// request that it has already forwarded. With `at_most_once`, a status therefore never releases a
-/// key. A handler that did nothing puts [`Executed::No`](crate::Executed) into the extensions of
-/// its response.
+/// key. A handler that did nothing calls [`release_key`](crate::idempotency::release_key), or puts
+/// [`Executed::No`](crate::Executed) into the extensions of its response.
 ///
 /// # Authentication
 /// A 401, 403, 407 or 412 is stored like any other response. It would be replayed to a caller that
@@ -78,74 +76,105 @@ impl Verdict {
 /// - A 4xx is stored. A corrected request has another fingerprint, so it is not a duplicate.
 /// - `Cache-Control: no-store` does not prevent storing, because it applies to caches only.
 /// - 1xx is never stored.
-#[derive(Clone, Debug)]
-pub struct ResultPolicy {
-    /// The effect of a failure. `None` means the setting of the layer.
-    failure: Option<OnError>,
-    statuses: Vec<(StatusCode, Verdict)>,
-}
-
-/// Uses the setting of the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig):
-/// [`at_most_once`](ResultPolicy::at_most_once) or [`at_least_once`](ResultPolicy::at_least_once).
-impl Default for ResultPolicy {
-    fn default() -> Self {
-        Self {
-            failure: None,
-            statuses: Vec::new(),
-        }
-    }
-}
+///
+/// The default follows the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
+#[derive(Clone, Debug, Default)]
+pub struct ResultPolicy(Verdicts<StatusCode>);
 
 impl ResultPolicy {
-    const fn on_failure(failure: OnError) -> Self {
-        Self {
-            failure: Some(failure),
-            statuses: Vec::new(),
-        }
-    }
-
     /// Never runs a request again after it has started.
     pub const fn at_most_once() -> Self {
-        Self::on_failure(OnError::Tombstone)
+        Self(Verdicts::new(Some(OnError::Tombstone)))
     }
 
     /// Runs a failed request again. Use it for handlers that can safely run again after a failure,
     /// for example handlers with a single transaction.
     pub const fn at_least_once() -> Self {
-        Self::on_failure(OnError::Release)
+        Self(Verdicts::new(Some(OnError::Release)))
     }
 
     /// Releases the key after a 5xx, and after an error that is not a rejection.
     #[must_use]
     pub const fn retry_server_errors(mut self) -> Self {
-        self.failure = Some(OnError::Release);
+        self.0.failure = Some(OnError::Release);
         self
     }
 
-    /// Treats the outcome as unknown after a 5xx, and after an error that is not a rejection.
+    /// Treats the outcome as unknown after a 408, 425, 429 or 5xx, and after an error that is not a
+    /// rejection.
     #[must_use]
     pub const fn unknown_on_server_error(mut self) -> Self {
-        self.failure = Some(OnError::Unknown);
+        self.0.failure = Some(OnError::Unknown);
         self
     }
 
     /// Uses `verdict` for this status. Takes precedence over all other settings.
     #[must_use]
     pub fn status(mut self, status: StatusCode, verdict: Verdict) -> Self {
-        self.statuses.retain(|(known, _)| *known != status);
-        self.statuses.push((status, verdict));
+        self.0.set(status, verdict);
         self
     }
 
     fn of_status(&self, status: StatusCode) -> Verdict {
-        let mut overrides = self.statuses.iter();
-        if let Some((_, verdict)) = overrides.find(|(known, _)| *known == status) {
+        let ending = match status.as_u16() {
+            408 | 425 | 429 | 500..=599 => Ending::Failure,
+            409 => Ending::Conflict,
+            _ => Ending::Answer,
+        };
+        self.0.decide(&status, ending)
+    }
+}
+
+/// The meaning of a status, in any protocol.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ending {
+    /// The request is complete, whether it was granted or not.
+    Answer,
+    /// The handler rejected the request because of a state that may change.
+    Conflict,
+    /// The handler failed, after any part of its work.
+    Failure,
+    /// The handler stopped waiting for work that may still take effect.
+    Interrupted,
+}
+
+/// The policy of HTTP and gRPC, for statuses of the type `C`.
+#[derive(Clone, Debug)]
+pub(crate) struct Verdicts<C> {
+    /// The effect of a failure. `None` means the setting of the layer.
+    pub(crate) failure: Option<OnError>,
+    chosen: Vec<(C, Verdict)>,
+}
+
+impl<C: PartialEq> Default for Verdicts<C> {
+    fn default() -> Self {
+        Self::new(None)
+    }
+}
+
+impl<C: PartialEq> Verdicts<C> {
+    pub(crate) const fn new(failure: Option<OnError>) -> Self {
+        let chosen = Vec::new();
+        Self { failure, chosen }
+    }
+
+    pub(crate) fn set(&mut self, status: C, verdict: Verdict) {
+        self.chosen.retain(|(known, _)| *known != status);
+        self.chosen.push((status, verdict));
+    }
+
+    pub(crate) fn on_error(&self) -> OnError {
+        self.failure.unwrap_or_else(OnError::configured)
+    }
+
+    pub(crate) fn decide(&self, status: &C, ending: Ending) -> Verdict {
+        if let Some((_, verdict)) = self.chosen.iter().find(|(known, _)| known == status) {
             return *verdict;
         }
-        match (status.as_u16(), self.on_error()) {
-            (408 | 409 | 425 | 429 | 500..=599, OnError::Release) => Verdict::Release,
-            (408 | 425 | 429 | 503, _) | (500..=599, OnError::Unknown) => Verdict::Unknown,
-            _ => Verdict::Keep,
+        match (ending, self.on_error()) {
+            (Ending::Conflict | Ending::Failure, OnError::Release) => Verdict::Release,
+            (Ending::Answer | Ending::Conflict, _) | (_, OnError::Tombstone) => Verdict::Keep,
+            (Ending::Failure | Ending::Interrupted, _) => Verdict::Unknown,
         }
     }
 }
@@ -164,7 +193,7 @@ pub(crate) trait Judge: Send + Sync + 'static {
 
 impl Judge for ResultPolicy {
     fn on_error(&self) -> OnError {
-        self.failure.unwrap_or_else(OnError::configured)
+        self.0.on_error()
     }
 
     fn of_head(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
@@ -201,16 +230,15 @@ mod tests {
             ),
         ];
         for (policy, failure) in presets {
-            let [again, conflict, broken] = match failure {
-                OnError::Tombstone => [Unknown, Keep, Keep],
-                OnError::Release => [Release; 3],
-                OnError::Unknown => [Unknown, Keep, Unknown],
+            let [conflict, broken] = match failure {
+                OnError::Tombstone => [Keep, Keep],
+                OnError::Release => [Release, Release],
+                OnError::Unknown => [Keep, Unknown],
             };
             for status in 100..=999 {
                 let expected = match status {
-                    408 | 425 | 429 | 503 => again,
                     409 => conflict,
-                    500..=599 => broken,
+                    408 | 425 | 429 | 500..=599 => broken,
                     _ => Keep,
                 };
                 assert_eq!(of(&policy, status), expected, "{status} by {policy:?}");

@@ -73,6 +73,18 @@ impl<T: Store> SentClaim<T> {
         update.result(response)
     }
 
+    /// Ends the lease of an execution that left no result, so that duplicates do not find it in
+    /// flight. If the store does not respond, the lease lapses by itself.
+    pub(super) async fn end_lease(&self) {
+        let ended = Claim {
+            lease: Duration::ZERO,
+            ..self.claim
+        };
+        let renew = || self.shared.store.renew(&ended);
+        let response = call_store_once(self.config.store_timeout, renew).await;
+        self.shared.observe(&response);
+    }
+
     /// Sends a result in the background, until the store accepts it or the ceiling has passed.
     /// `permit` is dropped then.
     fn finish_in_background(&self, update: FinalUpdate, permit: Option<ExecutionPermit<T>>) {
@@ -142,6 +154,10 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             return result.map(|response| self.parts.capture.bypassed(response));
         }
         let Some(update) = update else {
+            // Before a takeover, the lease gives the request's unfinished work time to end.
+            if self.guard.sent.claim.on_lapse == OnLeaseExpired::Indeterminate {
+                self.guard.sent.end_lease().await;
+            }
             return result;
         };
         let cause = match self.guard.sent.update(&update).await {

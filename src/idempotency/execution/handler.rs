@@ -22,6 +22,17 @@ pub struct Execution {
     inner: Arc<Inner>,
 }
 
+/// Declares that the running handler has done nothing, so that the next request with its key runs.
+/// Call it before the handler returns its error. It does nothing in a request without a key.
+///
+/// It is short for [`Execution::current`] and [`Execution::release`]. In a task that the handler
+/// spawns, use the [`Execution`].
+pub fn release_key() {
+    if let Some(execution) = Execution::current() {
+        execution.release();
+    }
+}
+
 /// Shared by an execution, its handler and its caller.
 #[derive(Debug)]
 struct Inner {

@@ -11,7 +11,7 @@ mod release;
 mod run;
 
 pub use caller::Work;
-pub use handler::Execution;
+pub use handler::{Execution, release_key};
 
 pub(super) use caller::{CallerContext, UserContext};
 pub(super) use completion::replay;

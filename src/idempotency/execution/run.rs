@@ -1,9 +1,10 @@
 //! The detached task that runs a request, from the granted claim until the result is stored.
 
 use std::future::poll_fn;
-use std::panic::resume_unwind;
-use std::pin::pin;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::{Pin, pin};
 use std::task::Poll;
+use std::thread;
 
 use tower::Service;
 
@@ -166,18 +167,39 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             execution.enclosing()
         };
         let executed = heartbeat
-            .run_during(pin!(run_within(current.cloned(), pin!(work))))
+            .run_during(pin!(run_within(
+                current.cloned(),
+                pin!(catch_panic(pin!(work)))
+            )))
             .await;
         match executed {
-            Ok((result, disposition)) => self.finish(result, disposition).await,
+            Err(panic) => {
+                self.execution.end();
+                if is_granted && !self.guard.needs_release {
+                    self.guard.sent.end_lease().await;
+                }
+                resume_unwind(panic)
+            }
+            Ok(Ok((result, disposition))) => self.finish(result, disposition).await,
             // Only after the heartbeat has stopped. Otherwise a renewal would find the key gone
             // and report a lost lease.
-            Err(failure) => {
+            Ok(Err(failure)) => {
                 self.guard.release().await;
                 Err(failure)
             }
         }
     }
+}
+
+/// Returns the output of `work`, or its panic.
+async fn catch_panic<W: Future>(mut work: Pin<&mut W>) -> thread::Result<W::Output> {
+    poll_fn(
+        |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
+            Ok(polled) => polled.map(Ok),
+            Err(panic) => Poll::Ready(Err(panic)),
+        },
+    )
+    .await
 }
 
 /// Increments a counter when it is dropped.

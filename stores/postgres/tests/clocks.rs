@@ -5,7 +5,7 @@ mod support;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _};
-use mainstay::idempotency::{Claimed, Store as _};
+use mainstay::idempotency::{Claim, Claimed, Fenced, Store as _};
 use mainstay_postgres::{Database, PostgresLease, PostgresStore};
 use mainstay_store_tests::{claim_to_one_key, with_wrong_clocks};
 use support::{Postgres, pool};
@@ -28,6 +28,22 @@ async fn client_with_a_wrong_clock_takes_nothing_over() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     clients.await.unwrap();
+}
+
+#[tokio::test]
+async fn renewal_of_zero_ends_the_lease() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let store = PostgresStore::new(&postgres.database().await);
+    let (claim, duplicate) = (claim_to_one_key(), claim_to_one_key());
+    store.claim(&claim).await.unwrap();
+    for lease in [claim.lease, Duration::ZERO] {
+        let renewed = store.renew(&Claim { lease, ..claim }).await;
+        assert_eq!(renewed.unwrap(), Fenced::Applied);
+    }
+    let found = store.claim(&duplicate).await.unwrap();
+    assert_eq!(found, Claimed::OutcomeUnknown { attempt: 1 });
 }
 
 #[tokio::test]

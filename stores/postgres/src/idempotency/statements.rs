@@ -20,6 +20,7 @@ pub(super) struct Statements {
     pub(super) find: String,
     pub(super) take: String,
     pub(super) renew: String,
+    pub(super) end_lease: String,
     pub(super) finish: String,
     pub(super) finish_missing: String,
     pub(super) finish_in: String,
@@ -36,6 +37,7 @@ impl Statements {
             find: tables.sql(FIND),
             take: tables.sql(TAKE),
             renew: tables.sql(RENEW),
+            end_lease: tables.sql(END_LEASE),
             finish: tables.sql(FINISH),
             finish_missing: tables.sql(FINISH_MISSING),
             finish_in: tables.sql("mainstay.finish"),
@@ -96,6 +98,11 @@ FROM (
 ON CONFLICT (key) DO UPDATE SET
     owner = $2, lease_until = excluded.lease_until, expires_at = excluded.expires_at
 RETURNING 1";
+
+/// Follows a renewal of zero, because the later of the two leases counts.
+const END_LEASE: &str = "
+UPDATE mainstay.idempotency SET lease_until = least(lease_until, clock_timestamp())
+WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL RETURNING 1";
 
 const FINISH: &str = "
 UPDATE mainstay.idempotency SET

@@ -192,6 +192,12 @@ impl<P: Driver> Store for PostgresStore<P> {
         ];
         let renew = (&*self.statements.renew, &parameters[..]);
         let run = |connection| self.update_on(connection, claim, renew, Fenced::Applied);
+        let renewed = self.server.run("renew", run).await?;
+        if renewed != Fenced::Applied || !claim.lease.is_zero() {
+            return Ok(renewed);
+        }
+        let end = (&*self.statements.end_lease, &parameters[..2]);
+        let run = |connection| self.update_on(connection, claim, end, Fenced::Applied);
         self.server.run("renew", run).await
     }
 
