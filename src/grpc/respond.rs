@@ -35,7 +35,8 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// | any other error | `UNKNOWN` (2), as gRPC specifies for a service that throws |
 ///
 /// The response is Trailers-Only: HTTP 200, `content-type: application/grpc` and `grpc-status`. A
-/// rejection also has a `grpc-message`, which reveals no internals of the service.
+/// rejection also has a `grpc-message`, which reveals no internals of the service. The
+/// [`Rejection`] itself is in the extensions of the response.
 ///
 /// Some rejections carry further headers:
 ///
@@ -113,6 +114,9 @@ impl<B: Default> Answer<B> for Code {
                 metadata(rejection, code, name)
             }
         };
+        if let Some(rejection) = rejection {
+            response.extensions_mut().insert(rejection.clone());
+        }
         response
     }
 }

@@ -14,7 +14,8 @@ use super::{Answer, Answers, Respond};
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
 ///
-/// Put it outermost.
+/// Put it outermost. The [`Rejection`] is in the extensions of its response, so a layer around this
+/// one can write a body of its own.
 ///
 /// | Rejection | Status |
 /// |---|---|

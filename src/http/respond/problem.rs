@@ -65,6 +65,9 @@ impl<'a> Problem<'a> {
 
     fn write_head<B>(&self, response: &mut Response<B>) {
         *response.status_mut() = self.status;
+        if let Some(rejection) = self.rejection {
+            response.extensions_mut().insert(rejection.clone());
+        }
         let headers = response.headers_mut();
         headers.insert(
             CONTENT_TYPE,
