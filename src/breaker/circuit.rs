@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crate::classify::Failure;
 use crate::error::ConfigError;
+use crate::layer::StackDeadline;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
 use crate::time::{self, Instant};
@@ -38,6 +39,7 @@ pub(super) struct Circuit {
     rng: Lock<Rng>,
     stale: AtomicU64,
     pub(super) reports: Reports,
+    pub(super) stack_deadline: StackDeadline,
 }
 
 /// Manual impl: omits the windows, which may hold over a hundred buckets.
@@ -64,6 +66,7 @@ impl Circuit {
             rng: Lock::new(Rng::thread()),
             stale: AtomicU64::new(0),
             reports: Reports::new(name),
+            stack_deadline: StackDeadline::default(),
         })
     }
 
@@ -160,6 +163,9 @@ impl Circuit {
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
     pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
+        if how.is_timeout(self.age(permit, now), self.stack_deadline.total()) {
+            return self.time_out(permit, Failure::transient(), now);
+        }
         let mut policy = self.policy.lock();
         policy.evidence.observe(self.shards.take_activity());
         let mean = policy.evidence.mean_success;

@@ -10,6 +10,7 @@ use pin_project::pin_project;
 use crate::classify::{Classify, Failure, Outcome};
 use crate::context::is_superseded;
 use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::layer::Cutoff;
 use crate::sync::ShardedRef;
 use crate::telemetry::End;
 use crate::time::{self, Instant};
@@ -53,16 +54,24 @@ struct Call<F, K, H> {
     inner: F,
     /// `None` after it was moved into an [`Unsettled`].
     admitted: Option<AdmittedCall>,
+    cutoff: Cutoff,
     classify: K,
     settle: H,
 }
 
 impl<F, K, H> ResponseFuture<F, K, H> {
-    pub(super) const fn new(admitted: AdmittedCall, classify: K, settle: H, inner: F) -> Self {
+    pub(super) const fn new(
+        admitted: AdmittedCall,
+        cutoff: Cutoff,
+        classify: K,
+        settle: H,
+        inner: F,
+    ) -> Self {
         Self {
             state: State::Called(Call {
                 inner,
                 admitted: Some(admitted),
+                cutoff,
                 classify,
                 settle,
             }),
@@ -100,7 +109,8 @@ where
             StateProjection::Called(call) => {
                 let call = call.project();
                 let admitted = call.admitted.as_mut().expect(AFTER_READY);
-                let result = ready!(admitted.run(|| call.inner.poll(cx)));
+                let polled = admitted.run(|| call.inner.poll(cx));
+                let result = ready!(call.cutoff.apply(polled, cx));
                 let now = time::now();
                 let classified = call.classify.classify(result.as_ref());
                 let outcome = of_service(classified, result.is_ok());

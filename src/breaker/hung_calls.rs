@@ -7,9 +7,9 @@ use crate::time::nanos;
 
 use super::config::{BreakerConfig, Cancelled};
 
-/// The number of a period. It wraps after 2^64 periods.
+/// The number of a period. It wraps after 2^32 periods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Period(u64);
+pub(super) struct Period(u32);
 
 /// The calls in flight of one shard.
 ///
@@ -87,6 +87,13 @@ pub(super) enum Cancellation {
 }
 
 impl Cancellation {
+    /// Returns true if a call that ended at this age had all the time that its stack allows. A
+    /// tenth may be missing, because the deadline starts before the attempt.
+    pub(super) fn is_timeout(self, age: Duration, total: Duration) -> bool {
+        let tenth = total.checked_div(10).unwrap_or_default();
+        self != Self::Responded && age >= total.saturating_sub(tenth)
+    }
+
     /// Returns true if a call that was cancelled at this age counts as a failure.
     pub(super) fn is_failure(
         self,

@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Scope};
 use crate::time::{self, Age, Instant};
@@ -159,6 +159,10 @@ handle! {
 }
 
 impl BreakerHandle {
+    pub(crate) fn stack_deadline(&self) -> &StackDeadline {
+        &self.shared.stack_deadline
+    }
+
     /// Returns the current state.
     pub fn state(&self) -> State {
         match self.shared.state() {

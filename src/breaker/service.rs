@@ -175,6 +175,7 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
+        let _deadline = self.circuit.stack_deadline.enter();
         let uncounted = Uncounted(Some(&self.circuit.reports.calls));
         let deadline = self.strategies.context.deadline(&request);
         uncounted.end();
@@ -190,11 +191,13 @@ where
         };
         let mut admitted = AdmittedCall::new(self.circuit.hold(), permit);
         self.prepared = Prepared::Nothing;
+        let calls = &self.circuit.reports.calls;
+        let cutoff = self.circuit.stack_deadline.cutoff(|| deadline, calls);
         let inner = admitted.run(|| self.inner.call(request));
         let Strategies {
             classify, settle, ..
         } = &self.strategies;
-        ResponseFuture::new(admitted, classify.clone(), settle.clone(), inner)
+        ResponseFuture::new(admitted, cutoff, classify.clone(), settle.clone(), inner)
     }
 }
 

@@ -49,9 +49,9 @@ pub struct WindowedBudget {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct WindowedConfig {
-    pub(super) ratio: Ratio,
-    pub(super) floor: u32,
-    pub(super) reserve: u32,
+    pub(crate) ratio: Ratio,
+    pub(crate) floor: u32,
+    pub(crate) reserve: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) window: Duration,
 }

@@ -64,6 +64,11 @@ impl Adaptive {
         }
     }
 
+    #[inline]
+    pub(super) fn is_on(&self) -> bool {
+        self.switch.is_on()
+    }
+
     /// Called when a call finds no free permit.
     pub(super) fn widen_if_stalled(&self, semaphore: &Semaphore) {
         if !self.switch.is_on() {
@@ -121,26 +126,28 @@ impl State {
 pub(super) struct Measurement {
     /// `None` once the call is recorded.
     shared: Option<ShardedRef<Shared>>,
-    sample: Option<Sample>,
+    sample: Sample,
 }
 
 impl Measurement {
     /// Starts to measure a call, if the limit is adaptive.
     #[inline]
-    pub(super) fn start(shared: &ShardedRef<Shared>) -> Option<Self> {
-        shared
-            .adaptive
-            .switch
-            .is_on()
-            .then(|| Self::new(shared.clone()))
+    pub(super) fn start(shared: &ShardedRef<Shared>, may_upload: bool) -> Option<Self> {
+        let is_on = shared.adaptive.is_on();
+        is_on.then(|| Self::new(shared.clone(), may_upload))
     }
 
-    fn new(shared: ShardedRef<Shared>) -> Self {
+    fn new(shared: ShardedRef<Shared>, may_upload: bool) -> Self {
         let in_flight = shared.semaphore.in_flight();
-        let sample = shared.adaptive.update(&shared.semaphore, |state, now| {
+        let mut sample = shared.adaptive.update(&shared.semaphore, |state, now| {
             state.running = state.running.saturating_add(1);
-            state.gradient.as_mut()?.begin(in_flight, now)
+            let sample = state
+                .gradient
+                .as_mut()
+                .and_then(|it| it.begin(in_flight, now));
+            sample.unwrap_or(Sample::outside(now))
         });
+        sample.may_upload = may_upload;
         Self {
             shared: Some(shared),
             sample,
@@ -149,8 +156,11 @@ impl Measurement {
 
     /// Ends the measurement with the result of the call.
     pub(super) fn end(mut self, outcome: Outcome, rejection: Option<&Rejection>) {
+        let is_timeout = rejection.map(Rejection::kind) == Some(Kind::Timeout);
+        // A client cannot cause any other overload by a slow upload.
+        self.sample.may_upload &= is_timeout;
         let signal = match outcome {
-            _ if rejection.map(Rejection::kind) == Some(Kind::Timeout) => Signal::Overload,
+            _ if is_timeout => Signal::Overload,
             Outcome::Failure(failure) if failure.is_overload() && failure.is_counted() => {
                 Signal::Overload
             }
@@ -167,8 +177,8 @@ impl Measurement {
         shared.adaptive.update(&shared.semaphore, |state, now| {
             state.running = state.running.saturating_sub(1);
             state.last_progress = now;
-            if let (Some(gradient), Some(sample)) = (&mut state.gradient, self.sample) {
-                gradient.end(sample, signal, now);
+            if let Some(gradient) = &mut state.gradient {
+                gradient.end(self.sample, signal, now);
             }
         });
     }

@@ -18,6 +18,7 @@
 //! - I4: the baseline grows only after [`LASTING`] consecutive windows above the tolerance,
 //!   and after a test with a lower limit.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
+//! - I6: an upload that times out is no overload if a later call got its response without delay.
 //!
 //! This file and its modules use nothing of the crate, so that `tests/traffic/limits` can run them
 //! in a model. The paths of the modules are explicit for the same reason.
@@ -74,6 +75,8 @@ pub(super) struct Gradient {
     was_exhausted: bool,
     /// The number of calls since the limit last began to fall.
     untested_calls: u32,
+    /// The start of the last call that succeeded within the tolerance.
+    last_undelayed: Duration,
     window: Window,
 }
 
@@ -110,6 +113,7 @@ impl Gradient {
             is_limiting: false,
             was_exhausted: false,
             untested_calls: 0,
+            last_undelayed: Duration::ZERO,
             window: Window::default(),
         }
     }
@@ -145,6 +149,21 @@ impl Gradient {
 
     /// Records the end of a call.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
+        let signal = match signal {
+            Signal::Success
+                if self
+                    .baseline
+                    .is_none_or(|it| sample.seconds(now) <= TOLERANCE * it) =>
+            {
+                self.last_undelayed = self.last_undelayed.max(sample.began());
+                signal
+            }
+            // A queue would have delayed the later call too. So the upload waited for its client.
+            Signal::Overload if sample.may_upload && self.last_undelayed > sample.began() => {
+                Signal::Other
+            }
+            _ => signal,
+        };
         self.window.end(sample, signal, now);
         self.decide_if_complete(now);
     }

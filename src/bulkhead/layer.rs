@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event, warning};
 use crate::time::{self, Instant};
@@ -37,6 +37,7 @@ pub(super) struct Shared {
     pub(super) adaptive: Adaptive,
     pub(super) shedder: Shedder,
     calls: Calls,
+    pub(super) stack_deadline: StackDeadline,
     pub(super) in_flight: Gauge,
     pub(super) waiting: Gauge,
     pub(super) wait_time: Histogram,
@@ -114,6 +115,7 @@ impl BulkheadLayer {
                 "Time that calls spent in the queue.",
             ),
             calls: Calls::new(scope, &kinds),
+            stack_deadline: StackDeadline::default(),
         };
         shared.adaptive.publish(&shared.semaphore);
         Ok(Self {
@@ -218,6 +220,10 @@ handle! {
 }
 
 impl BulkheadHandle {
+    pub(crate) fn stack_deadline(&self) -> &StackDeadline {
+        &self.shared.stack_deadline
+    }
+
     /// Returns the number of calls that hold a permit. Includes calls that were granted a permit
     /// but have not been polled since.
     pub fn in_flight(&self) -> u32 {

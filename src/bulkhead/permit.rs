@@ -5,10 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use crate::context::Deadline;
 use crate::error::{Executed, Kind, Rejection};
-use crate::layer::Claim;
+use crate::layer::{Claim, Cutoff};
 use crate::sync::ShardedRef;
-use crate::telemetry::Tally;
+use crate::telemetry::{Metered as _, Tally};
 use crate::time::{self, Timer};
 
 use super::adaptive::Measurement;
@@ -99,13 +100,18 @@ pub(super) struct Admitted {
     pub(super) permit: Permit,
     /// Only if the limit is adaptive.
     pub(super) measurement: Option<Measurement>,
+    cutoff: Cutoff,
 }
 
 impl Admitted {
     #[inline]
-    pub(super) fn new(permit: Permit) -> Self {
+    pub(super) fn new(permit: Permit, deadline: Deadline, may_upload: bool) -> Self {
+        let shared = permit.tally.shared();
         Self {
-            measurement: Measurement::start(permit.tally.shared()),
+            measurement: Measurement::start(shared, may_upload),
+            cutoff: shared
+                .stack_deadline
+                .cutoff(|| Some(deadline), shared.calls()),
             permit,
         }
     }
@@ -128,8 +134,14 @@ impl Claim for Admitted {
         }
     }
 
+    #[inline]
+    fn cutoff(&mut self) -> Option<&mut Cutoff> {
+        Some(&mut self.cutoff)
+    }
+
     fn has_deadline(&self) -> bool {
-        self.permit.tally.semaphore.is_enabled()
+        let shared = &self.permit.tally;
+        shared.semaphore.is_enabled() || shared.stack_deadline.is_linked()
     }
 }
 
@@ -158,7 +170,7 @@ impl QueuePlace {
     }
 
     /// Waits until the call has its permit, or the wait has ended.
-    pub(super) async fn wait(mut self, mut wait: Wait) -> Result<Admitted, Rejection> {
+    pub(super) async fn wait(mut self, mut wait: Wait) -> Result<Permit, Rejection> {
         let mut timer = pin!(Timer::unarmed());
         let permit = poll_fn(|cx| {
             if let Some(permit) = self.take_permit(cx.waker()) {
@@ -175,7 +187,7 @@ impl QueuePlace {
             return Err(reject(&mut self.tally, wait.expire(now)));
         };
         match wait.admit(now) {
-            None => Ok(Admitted::new(permit)),
+            None => Ok(permit),
             Some(expired) => Err(reject(&mut permit.tally, expired)),
         }
     }

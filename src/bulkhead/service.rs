@@ -45,6 +45,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         S: Service<Req, Error: StackError> + Clone,
         X: CallContext<Req>,
     {
+        let _deadline = self.shared.stack_deadline.enter();
         let mut tally = Tally::by(&*self.shared);
         let (semaphore, adaptive) = (&self.shared.semaphore, &self.shared.adaptive);
         let key = CallerKey::take();
@@ -77,16 +78,21 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
         };
+        let method = || self.context.route_parts(&request)[2];
+        let may_upload =
+            adaptive.is_on() && shedder.is_server() && !matches!(method(), "GET" | "HEAD");
+        let admitted = move |permit| Admitted::new(permit, deadline, may_upload);
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
                 let permit = Permit::new(tally.hand_to(self.shared.hold()), lease);
-                Admission::now(&mut self.inner, request, deadline, Admitted::new(permit))
+                Admission::now(&mut self.inner, request, deadline, admitted(permit))
             }
             AcquireResult::Queued(ticket, settings) => {
                 let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()), lease);
                 adaptive.widen_if_stalled(semaphore);
                 let now = time::now();
-                let turn = place.wait(Wait::for_permit(now, deadline, settings));
+                let wait = Wait::for_permit(now, deadline, settings);
+                let turn = async move { place.wait(wait).await.map(admitted) };
                 Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
             AcquireResult::Full { retry_hint } => {

@@ -104,6 +104,10 @@ impl Shedder {
         self.configure(&self.config.get());
     }
 
+    pub(super) fn is_server(&self) -> bool {
+        self.is_server.is_on()
+    }
+
     #[inline]
     pub(super) fn measures_lag(&self) -> bool {
         self.measures_lag.is_on()

@@ -18,21 +18,54 @@ const EARLY: u32 = 10;
 const MIN_PATIENCE: Duration = Duration::from_secs(60);
 const MAX_PATIENCE: Duration = Duration::from_secs(3600);
 
-/// A call that belongs to a window.
+/// A measured call. It is small, because it is a part of the future of every call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
-    window: u32,
-    /// In nanoseconds. A `Duration` would enlarge the future of every call.
+    window: u16,
+    /// In nanoseconds.
     began: u64,
     in_flight: u32,
-    is_early: bool,
-    is_in_second_half: bool,
+    place: Place,
+    /// True if the call may wait for the body of its request.
+    pub(crate) may_upload: bool,
+}
+
+/// The place of a call in its window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    Early,
+    FirstHalf,
+    SecondHalf,
+    /// The window was closed.
+    Outside,
+}
+
+impl Sample {
+    /// Returns a call that belongs to no window.
+    pub(crate) fn outside(now: Duration) -> Self {
+        Self {
+            window: 0,
+            began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
+            in_flight: 0,
+            place: Place::Outside,
+            may_upload: false,
+        }
+    }
+
+    pub(super) const fn began(self) -> Duration {
+        Duration::from_nanos(self.began)
+    }
+
+    /// Returns the duration of a call that ends at `now`, in seconds.
+    pub(super) fn seconds(self, now: Duration) -> f64 {
+        now.saturating_sub(self.began()).max(FAST).as_secs_f64()
+    }
 }
 
 /// The calls between two decisions.
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    number: u32,
+    number: u16,
     opened: Duration,
     /// The time since which the window takes no further calls.
     closed: Option<Duration>,
@@ -94,34 +127,36 @@ impl Window {
         self.calls_in_second_half = calls;
         Some(Sample {
             window: self.number,
-            began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight,
-            is_early: self.calls <= EARLY,
-            is_in_second_half,
+            place: match self.calls {
+                ..=EARLY => Place::Early,
+                _ if is_in_second_half => Place::SecondHalf,
+                _ => Place::FirstHalf,
+            },
+            ..Sample::outside(now)
         })
     }
 
     /// Records the end of a call, unless it belongs to an earlier window.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        if sample.window != self.number {
+        if sample.window != self.number || sample.place == Place::Outside {
             return;
         }
         self.ended = self.ended.saturating_add(1);
         match signal {
             Signal::Success => {
-                let began = Duration::from_nanos(sample.began);
-                let seconds = now.saturating_sub(began).max(FAST).as_secs_f64();
+                let seconds = sample.seconds(now);
                 self.successes = self.successes.saturating_add(1);
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
                 let [first, second] = &mut self.halves;
-                let half = if sample.is_in_second_half {
+                let half = if sample.place == Place::SecondHalf {
                     second
                 } else {
                     first
                 };
                 half.add(sample.in_flight, seconds);
-                if sample.is_early {
+                if sample.place == Place::Early {
                     self.early_successes = self.early_successes.saturating_add(1);
                     self.sum_early_seconds += seconds;
                 }

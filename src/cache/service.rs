@@ -61,7 +61,8 @@ where
     fn call(&mut self, request: Req) -> Self::Future {
         let mut tally = Tally::new(&self.layer.shared);
         let Self { inner, layer, id } = self.clone();
-        ResponseFuture(Box::pin(async move {
+        let deadline = layer.stack_deadline.start();
+        ResponseFuture(Box::pin(deadline.scope(async move {
             let is_on = layer.shared.settings.get().enabled;
             let (request, route) = layer.rules.route(request, id);
             let (written, reason) = match route {
@@ -85,7 +86,7 @@ where
             }
             tally.answered(&result);
             result.map(|response| R::pass(response, is_on.then_some(reason)))
-        }))
+        })))
     }
 }
 

@@ -13,9 +13,10 @@ impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M,
     /// [classifier](CacheLayer::classify).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn cache<P: Storage, N>(
-        self,
-        cache: CacheLayer<P, N>,
+        mut self,
+        mut cache: CacheLayer<P, N>,
     ) -> ClientBuilder<Outer<D, B, Cached<A, P, N>>, R, M, K, C, Y, T, I> {
+        cache.stack_deadline = self.share_deadline();
         let listed = self.replace(cache.handle());
         listed.map_front(|fallback, switch, _| (fallback, switch, cache))
     }

@@ -25,24 +25,40 @@ use super::Scope;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
-    at: Option<Instant>,
+    due: Option<Due>,
+}
+
+/// The instant of a deadline, and the part of a response that it limits.
+#[derive(Clone, Copy, Debug, Eq)]
+struct Due {
+    at: Instant,
+    /// The time by which a response's body may outlast `at`. `u32::MAX` means no limit. An
+    /// `Instant` would enlarge the future of every call.
+    body_millis: u32,
+}
+
+/// Compares only the instants, because users can neither read nor set the rest.
+impl PartialEq for Due {
+    fn eq(&self, other: &Self) -> bool {
+        self.at == other.at
+    }
 }
 
 impl Deadline {
     /// No deadline: the caller waits without limit.
-    pub const NEVER: Self = Self { at: None };
+    pub const NEVER: Self = Self { due: None };
 
     /// Creates a deadline at an instant of tokio's clock.
     pub const fn at(at: Instant) -> Self {
-        Self { at: Some(at) }
+        Self {
+            due: Some(Due { at, body_millis: 0 }),
+        }
     }
 
     /// Creates a deadline at `left` from now. Returns [`NEVER`](Self::NEVER) if that is beyond the
     /// range of the clock.
     pub fn within(left: Duration) -> Self {
-        Self {
-            at: time::after(time::now(), left),
-        }
+        time::after(time::now(), left).map_or(Self::NEVER, Self::at)
     }
 
     /// Returns the deadline of the running code, if it is inside a [`scope`](Self::scope).
@@ -53,20 +69,71 @@ impl Deadline {
     /// Returns the earlier of two deadlines.
     #[must_use]
     pub fn sooner(self, other: Self) -> Self {
+        let (Some(one), Some(two)) = (self.due, other.due) else {
+            return Self {
+                due: self.due.or(other.due),
+            };
+        };
+        let (first, later) = if one.at <= two.at {
+            (one, two)
+        } else {
+            (two, one)
+        };
+        let body_millis = match first.body_millis {
+            0 => 0,
+            own => {
+                let between = later.at.saturating_duration_since(first.at);
+                let between = u32::try_from(between.as_nanos().div_ceil(1_000_000));
+                own.min(
+                    between
+                        .unwrap_or(u32::MAX)
+                        .saturating_add(later.body_millis),
+                )
+            }
+        };
         Self {
-            at: time::sooner(self.at, other.at),
+            due: Some(Due {
+                body_millis,
+                ..first
+            }),
+        }
+    }
+
+    /// Returns a deadline that limits only the head of a response, also in further calls.
+    pub(crate) fn head_only(self) -> Self {
+        let body_millis = u32::MAX;
+        Self {
+            due: self.due.map(|due| Due { body_millis, ..due }),
+        }
+    }
+
+    /// Returns the deadline of a response's body.
+    pub(crate) fn of_body(self) -> Self {
+        match self.due {
+            Some(Due { body_millis: 0, .. }) | None => self,
+            Some(Due {
+                body_millis: u32::MAX,
+                ..
+            }) => Self::NEVER,
+            Some(Due { at, body_millis }) => {
+                let at = time::after(at, Duration::from_millis(body_millis.into()));
+                at.map_or(Self::NEVER, Self::at)
+            }
         }
     }
 
     /// Returns the instant; `None` for [`NEVER`](Self::NEVER).
     pub const fn instant(self) -> Option<Instant> {
-        self.at
+        match self.due {
+            Some(due) => Some(due.at),
+            None => None,
+        }
     }
 
     /// Returns the time left: zero after the deadline, [`Duration::MAX`] for
     /// [`NEVER`](Self::NEVER).
     pub fn remaining(self, now: Instant) -> Duration {
-        self.at
+        self.instant()
             .map_or(Duration::MAX, |at| at.saturating_duration_since(now))
     }
 
@@ -77,7 +144,7 @@ impl Deadline {
 
     /// Returns true from the instant of the deadline on.
     pub fn has_passed(self, now: Instant) -> bool {
-        self.at.is_some_and(|at| at <= now)
+        self.instant().is_some_and(|at| at <= now)
     }
 
     /// Polls `future` under this deadline, or under the outer deadline if that is earlier.
@@ -103,6 +170,32 @@ mod tests {
         assert!(!Deadline::NEVER.has_passed(now));
         assert_eq!(Deadline::within(Duration::MAX), Deadline::NEVER);
         assert_eq!(Deadline::NEVER.remaining(now), Duration::MAX);
+    }
+
+    #[test]
+    fn body_ends_at_the_first_deadline_that_covers_it() {
+        let now = time::now();
+        let at = |micros| Deadline::at(now + Duration::from_micros(micros));
+        let head = at(1_000).head_only();
+        for (other, body) in [
+            (at(500), at(500)),
+            (at(1_000), at(1_000)),
+            (at(1_001), at(2_000)),
+            (at(90_000_000), at(90_000_000)),
+            (at(50 * 86_400_000_000), Deadline::NEVER),
+            (at(500).head_only(), Deadline::NEVER),
+            (at(500).head_only().sooner(at(7_500)), at(7_500)),
+            (at(3_000).head_only().sooner(at(9_000)), at(9_000)),
+            (Deadline::NEVER, Deadline::NEVER),
+        ] {
+            for both in [head.sooner(other), other.sooner(head)] {
+                assert_eq!(both.of_body(), body, "{other:?}");
+                assert_eq!(
+                    both.instant(),
+                    time::sooner(head.instant(), other.instant())
+                );
+            }
+        }
     }
 
     #[test]

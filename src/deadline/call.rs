@@ -8,10 +8,11 @@ use tower::{Layer, Service};
 
 use crate::context::{Deadline, Scope, enter_deadline};
 use crate::error::ConfigError;
-use crate::layer::{SettingsOnly, Validate, handle};
+use crate::layer::{Figures, Steer, TotalTime, Validate, handle};
 use crate::settings::Defaulted;
-use crate::sync::Settings;
+use crate::sync::{Lock, Settings, Toggle};
 use crate::telemetry;
+use crate::time::Instant;
 use crate::value::Name;
 
 /// Sets how long a whole call may take, with all its attempts and waits.
@@ -56,6 +57,14 @@ impl DeadlineConfig {
         pub const fn enabled(enabled: bool);
     }
 
+    fn limit(&self) -> Duration {
+        if self.enabled {
+            *self.total
+        } else {
+            Duration::MAX
+        }
+    }
+
     /// Checks the settings, as [`DeadlineLayer::new`] does.
     ///
     /// # Errors
@@ -71,8 +80,8 @@ impl DeadlineConfig {
 /// Gives each call a [`Deadline`], which all layers inside respect. An earlier deadline of the
 /// caller stays in force.
 ///
-/// Put it outermost in a client's stack, outside of the retry. It ends nothing itself: a timeout, a
-/// bulkhead or a retry inside ends the call at the deadline.
+/// In a stack that you put together yourself, put it outside of the retry, and a timeout inside:
+/// this layer ends nothing itself. A stack from the builder needs no timeout for that.
 ///
 /// ```
 /// use mainstay::deadline::DeadlineLayer;
@@ -102,6 +111,20 @@ pub struct DeadlineLayer {
 struct Shared {
     scope: telemetry::Scope,
     settings: Settings<DeadlineConfig>,
+    /// Off without a limit, so that most clients never read `settings`.
+    has_limit: Toggle,
+    /// Keeps `has_limit` and `settings` in step.
+    changing: Lock<()>,
+}
+
+impl TotalTime for Shared {
+    fn total(&self) -> Duration {
+        if self.has_limit.is_on() {
+            self.settings.get().limit()
+        } else {
+            Duration::MAX
+        }
+    }
 }
 
 impl DeadlineLayer {
@@ -118,7 +141,9 @@ impl DeadlineLayer {
         config.validate()?;
         let shared = Arc::new(Shared {
             scope: telemetry::Scope::new("deadline", name),
+            has_limit: Toggle::new(config.limit() != Duration::MAX),
             settings: Settings::new(config),
+            changing: Lock::new(()),
         });
         Ok(Self { shared })
     }
@@ -150,7 +175,13 @@ handle! {
     pub fn reconfigure(DeadlineConfig);
 }
 
-impl SettingsOnly for DeadlineHandle {
+impl DeadlineHandle {
+    pub(crate) fn total_time(&self) -> Arc<dyn TotalTime> {
+        Arc::<Shared>::clone(&self.shared)
+    }
+}
+
+impl Steer for DeadlineHandle {
     type Config = DeadlineConfig;
 
     const VALIDATE: Validate<DeadlineConfig> = DeadlineConfig::validate;
@@ -163,8 +194,30 @@ impl SettingsOnly for DeadlineHandle {
         None
     }
 
-    fn settings(&self) -> &Settings<DeadlineConfig> {
-        &self.shared.settings
+    fn current(&self) -> DeadlineConfig {
+        DeadlineConfig::clone(&self.shared.settings.get())
+    }
+
+    fn apply(&self, config: DeadlineConfig) {
+        let _changing = self.shared.changing.lock();
+        self.shared.has_limit.turn(config.limit() != Duration::MAX);
+        self.shared.settings.set(config);
+    }
+
+    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+        true
+    }
+
+    fn is_degraded(&self) -> bool {
+        false
+    }
+
+    fn figures(&self, _: Instant) -> Option<Figures> {
+        None
+    }
+
+    fn shareable(&self) -> Option<&Settings<DeadlineConfig>> {
+        Some(&self.shared.settings)
     }
 }
 
@@ -189,13 +242,10 @@ impl<S: Service<Req>, Req> Service<Req> for DeadlineService<S> {
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let config = self.shared.settings.get();
-        let deadline = if config.enabled && *config.total != Duration::MAX {
-            Deadline::within(*config.total)
-        } else {
-            Deadline::NEVER
+        let deadline = match self.shared.total() {
+            Duration::MAX => Deadline::NEVER,
+            total => Deadline::within(total),
         };
-        drop(config);
         let call = {
             let _entered = enter_deadline(deadline);
             self.inner.call(request)

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use pin_project::pin_project;
 
@@ -58,47 +57,7 @@ pub(super) enum CallDeadline {
         started: Instant,
         deadline: Deadline,
         kind: Kind,
-        body: BodyExtension,
     },
-}
-
-/// The time by which a response's body may outlast its head, in milliseconds.
-///
-/// Stored as a `u32` because an `Instant` would enlarge the future of every call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BodyExtension(u32);
-
-impl BodyExtension {
-    /// The body has the same deadline as the head.
-    pub(super) const NONE: Self = Self(0);
-    const UNLIMITED: Self = Self(u32::MAX);
-
-    /// Returns the difference between the two deadlines, rounded up. `body` must not be earlier
-    /// than `head`. A difference of more than 49 days becomes unlimited.
-    pub(super) fn until(body: Deadline, head: Deadline) -> Self {
-        match (head.instant(), body.instant()) {
-            (None, _) => Self::NONE,
-            (_, None) => Self::UNLIMITED,
-            (Some(head), Some(body)) if head == body => Self::NONE,
-            (Some(head), Some(body)) => {
-                let more = body.saturating_duration_since(head);
-                let rest = more.subsec_nanos().div_ceil(1_000_000);
-                let millis = more.as_secs().saturating_mul(1_000);
-                u32::try_from(millis.saturating_add(rest.into())).map_or(Self::UNLIMITED, Self)
-            }
-        }
-    }
-
-    fn extend(self, head: Deadline) -> Deadline {
-        match (self, head.instant()) {
-            (Self::NONE, _) | (_, None) => head,
-            (Self::UNLIMITED, _) => Deadline::NEVER,
-            (Self(millis), Some(at)) => {
-                let at = time::after(at, Duration::from_millis(millis.into()));
-                at.map_or(Deadline::NEVER, Deadline::at)
-            }
-        }
-    }
 }
 
 impl CallDeadline {
@@ -109,21 +68,12 @@ impl CallDeadline {
         }
     }
 
-    /// The deadline of the response's body.
-    fn body(self) -> Deadline {
-        match self {
-            Self::Unlimited => Deadline::NEVER,
-            Self::Until { deadline, body, .. } => body.extend(deadline),
-        }
-    }
-
     /// Returns the rejection of a call that passed its deadline at `now`.
     fn expire(self, now: Instant, tally: &mut Tally<Record>) -> Rejection {
         let Self::Until {
             started,
             deadline,
             kind,
-            ..
         } = self
         else {
             unreachable!("the timer is armed only if there is a deadline")
@@ -190,7 +140,7 @@ where
             StateProjection::Called(mut call) => {
                 match ready!(call.as_mut().poll_response(this.cover, cx)) {
                     Ok(result) => {
-                        let deadline = call.deadline.body();
+                        let deadline = call.deadline.head().of_body();
                         let covered = |response| this.cover.cover(response, deadline);
                         return Poll::Ready(result.map(covered));
                     }
@@ -267,37 +217,5 @@ impl<Res> Cover<Res> for HeadOnly {
 
     fn cover(&self, response: Res, _deadline: Deadline) -> Res {
         response
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn body_extension_is_rounded_up_to_a_millisecond() {
-        let now = time::now();
-        let at = |millis| Deadline::at(now + Duration::from_micros(millis));
-        let head = at(1_000);
-        for (body, deadline) in [
-            (head, head),
-            (at(1_001), at(2_000)),
-            (at(2_000), at(2_000)),
-            (at(90_000_000), at(90_000_000)),
-            (Deadline::NEVER, Deadline::NEVER),
-            (
-                Deadline::at(now + Duration::from_secs(50 * 86_400)),
-                Deadline::NEVER,
-            ),
-        ] {
-            assert_eq!(
-                BodyExtension::until(body, head).extend(head),
-                deadline,
-                "{body:?}"
-            );
-        }
-        assert_eq!(BodyExtension::NONE.extend(head), head);
-        let never = Deadline::NEVER;
-        assert_eq!(BodyExtension::until(never, never).extend(never), never);
     }
 }

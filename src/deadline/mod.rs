@@ -123,14 +123,12 @@
 //! | no deadline | never: event streams and downloads are not cut |
 //! | a deadline | at that deadline, or at `max` if that is earlier |
 //!
-//! A [`Deadline`] that was already attached or current counts as sent, including one that the layer
-//! of an outer server set.
+//! A [`Deadline`] that was already attached or current counts as sent, unless it is the
+//! `default_time` or `max` of an outer server.
 //!
-//! Calls that the handler makes are limited by the whole deadline, including `default_time`. The
-//! next service receives the remaining time and cannot distinguish it from a deadline that a caller
-//! chose. A gateway that forwards event streams must not send one. Build its client layer with
-//! `new` and `.formats([])`: it sends no deadline, and its cover, [`HeadOnly`], limits only the
-//! head.
+//! The same holds for the calls that the handler makes: these times limit only their heads. But the
+//! next service cannot distinguish a remaining time that it receives from a deadline that a caller
+//! chose. So a gateway that forwards event streams must not send one.
 //!
 //! ## Expired requests
 //! By default, a request without time left is rejected before the inner service is called.

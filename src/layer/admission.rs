@@ -15,7 +15,7 @@ use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Metered, Tally};
 use crate::time::{self, Instant, Timer};
 
-use super::{CallIfReady, call_if_ready};
+use super::{CallIfReady, Cutoff, call_if_ready};
 
 /// The permit or the payment of an admitted call. It is released on drop.
 pub(crate) trait Claim {
@@ -31,6 +31,11 @@ pub(crate) trait Claim {
 
     /// Called before each poll of the inner future.
     fn resume(&self) {}
+
+    /// Returns the cutoff, if this layer may have to end a running call.
+    fn cutoff(&mut self) -> Option<&mut Cutoff> {
+        None
+    }
 
     /// Returns false if the deadline must not end a wait for the inner service.
     fn has_deadline(&self) -> bool {
@@ -175,7 +180,11 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                 }
                 Projection::Running(inner, slot) => {
                     slot.iter().for_each(C::resume);
-                    let result = ready!(inner.poll(cx));
+                    let polled = inner.poll(cx);
+                    let result = ready!(match slot.as_mut().and_then(C::cutoff) {
+                        Some(cutoff) => cutoff.apply(polled, cx),
+                        None => polled,
+                    });
                     let mut claim = slot.take().expect(AFTER_READY);
                     claim.tally().judged(&result, judge);
                     self.set(Self::Ended(None));

@@ -4,6 +4,7 @@ mod admission;
 mod figures;
 mod handle;
 mod ready;
+mod stack_deadline;
 mod tables;
 
 pub(crate) use crate::accessors::accessors;
@@ -11,4 +12,5 @@ pub(crate) use admission::{Admission, Claim, Counted};
 pub(crate) use figures::{Figure, Figures};
 pub(crate) use handle::{Phase, SettingsOnly, Steer, Validate, handle, log_change, reconfigure};
 pub(crate) use ready::{CallIfReady, call_if_ready};
+pub(crate) use stack_deadline::{Cutoff, Duties, StackDeadline, TotalTime};
 pub(crate) use tables::{Tables, follow_table};

@@ -2,6 +2,7 @@
 
 use std::array;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
@@ -9,7 +10,7 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
 use crate::sync::{self, Lock, ShardedArc, Toggle};
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope};
 use crate::time::{self, Instant};
@@ -29,6 +30,8 @@ pub struct QuotaLayer<E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> {
     pub(super) usage: U,
     pub(super) reports: R,
     pub(super) context: X,
+    /// Not a part of `shared`, because stacks with different deadlines can share a quota.
+    pub(super) stack_deadline: Arc<StackDeadline>,
 }
 
 /// State that all services of one layer share.
@@ -118,6 +121,7 @@ impl QuotaLayer {
             usage: NoTokens,
             reports: Unreported,
             context: Ambient,
+            stack_deadline: Arc::default(),
         })
     }
 }
@@ -129,6 +133,7 @@ impl<E, U, R, X> QuotaLayer<E, U, R, X> {
     pub fn estimate<N>(self, estimate: N) -> QuotaLayer<N, U, R, X> {
         QuotaLayer {
             shared: self.shared,
+            stack_deadline: self.stack_deadline,
             estimate,
             usage: self.usage,
             reports: self.reports,
@@ -142,6 +147,7 @@ impl<E, U, R, X> QuotaLayer<E, U, R, X> {
     pub fn usage<N>(self, usage: N) -> QuotaLayer<E, N, R, X> {
         QuotaLayer {
             shared: self.shared,
+            stack_deadline: self.stack_deadline,
             estimate: self.estimate,
             usage,
             reports: self.reports,
@@ -154,6 +160,7 @@ impl<E, U, R, X> QuotaLayer<E, U, R, X> {
     pub fn reports<N>(self, reports: N) -> QuotaLayer<E, U, N, X> {
         QuotaLayer {
             shared: self.shared,
+            stack_deadline: self.stack_deadline,
             estimate: self.estimate,
             usage: self.usage,
             reports,
@@ -166,6 +173,7 @@ impl<E, U, R, X> QuotaLayer<E, U, R, X> {
     pub fn context<N>(self, context: N) -> QuotaLayer<E, U, R, N> {
         QuotaLayer {
             shared: self.shared,
+            stack_deadline: self.stack_deadline,
             estimate: self.estimate,
             usage: self.usage,
             reports: self.reports,

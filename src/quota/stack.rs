@@ -13,9 +13,10 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     /// [`RetryConfig::resend`]: crate::retry::RetryConfig::resend
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn quota<E, U, P, X>(
-        self,
-        quota: QuotaLayer<E, U, P, X>,
+        mut self,
+        mut quota: QuotaLayer<E, U, P, X>,
     ) -> ClientBuilder<O, R, Middle<H, L, QuotaLayer<E, U, P, X>>, K, C, Y, T, I> {
+        quota.stack_deadline = self.share_deadline();
         let builder = self.replace(quota.handle());
         builder.map_middle(|(h, l, _)| (h, l, quota))
     }

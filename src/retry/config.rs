@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use crate::budget::WindowedConfig;
 use crate::error::ConfigError;
 use crate::settings::Defaulted;
+use crate::value::Ratio;
 
 use super::factor::Factor;
 
@@ -57,6 +59,12 @@ pub struct RetryConfig {
     pub(crate) max_waiting: Defaulted<u32>,
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unused"))]
     pub(crate) resend: Defaulted<Resend>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
+    pub(crate) budget_ratio: Defaulted<Ratio>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
+    pub(crate) budget_floor: Defaulted<u32>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
+    pub(crate) budget_reserve: Defaulted<u32>,
 }
 
 /// How a wait is drawn from the exponential backoff `e = min(max_delay, base_delay * factor^n)`,
@@ -122,6 +130,7 @@ pub enum Resend {
 
 impl Default for RetryConfig {
     fn default() -> Self {
+        let budget = WindowedConfig::default();
         Self {
             attempts: Defaulted::unset(3),
             base_delay: Defaulted::unset(Duration::from_millis(50)),
@@ -135,6 +144,9 @@ impl Default for RetryConfig {
             enabled: true,
             max_waiting: Defaulted::unset(0),
             resend: Defaulted::unset(Resend::Auto),
+            budget_ratio: Defaulted::unset(budget.ratio),
+            budget_floor: Defaulted::unset(budget.floor),
+            budget_reserve: Defaulted::unset(budget.reserve),
         }
     }
 }
@@ -203,6 +215,39 @@ impl RetryConfig {
         /// The failures after which a request that is not safe is sent again. Default:
         /// [`Resend::Auto`].
         pub const fn resend(resend: Resend) = Defaulted::set;
+
+        /// The most retries, as a share of the calls of the last 10 s. Default: 20 %. See
+        /// [`WindowedBudget`](super::WindowedBudget).
+        pub const fn budget_ratio(ratio: Ratio) = Defaulted::set;
+
+        /// The retries that the budget always allows in each second. Default: 2.
+        pub const fn budget_floor(retries: u32) = Defaulted::set;
+
+        /// The retries that the budget keeps in [reserve](WindowedConfig::reserve). Default: 100.
+        pub const fn budget_reserve(retries: u32) = Defaulted::set;
+    }
+
+    pub(super) fn budget(&self) -> WindowedConfig {
+        let budget = WindowedConfig::default().ratio(*self.budget_ratio);
+        budget
+            .floor(*self.budget_floor)
+            .reserve(*self.budget_reserve)
+    }
+
+    /// Returns the name of a setting of the budget that differs from its default.
+    pub(super) fn changed_budget_setting(&self) -> Option<&'static str> {
+        let default = Self::default();
+        let settings = [
+            ("budget_ratio", self.budget_ratio != default.budget_ratio),
+            ("budget_floor", self.budget_floor != default.budget_floor),
+            (
+                "budget_reserve",
+                self.budget_reserve != default.budget_reserve,
+            ),
+        ];
+        settings
+            .into_iter()
+            .find_map(|(name, is_changed)| is_changed.then_some(name))
     }
 
     /// Former name of [`base_delay`](Self::base_delay).

@@ -10,6 +10,7 @@ use tower::Service;
 use crate::classify::Classify;
 use crate::context::CallContext;
 use crate::error::{Rejection, StackError};
+use crate::layer::Cutoff;
 use crate::replay::Replay;
 use crate::sync::ServiceRef;
 use crate::telemetry::{End, Tally};
@@ -53,6 +54,7 @@ struct Forwarded<F, S, K> {
     inner: F,
     classify: K,
     tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
+    cutoff: Cutoff,
 }
 
 /// `stage` comes first, so that the attempt is dropped before the call is counted.
@@ -84,12 +86,14 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
         inner: S::Future,
         classify: K,
         tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
+        cutoff: Cutoff,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {
                 inner,
                 classify,
                 tally,
+                cutoff,
             }),
         }
     }
@@ -122,7 +126,7 @@ where
             StateProjection::Called(call) => call.poll_call(cx),
             StateProjection::Forwarded(forwarded) => {
                 let this = forwarded.project();
-                let result = ready!(this.inner.poll(cx));
+                let result = ready!(this.cutoff.apply(this.inner.poll(cx), cx));
                 let outcome = this.classify.classify(result.as_ref());
                 this.tally.end(End::classified(&result, outcome));
                 Poll::Ready(result)

@@ -1,7 +1,7 @@
 //! The retry layer and its handle.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tower::Layer;
@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
 use crate::sync::{Lock, ServiceArc, Settings, Toggle};
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::time::Instant;
@@ -48,8 +48,7 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
 pub(super) struct Shared<S> {
     handle: RetryHandle,
     pub(super) budget: Arc<dyn Budget>,
-    /// False for the default budget, which does not limit jobs.
-    pub(super) is_budget_set: bool,
+    is_budget_set: bool,
     pub(super) rng: Rng,
     pub(super) watcher: Option<Watcher>,
     spare: Lock<S>,
@@ -81,6 +80,15 @@ impl<S> Shared<S> {
         }
     }
 
+    /// Returns false for the default budget, which does not limit jobs.
+    pub(super) fn is_budget_set(&self) -> bool {
+        self.is_budget_set || self.settings().get().changed_budget_setting().is_some()
+    }
+
+    pub(super) fn stack_deadline(&self) -> &StackDeadline {
+        self.handle.stack_deadline()
+    }
+
     pub(super) fn waiters(&self) -> &Waiters {
         &self.handle.shared.waiters
     }
@@ -101,7 +109,11 @@ impl RetryLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<RetryConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
+        let budget = Arc::new(WindowedBudget::new(config.budget())?);
         let shared = Arc::new(LayerState {
+            budget: Arc::downgrade(&budget),
+            has_own_budget: Toggle::new(false),
+            stack_deadline: StackDeadline::default(),
             settings: Settings::new(config),
             counters: RetryCounters::new(Scope::new("retry", name.into())),
             waiters: Waiters::new(),
@@ -109,7 +121,7 @@ impl RetryLayer {
         });
         Ok(Self {
             handle: RetryHandle { shared },
-            budget: Arc::new(WindowedBudget::default()),
+            budget,
             is_budget_set: false,
             rng: Rng::thread(),
             watcher: None,
@@ -172,10 +184,14 @@ impl<K, R, X> RetryLayer<K, R, X> {
     }
 
     /// Sets the budget for retries. To share a budget, pass the same `Arc` to several layers.
+    ///
+    /// It replaces the budget of the settings, such as [`RetryConfig::budget_ratio`]. A stack or a
+    /// handle then rejects these settings.
     #[must_use]
     pub fn budget(mut self, budget: impl Budget) -> Self {
         self.budget = Arc::new(budget);
         self.is_budget_set = true;
+        self.handle.shared.has_own_budget.turn(true);
         self
     }
 
@@ -246,9 +262,17 @@ struct LayerState {
     counters: RetryCounters,
     waiters: Waiters,
     has_quota: Toggle,
+    /// The budget that follows the settings. It is gone if [`RetryLayer::budget`] has replaced it.
+    budget: Weak<WindowedBudget>,
+    has_own_budget: Toggle,
+    stack_deadline: StackDeadline,
 }
 
 impl RetryHandle {
+    pub(crate) fn stack_deadline(&self) -> &StackDeadline {
+        &self.shared.stack_deadline
+    }
+
     /// Returns the current counters.
     pub fn snapshot(&self) -> RetrySnapshot {
         self.shared.counters.snapshot()
@@ -277,7 +301,21 @@ impl Steer for RetryHandle {
         RetryConfig::clone(&self.shared.settings.get())
     }
 
+    fn check(&self, config: &RetryConfig) -> Result<(), ConfigError> {
+        match config.changed_budget_setting() {
+            Some(name) if self.shared.has_own_budget.is_on() => {
+                let allowed = "left out, because the code gives this layer a budget of its own";
+                Err(ConfigError::new(name, "set", allowed))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn apply(&self, config: RetryConfig) {
+        if let Some(budget) = self.shared.budget.upgrade() {
+            let result = budget.reconfigure(config.budget());
+            debug_assert_eq!(result, Ok(()), "the settings were checked");
+        }
         self.shared.settings.set(config);
     }
 

@@ -144,8 +144,9 @@
 //! # Budget
 //! Each layer has its own [`WindowedBudget`]. It allows retries for 20 % of the calls, or 2 a
 //! second if there are few calls. It also has a reserve of 100 retries, most of them for calls that
-//! the service asked to come back. You can set [another budget](budget), or share one between
-//! layers. The budget is checked before the wait. A retry that is not sent is refunded.
+//! the service asked to come back. [`RetryConfig::budget_ratio`] and its neighbours change these
+//! numbers, also in a file. You can set [another budget](budget), or share one between layers.
+//! The budget is checked before the wait. A retry that is not sent is refunded.
 //!
 //! # Rejections
 //! | Kind | Executed | When |

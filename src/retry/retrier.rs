@@ -14,6 +14,7 @@ use tower::{BoxError, Service};
 use crate::classify::{Classify, Failure, Outcome, Pushback};
 use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::layer::Cutoff;
 use crate::replay::Replay;
 use crate::telemetry::{Cause, End};
 use crate::time::{self, Instant, Timer};
@@ -38,6 +39,7 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) tried: Tried,
     /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
     pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
+    pub(super) cutoff: Cutoff,
     pub(super) guard: RetryGuard<S>,
 }
 
@@ -84,7 +86,7 @@ where
     ) -> Poll<Result<S::Response, S::Error>> {
         let _entered = enter_attempt(self.guard.state.attempt());
         let _tried = self.tried.lend();
-        attempt.poll(cx)
+        self.cutoff.apply(attempt.poll(cx), cx)
     }
 
     /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,

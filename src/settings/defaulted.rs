@@ -95,6 +95,14 @@ impl<T: fmt::Debug> fmt::Debug for Defaulted<T> {
 }
 
 #[cfg(feature = "serde")]
+impl<T: Copy> Defaulted<T> {
+    /// As [`is_unused`](Self::is_unused), for a setting whose default never changes.
+    pub(crate) const fn is_unset(&self) -> bool {
+        !self.is_set()
+    }
+}
+
+#[cfg(feature = "serde")]
 impl<T: Copy + Default + PartialEq> Defaulted<T> {
     /// Leaves a newer setting that is not in use out of files, so that earlier releases can read
     /// them.

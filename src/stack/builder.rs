@@ -1,12 +1,15 @@
 //! The builder that clients and servers share.
 
+use std::sync::Arc;
+
 use tower::Layer;
 use tower::util::BoxCloneSyncService;
 
 use crate::error::ConfigError;
-use crate::layer::Phase;
+use crate::layer::{Phase, StackDeadline};
 use crate::value::Name;
 
+use super::deadline::ClientDeadline;
 use super::handle::{Sources, missing};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
@@ -22,6 +25,8 @@ pub struct StackBuilder<L> {
     parts: Vec<Part>,
     /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
     added: Vec<Part>,
+    /// `None` for a server.
+    deadline: Option<ClientDeadline>,
     pub(super) has_attempt_layers: bool,
     pub(super) sources: Sources,
     /// The first setting that was out of range.
@@ -36,6 +41,7 @@ impl<L> StackBuilder<L> {
             ..Sources::default()
         };
         Self {
+            deadline: sources.is_client.then(|| ClientDeadline::new(name.clone())),
             sources,
             name,
             layers,
@@ -84,6 +90,15 @@ impl<L> StackBuilder<L> {
         self
     }
 
+    /// Returns a link to the stack's deadline, for a layer that other stacks can have too.
+    pub(crate) fn share_deadline(&mut self) -> Arc<StackDeadline> {
+        let link = Arc::default();
+        if let Some(deadline) = &mut self.deadline {
+            deadline.shared_layers.push(Arc::clone(&link));
+        }
+        link
+    }
+
     /// Changes the layers. `part` is then read and changed through the registry and the handle.
     pub(super) fn map<M>(self, change: impl FnOnce(L) -> M) -> StackBuilder<M> {
         StackBuilder {
@@ -91,6 +106,7 @@ impl<L> StackBuilder<L> {
             layers: change(self.layers),
             parts: self.parts,
             added: self.added,
+            deadline: self.deadline,
             has_attempt_layers: self.has_attempt_layers,
             sources: self.sources,
             wrong: self.wrong,
@@ -121,6 +137,9 @@ impl<L> StackBuilder<L> {
     /// if [`part`](Self::part) has added a kind of part that the stack already has.
     pub fn build(mut self) -> Result<StackLayer<L>, ConfigError> {
         self.wrong?;
+        let deadline = self
+            .deadline
+            .and_then(|it| it.link(&self.parts, &self.added));
         for part in self.added {
             if self.parts.iter().any(|other| other.kind() == part.kind()) {
                 let allowed = "of a kind that the stack does not have yet";
@@ -128,12 +147,16 @@ impl<L> StackBuilder<L> {
             }
             self.parts.push(part);
         }
+        self.parts.extend(deadline);
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
         for part in self.parts.iter().filter(|_| has_quota) {
             if let Part::Retry(retry) = part {
                 retry.set_has_quota();
             }
         }
+        // The retry layer can get a budget of its own after its settings.
+        let mut retries = self.parts.iter().filter(|part| part.kind() == "retry");
+        retries.try_for_each(|retry| retry.check(&retry.config()))?;
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
         handle.complete()?;

@@ -159,7 +159,8 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
 
 /// The layers outside of the retry.
 impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
-    /// Limits the whole call, with all its attempts and waits.
+    /// Limits the whole call, with all its attempts and waits, whichever parts are on. A file or
+    /// the handle can also give a deadline to a client that does not call this method.
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,
@@ -257,7 +258,7 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
             .map(|Client((o, r, m, k, c, _, t, i))| Client((o, r, m, k, c, Identity::new(), t, i)))
     }
 
-    /// Leaves the timeout out.
+    /// Leaves the timeout out. A deadline still ends a running attempt.
     pub fn without_timeout(self) -> ClientBuilder<O, R, M, K, C, Y, Identity, I> {
         self.without("timeout").map_timeout(|_| Identity::new())
     }

@@ -69,7 +69,8 @@ defaulted! {
     Deadline: total;
     BodyTimeout: first, idle;
     RequestBody: idle;
-    Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend;
+    Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend,
+        budget_ratio, budget_floor, budget_reserve;
     Breaker: probe_lease, probes, min_calls, open_base;
     Quota: max_wait, max_report_age;
     Bulkhead: concurrency, queue, max_wait;

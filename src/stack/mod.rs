@@ -152,6 +152,7 @@ mod call_error;
 mod changes;
 mod client;
 mod copy_body;
+mod deadline;
 mod defaults;
 #[cfg(feature = "stack-file")]
 mod file;

@@ -43,7 +43,7 @@ impl TimeoutConfig {
         pub const fn limit(limit: Duration) = Defaulted::set;
 
         /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
-        /// there. Default: `true`.
+        /// there, but the deadline of a client's stack still ends them. Default: `true`.
         pub const fn enabled(enabled: bool);
     }
 

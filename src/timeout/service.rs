@@ -50,14 +50,18 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let (is_enabled, limit) = self.shared.settings();
-        if !is_enabled {
+        if !is_enabled && !self.shared.stack_deadline.is_linked() {
             return Some(Bounds::NONE);
         }
         let deadline = self.context.deadline(request);
         if deadline.is_some_and(|deadline| deadline.has_passed(time::now())) {
             return None;
         }
-        let limit = self.limits.limit(request).unwrap_or(limit);
+        let limit = if is_enabled {
+            self.limits.limit(request).unwrap_or(limit)
+        } else {
+            Duration::MAX
+        };
         Some(Bounds::new(limit, deadline))
     }
 
@@ -77,6 +81,7 @@ impl<S, L, X> Timeout<S, L, X> {
         L: Limit<Req>,
         X: CallContext<Req>,
     {
+        let _deadline = self.shared.stack_deadline.enter();
         let mut tally = Tally::by(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
             return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
@@ -100,6 +105,7 @@ impl<S, L, X> Timeout<S, L, X> {
         L: Limit<Req>,
         X: CallContext<Req>,
     {
+        let _deadline = self.shared.stack_deadline.enter();
         let mut tally = Tally::by(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
             return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));

@@ -1,11 +1,13 @@
 //! `Stack::server` under slow callers, long work and overload.
 
 mod bodies;
+mod handlers;
 mod lag;
 mod limits;
 mod permits;
 #[path = "../support/mod.rs"]
 pub mod support;
+mod uploads;
 
 use axum::Router;
 use axum::body::Body;

@@ -36,6 +36,9 @@ retry.ready_max                 largest_ready_max_waits_indefinitely            
 retry.nested                    nested_layer_retries_if_configured                          "retry"
 retry.max_waiting               waiting_calls_are_bounded_and_dropped_ones_leave            5
 retry.resend                    post_is_sent_again_only_as_the_setting_allows               "rejected"
+retry.budget_ratio              budget_of_the_file_limits_the_retries                       "50%"
+retry.budget_floor              budget_of_the_file_limits_the_retries                       5
+retry.budget_reserve            budget_of_the_file_limits_the_retries                       5
 hedge.enabled                   new_settings_apply_to_the_next_call                         false
 hedge.share                     share_and_window_set_the_delay_of_a_hedge                   "10%"
 hedge.min_delay                 new_settings_apply_to_the_next_call                         "5s"

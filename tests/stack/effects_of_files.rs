@@ -207,3 +207,42 @@ async fn backlog_begins_after_the_time_that_is_set() {
         assert_eq!(late, (REJECTED, wait));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn budget_of_the_file_limits_the_retries() {
+    for (ratio, floor, reserve, retries) in [
+        ("0%", 0, 0, 0),
+        ("50%", 0, 0, 100),
+        ("0%", 3, 0, 30),
+        ("0%", 3, 100, 50),
+    ] {
+        let budget =
+            json!({ "budget_ratio": ratio, "budget_floor": floor, "budget_reserve": reserve });
+        let client = Client::with("retry", budget.clone());
+        client.passed(200, 10, 502).await;
+        let sent = client.read(|part| match part {
+            Part::Retry(retry) => Some(retry.snapshot().further_attempts()),
+            _ => None,
+        });
+        assert_eq!(sent, retries, "{budget}");
+    }
+}
+
+#[test]
+fn budget_settings_are_rejected_beside_an_own_budget() {
+    let (registry, own) = (Registry::new(), mainstay::retry::Unlimited);
+    let client = Stack::client("a").map_retry(|retry| retry.budget(own));
+    let _stack = client.clone().registry(&registry).build().unwrap();
+    let file = json!({ "a": { "retry": { "budget_floor": 5 } } });
+    let error = registry.apply(file).unwrap_err().to_string();
+    assert!(
+        error.contains("a.retry.budget_floor is 5, but must be left out"),
+        "{error}"
+    );
+    let client = Stack::client("a").retry(mainstay::retry::RetryConfig::default().budget_floor(5));
+    let error = client
+        .map_retry(|retry| retry.budget(own))
+        .build()
+        .unwrap_err();
+    assert_eq!(error.field(), "budget_floor");
+}

@@ -4,6 +4,7 @@
 pub mod support;
 
 mod builder;
+mod deadlines;
 mod defaults;
 mod effects;
 mod effects_of_files;

@@ -52,7 +52,9 @@ impl DeadlineClientConfig {
         if given.is_zero() || given < self.min {
             return None;
         }
-        let own = time::after(now, given.saturating_add(self.margin));
+        // Without `left`, because `existing` may be only for the head.
+        let own = max.min(requested.unwrap_or(Duration::MAX));
+        let own = time::after(now, own.saturating_add(self.margin));
         Some(CallPlan {
             given,
             deadline: own.map_or(existing, |own| Deadline::at(own).sooner(existing)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tower::Service;
 
 use crate::context::{Carrier, Deadline, enter_deadline};
-use crate::deadline::future::{BodyExtension, CallDeadline};
+use crate::deadline::future::CallDeadline;
 use crate::deadline::message::{self, ParsedFields};
 use crate::deadline::{Cover, Format, HeadOnly, ResponseFuture};
 use crate::error::StackError;
@@ -65,7 +65,6 @@ impl<S, C> DeadlineClient<S, C> {
             started: now,
             deadline: plan.deadline,
             kind: plan.kind,
-            body: BodyExtension::NONE,
         })
     }
 

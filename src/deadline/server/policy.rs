@@ -48,15 +48,15 @@ impl DeadlineServerConfig {
     }
 }
 
-/// Returns the deadline of a response's body. `deadline` is that of its head.
-pub(super) fn body_deadline(
+/// Returns `deadline` with the limit that it puts on the response's body.
+pub(super) fn with_body(
     sent: Option<Duration>,
     deadline: Deadline,
     existing: Deadline,
 ) -> Deadline {
     match sent {
         Some(left) if left < Duration::MAX => deadline,
-        _ => existing,
+        _ => deadline.head_only().sooner(existing),
     }
 }
 
@@ -161,6 +161,7 @@ mod tests {
     fn i5_only_a_sent_deadline_limits_the_body() {
         let now = time::now();
         let (deadline, before) = (at(now, SECOND), at(now, 9 * SECOND));
+        let body_deadline = |sent, head, existing| with_body(sent, head, existing).of_body();
         assert_eq!(body_deadline(Some(SECOND), deadline, before), deadline);
         for sent in [None, Some(NONE)] {
             assert_eq!(body_deadline(sent, deadline, before), before);

@@ -7,7 +7,7 @@ use tower::Layer;
 
 use crate::error::ConfigError;
 use crate::http::RequestContext;
-use crate::layer::{SettingsOnly, Validate, handle};
+use crate::layer::{SettingsOnly, StackDeadline, Validate, handle};
 use crate::sync::Settings;
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::value::Name;
@@ -30,6 +30,7 @@ pub struct BodyTimeoutLayer<X = RequestContext> {
 pub(super) struct Shared {
     pub(super) settings: Settings<BodyTimeoutConfig>,
     pub(super) bodies: Arc<Bodies>,
+    pub(super) stack_deadline: StackDeadline,
 }
 
 impl BodyTimeoutLayer {
@@ -46,6 +47,7 @@ impl BodyTimeoutLayer {
         let shared = Shared {
             settings: Settings::new(config),
             bodies: Arc::new(Bodies::new("body_timeout", name.into())),
+            stack_deadline: StackDeadline::default(),
         };
         Ok(Self {
             shared: Arc::new(shared),
@@ -91,6 +93,12 @@ handle! {
 // Settings are replaced whole, and counters stay valid after a panic.
 impl UnwindSafe for BodyTimeoutHandle {}
 impl RefUnwindSafe for BodyTimeoutHandle {}
+
+impl BodyTimeoutHandle {
+    pub(crate) fn stack_deadline(&self) -> &StackDeadline {
+        &self.shared.stack_deadline
+    }
+}
 
 impl SettingsOnly for BodyTimeoutHandle {
     type Config = BodyTimeoutConfig;

@@ -43,7 +43,7 @@ async fn renewal_of_zero_ends_the_lease() {
         assert_eq!(renewed.unwrap(), Fenced::Applied);
     }
     let found = store.claim(&duplicate).await.unwrap();
-    assert_eq!(found, Claimed::OutcomeUnknown { attempt: 1 });
+    assert_eq!(found, Claimed::Acquired { attempt: 2 });
 }
 
 #[tokio::test]

@@ -1,0 +1,141 @@
+//! The share of one layer in the deadline of its stack.
+//!
+//! The types of a stack's services are public, so a stack cannot add a layer that starts or ends
+//! its calls. It gives these duties to the layers that it has.
+
+use std::fmt::Debug;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use pin_project::pin_project;
+
+use crate::context::{Deadline, Entered, enter_deadline};
+use crate::error::{Executed, Kind, Rejection};
+use crate::telemetry::Calls;
+use crate::time::{self, Instant, Timer};
+use crate::value::Name;
+
+/// The setting `deadline.total` of a stack.
+pub(crate) trait TotalTime: Debug + Send + Sync {
+    /// Returns the time of a whole call. [`Duration::MAX`] means no limit.
+    fn total(&self) -> Duration;
+}
+
+/// The work that a layer does for the deadline of its stack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Duties {
+    /// No outer layer sets the deadline.
+    pub(crate) starts: bool,
+    /// No inner layer ends a running attempt at the deadline.
+    pub(crate) ends: bool,
+}
+
+/// A layer's link to the deadline of its stack. It does nothing in a layer without a stack.
+#[derive(Debug, Default)]
+pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, Duties)>);
+
+impl StackDeadline {
+    /// Links the layer, unless a clone of the builder has linked it before.
+    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, duties: Duties) {
+        self.0.get_or_init(|| (AssertUnwindSafe(total), duties));
+    }
+
+    pub(crate) fn is_linked(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// Returns the time that the stack allows for a whole call.
+    pub(crate) fn total(&self) -> Duration {
+        self.0.get().map_or(Duration::MAX, |(time, _)| time.total())
+    }
+
+    /// Returns the deadline of a call that starts now, if this layer has to set it.
+    #[inline]
+    pub(crate) fn start(&self) -> Deadline {
+        match self
+            .0
+            .get()
+            .filter(|(_, duties)| duties.starts)
+            .map(|(time, _)| time.total())
+        {
+            None | Some(Duration::MAX) => Deadline::NEVER,
+            Some(total) => Deadline::within(total),
+        }
+    }
+
+    /// Sets the result of [`start`](Self::start) until the guard is dropped.
+    #[inline]
+    pub(crate) fn enter(&self) -> Option<Entered<Deadline>> {
+        enter_deadline(self.start())
+    }
+
+    /// Returns the cutoff of a call. It is empty unless this layer has to end the call.
+    #[inline]
+    pub(crate) fn cutoff(
+        &self,
+        deadline: impl FnOnce() -> Option<Deadline>,
+        calls: &Calls,
+    ) -> Cutoff {
+        let ends = self.0.get().is_some_and(|(_, duties)| duties.ends);
+        let at = ends.then(deadline).flatten().and_then(Deadline::instant);
+        Cutoff(AssertUnwindSafe(at.map(|at| Alarm::new(at, calls))))
+    }
+}
+
+/// Ends a call at its deadline, in a stack without a timeout layer.
+#[derive(Debug, Default)]
+pub(crate) struct Cutoff(AssertUnwindSafe<Option<Pin<Box<Alarm>>>>);
+
+/// Boxed, because few stacks need it, and it would enlarge the future of every call.
+#[pin_project]
+#[derive(Debug)]
+struct Alarm {
+    /// Armed at the first pending poll.
+    #[pin]
+    timer: Timer,
+    started: Instant,
+    at: Instant,
+    name: Name,
+}
+
+impl Cutoff {
+    /// Returns the result of a poll of the inner future, or a rejection if the future is still
+    /// pending at the deadline.
+    #[inline]
+    pub(crate) fn apply<T, E: From<Rejection>>(
+        &mut self,
+        polled: Poll<Result<T, E>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<T, E>> {
+        match (polled, &mut *self.0) {
+            (Poll::Pending, Some(alarm)) => alarm.as_mut().poll(cx).map(|late| Err(late.into())),
+            (polled, _) => polled,
+        }
+    }
+}
+
+impl Alarm {
+    #[cold]
+    fn new(at: Instant, calls: &Calls) -> Pin<Box<Self>> {
+        Box::pin(Self {
+            timer: Timer::unarmed(),
+            started: time::now(),
+            at,
+            name: calls.scope().name(),
+        })
+    }
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Rejection> {
+        let mut this = self.project();
+        if !this.timer.is_armed() {
+            this.timer.as_mut().arm("deadline", Some(*this.at));
+        }
+        ready!(this.timer.poll_fired(cx));
+        let since_start = |at: Instant| at.saturating_duration_since(*this.started);
+        let late = Rejection::new(Kind::DeadlineExceeded, Executed::Unknown, this.name.clone());
+        Poll::Ready(late.with_limit(since_start(*this.at), since_start(time::now())))
+    }
+}

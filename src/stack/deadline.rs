@@ -1,0 +1,84 @@
+//! Gives every client a deadline, and decides which of its parts start and end the calls.
+
+use std::sync::Arc;
+
+use crate::deadline::{DeadlineConfig, DeadlineHandle, DeadlineLayer};
+use crate::layer::{Duties, StackDeadline};
+use crate::telemetry::{Scope, warning};
+use crate::value::Name;
+
+use super::Part;
+use super::builder::valid;
+
+/// The deadline of a client that is being built.
+#[derive(Clone, Debug)]
+pub(super) struct ClientDeadline {
+    name: Name,
+    /// Used unless the stack gets a [`DeadlineLayer`]. A file or a handle can set it.
+    spare: DeadlineHandle,
+    /// The links of the cache and the quota, whose calls can wait outside of all other parts.
+    pub(super) shared_layers: Vec<Arc<StackDeadline>>,
+}
+
+impl ClientDeadline {
+    pub(super) fn new(name: Name) -> Self {
+        Self {
+            spare: valid(DeadlineLayer::named(
+                name.clone(),
+                DeadlineConfig::default(),
+            ))
+            .handle(),
+            name,
+            shared_layers: Vec::new(),
+        }
+    }
+
+    /// Links the builder's own `parts` to the deadline. Returns the part that the stack still
+    /// needs, if neither `parts` nor the user's `added` parts have a deadline.
+    pub(super) fn link(self, parts: &[Part], added: &[Part]) -> Option<Part> {
+        let own = parts.iter().chain(added).find_map(|part| match part {
+            Part::Deadline(handle) => Some(handle),
+            _ => None,
+        });
+        let total = own.unwrap_or(&self.spare).total_time();
+        // The builder lists these parts from the outermost to the innermost.
+        let layers: Vec<_> = parts.iter().filter_map(call_layer).collect();
+        let sends = parts
+            .iter()
+            .any(|part| matches!(part, Part::DeadlineClient(_)));
+        if own.is_some() && layers.is_empty() && !sends {
+            warning(
+                &Scope::new("deadline", self.name),
+                "the deadline cannot end a running call",
+                format_args!("keep the timeout, the breaker, the bulkhead or the retry"),
+            );
+        }
+        for (number, layer) in (1..).zip(&layers) {
+            let duties = Duties {
+                starts: number == 1 && own.is_none(),
+                ends: number == layers.len(),
+            };
+            layer.link(Arc::clone(&total), duties);
+        }
+        let bodies = parts.iter().filter_map(|part| match part {
+            Part::BodyTimeout(handle) => Some(handle.stack_deadline()),
+            _ => None,
+        });
+        for layer in self.shared_layers.iter().map(Arc::as_ref).chain(bodies) {
+            let (starts, ends) = (true, false);
+            layer.link(Arc::clone(&total), Duties { starts, ends });
+        }
+        (own.is_none() && !layers.is_empty()).then(|| self.spare.into())
+    }
+}
+
+/// Returns the link of a part that can start and end a call.
+fn call_layer(part: &Part) -> Option<&StackDeadline> {
+    match part {
+        Part::Retry(handle) => Some(handle.stack_deadline()),
+        Part::Bulkhead(handle) => Some(handle.stack_deadline()),
+        Part::Breaker(handle) => Some(handle.stack_deadline()),
+        Part::Timeout(handle) => Some(handle.stack_deadline()),
+        _ => None,
+    }
+}

@@ -1,0 +1,221 @@
+//! The deadline of a client means the same, whichever parts are on and wherever it was set.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use futures::future::join_all;
+use http::{Request, Response};
+use mainstay::cache::{CacheConfig, CacheLayer};
+use mainstay::hedge::HedgeConfig;
+use mainstay::quota::QuotaLayer;
+use mainstay::stack::{Part, Registry, Stack, StackHandle};
+use mainstay::{Deadline, Error, Kind, Rate, Rejection, StackError as _, fallback};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+use tower::util::BoxCloneSyncService;
+use tower::{Service, ServiceExt as _, service_fn};
+
+use crate::support::{Events, MS, SECOND, rounds, seeds};
+
+type Client = BoxCloneSyncService<Request<String>, (), Error<Infallible>>;
+
+const TOTAL: Duration = Duration::from_secs(2);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Responds after the milliseconds in the path.
+async fn respond(request: Request<String>) -> Result<Response<String>, Infallible> {
+    let millis = request.uri().path()[1..].parse().unwrap();
+    sleep(Duration::from_millis(millis)).await;
+    Ok(Response::new(String::new()))
+}
+
+fn transport() -> BoxCloneSyncService<Request<String>, Response<String>, Infallible> {
+    BoxCloneSyncService::new(service_fn(respond))
+}
+
+fn erase<S>(service: S) -> Client
+where
+    S: Service<Request<String>, Future: Send, Error = Error<Infallible>, Response: 'static>,
+    S: Clone + Send + Sync + 'static,
+{
+    Client::new(service.map_response(drop))
+}
+
+/// Returns the rejection of a call that the service answers after `takes`, and its duration.
+async fn call(client: &Client, takes: Duration) -> (Option<Kind>, Duration) {
+    let request = Request::get(format!("http://db/{}", takes.as_millis()));
+    let began = Instant::now();
+    let result = client.clone().oneshot(request.body(String::new()).unwrap());
+    let kind = |error: Error<_>| error.rejection().unwrap().kind();
+    (result.await.err().map(kind), began.elapsed())
+}
+
+/// Makes ten calls a second, and returns their results.
+async fn calls(client: &Client, count: u32, takes: Duration) -> Vec<(Option<Kind>, Duration)> {
+    let later = async |number: u32| {
+        sleep(number * 100 * MS).await;
+        call(client, takes).await
+    };
+    join_all((0..count).map(later)).await
+}
+
+/// Builds a client whose type has a set of parts that `number` selects.
+fn build(number: u64, registry: &Registry) -> (Client, StackHandle) {
+    macro_rules! built {
+        ($builder:expr) => {{
+            let stack = $builder.registry(registry).build().unwrap();
+            (erase(stack.service(transport())), stack.handle().clone())
+        }};
+    }
+    let client = Stack::client("db");
+    let cache = CacheLayer::http("db", CacheConfig::default()).unwrap();
+    let quota = QuotaLayer::http("db", Rate::per_second(1_000)).unwrap();
+    match number % 8 {
+        0 => built!(client),
+        1 => built!(client.deadline(TOTAL).without_timeout()),
+        2 => built!(client.cache(cache).hedge(HedgeConfig::default())),
+        3 => built!(client.deadline(TOTAL).without_timeout().without_breaker()),
+        4 => built!(
+            client
+                .without_timeout()
+                .without_breaker()
+                .without_bulkhead()
+        ),
+        5 => built!(client.without_retry().quota(quota)),
+        6 => built!(client.without_retry().without_bulkhead().without_timeout()),
+        _ => built!(client.without_retry().without_bulkhead().without_breaker()),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_ends_each_call_with_any_set_of_parts() {
+    for seed in seeds(0..rounds(480)) {
+        let (mut rng, registry) = (StdRng::seed_from_u64(seed), Registry::new());
+        let (client, stack) = build(seed, &registry);
+        let kinds = stack.parts().iter().map(Part::kind);
+        let off = kinds.filter(|kind| *kind != "deadline" && rng.random_bool(0.4));
+        let mut table: Value = off.map(|kind| (kind, "off")).collect();
+        table["deadline"] = "2s".into();
+        let has_breaker = stack.parts().iter().any(|part| part.kind() == "breaker");
+        let has_breaker = has_breaker && table.get("breaker").is_none();
+        registry.apply(json!({ "db": table })).unwrap();
+
+        let usual = rng.random_range(1..1_990) * MS;
+        for (kind, _) in calls(&client, 20, usual).await {
+            assert_eq!(kind, None, "a call of {usual:?} is in time with {table}");
+        }
+        let hurried = Deadline::within(SECOND).scope(call(&client, HOUR)).await;
+        assert_eq!(hurried, (Some(Kind::DeadlineExceeded), SECOND), "{table}");
+
+        // The paths differ, so that a cache does not join the calls.
+        let later = async |number: u32| {
+            sleep(number * 300 * MS).await;
+            call(&client, 2 * HOUR + number * MS).await
+        };
+        let (mut late, mut rejected) = (0, 0);
+        for result in join_all((0..100).map(later)).await {
+            match result {
+                (Some(Kind::DeadlineExceeded), TOTAL) => late += 1,
+                (Some(Kind::CircuitOpen), Duration::ZERO) => rejected += 1,
+                other => panic!("{other:?} with {table}"),
+            }
+        }
+        assert!(late > 0);
+        assert_eq!(rejected > 0, has_breaker, "{usual:?} with {table}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_with_less_time_do_not_open_the_circuit() {
+    let stack = Stack::client("db").deadline(TOTAL).build().unwrap();
+    let client = erase(stack.service(transport()));
+    calls(&client, 50, 1_700 * MS).await;
+    let hurried = async |number: u32| {
+        sleep(number * 100 * MS).await;
+        let call = Deadline::within(1_500 * MS).scope(call(&client, 1_700 * MS));
+        assert_eq!(call.await.0, Some(Kind::DeadlineExceeded));
+    };
+    join_all((0..300).map(hurried)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn preset_in_a_file_brings_its_deadline() {
+    let registry = Registry::new();
+    let (client, _stack) = build(0, &registry);
+    let critical = json!({ "db": { "preset": "critical" } });
+    registry.apply(critical).unwrap();
+    let (kind, took) = call(&client, HOUR).await;
+    assert_eq!((kind, took), (Some(Kind::DeadlineExceeded), 30 * SECOND));
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_covers_the_wait_for_the_fetch_of_another_stack() {
+    let cache = CacheLayer::new("db", CacheConfig::default().ttl(HOUR), |key: &u8| *key).unwrap();
+    let slow = service_fn(async |key: u8| {
+        sleep(9 * SECOND).await;
+        Ok::<_, std::io::Error>(key)
+    });
+    let client = |total| {
+        let stack = Stack::plain_client("db").deadline(total);
+        stack.cache(cache.clone()).build().unwrap().service(slow)
+    };
+    let patient = tokio::spawn(client(HOUR).oneshot(7));
+    sleep(SECOND).await;
+    let began = Instant::now();
+    let late = client(TOTAL).oneshot(7).await.unwrap_err();
+    let kind = late.rejection().map(Rejection::kind);
+    assert_eq!(
+        (kind, began.elapsed()),
+        (Some(Kind::DeadlineExceeded), TOTAL)
+    );
+    assert_eq!(patient.await.unwrap().unwrap(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_service_keeps_its_own_time() {
+    let second = service_fn(async |()| {
+        sleep(5 * SECOND).await;
+        Ok::<_, std::io::Error>(Deadline::current())
+    });
+    let registry = Registry::new();
+    let stack = Stack::plain_client("db").fallback(fallback::service(second));
+    let stack = stack.registry(&registry).build().unwrap();
+    let file = json!({ "db": { "deadline": "2s" } });
+    registry.apply(file).unwrap();
+    let hangs = service_fn(|()| pending::<Result<Option<Deadline>, std::io::Error>>());
+    let began = Instant::now();
+    let seen = stack.service(hangs).oneshot(()).await.unwrap();
+    assert_eq!(seen.and_then(Deadline::instant), None);
+    assert_eq!(began.elapsed(), TOTAL + 5 * SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_ends_the_body_while_its_limits_are_off() {
+    let registry = Registry::new();
+    let stack = Stack::client("db").registry(&registry).build().unwrap();
+    let file = json!({ "db": { "deadline": "2s", "body_timeout": "off" } });
+    registry.apply(file).unwrap();
+    let silent = service_fn(async |_: Request<String>| {
+        let frames = futures::stream::pending::<Result<String, Infallible>>();
+        Ok::<_, Infallible>(Response::new(axum::body::Body::from_stream(frames)))
+    });
+    let began = Instant::now();
+    let call = stack.service(silent).oneshot(Request::new(String::new()));
+    let body = http_body_util::BodyExt::collect(call.await.unwrap().into_body());
+    assert!(timeout(HOUR, body).await.unwrap().is_err());
+    assert_eq!(began.elapsed(), TOTAL);
+}
+
+#[test]
+fn deadline_without_a_part_that_can_end_calls_warns() {
+    let events = Events::capture();
+    let client = Stack::client("db").deadline(TOTAL).without_timeout();
+    let client = client.without_breaker().without_bulkhead();
+    drop(client.clone().build().unwrap());
+    assert!(events.fields().is_empty());
+    drop(client.without_retry().build().unwrap());
+    assert!(events.fields()[0].contains("the deadline cannot end a running call"));
+}
