@@ -4,14 +4,19 @@ use std::fmt;
 use std::hash::Hash;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::context::{Deadline, Priority};
 use crate::time::Instant;
 
 use super::{
-    Bypass, CacheStatus, Demand, Entry, EntryOf, Fetched, Life, Read, Reuse, Route, Rules, Size,
+    Bypass, CacheStatus, Demand, Entry, EntryOf, Fetched, Life, Read, Reuse, Room, Route, Rules,
     Storage, StoreOf, Wishes,
 };
+
+/// The time for which an expired result stays. The next fetch of a busy key then is a refresh,
+/// which goes on without its callers.
+const EXPIRED_FOR: Duration = Duration::from_secs(1);
 
 /// The rules of [`CacheLayer::new`](super::CacheLayer::new): requests with equal keys `K` share a
 /// response `V`.
@@ -64,18 +69,25 @@ where
     }
 
     fn put(store: &StoreOf<Self>, key: &K, entry: Option<EntryOf<Self>>) {
-        let size = Size {
+        let room = Room {
             bytes: 0,
             is_entry: true,
+            group: None,
         };
         match entry {
-            Some(entry) => store.insert(key.clone(), entry, size),
+            Some(entry) => store.insert(key.clone(), entry, room),
             None => store.remove(key),
         }
     }
 
     fn remove(store: &StoreOf<Self>, key: &K) {
         store.remove(key);
+    }
+
+    fn remove_expired(store: &StoreOf<Self>, now: Instant) {
+        if let Some(time) = now.checked_sub(EXPIRED_FOR) {
+            store.remove_expired(time);
+        }
     }
 }
 
@@ -105,6 +117,7 @@ where
         Read {
             own: response.clone(),
             reuse: Reuse::Store(Arc::new(Entry::new(response, life))),
+            miss: None,
         }
     }
 

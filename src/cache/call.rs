@@ -151,6 +151,8 @@ impl<R: Storage, K> Call<R, K> {
                 }
                 // A limit may have shed the fetch for its priority.
                 _ if outcome.is_failure && priority < self.priority() => {}
+                // The next fetch starts after this call, and so it suits the call.
+                Answer::Entry(entry) if !outcome.is_failure && !self.suits(entry) => {}
                 Answer::Entry(entry) => {
                     return outcome.reported(Ending::Entry(Arc::clone(entry), CacheStatus::Shared));
                 }
@@ -183,6 +185,11 @@ impl<R: Storage, K> Call<R, K> {
 
     fn priority(&self) -> Priority {
         self.wishes.priority.unwrap_or_default()
+    }
+
+    fn suits(&self, shared: &EntryOf<R>) -> bool {
+        let config = self.layer.shared.settings.get();
+        (shared.life).suits_waiter(self.wishes.demand, self.began, &config)
     }
 
     fn find(&self) -> Option<EntryOf<R>> {

@@ -91,8 +91,8 @@ impl CacheConfig {
         /// room. With 0, the layer only shares calls. Default: 10,000.
         pub const fn entries(entries: u32);
 
-        /// The most bytes of all stored HTTP responses and their keys. Default: 64 MiB. Range: at
-        /// least 1.
+        /// The most bytes of all stored HTTP responses and their keys. Running fetches have their
+        /// bodies outside of it. Default: 64 MiB. Range: at least 1.
         pub const fn capacity(bytes: u64);
 
         /// The longest HTTP body that is stored or shared, in bytes. Default: 1 MiB. Range: up to
@@ -154,6 +154,12 @@ impl CacheConfig {
             }
         }
         Ok(())
+    }
+
+    /// Returns the settings that decide which results a store keeps.
+    pub(super) fn of_store(&self) -> impl PartialEq + use<> {
+        let times = (self.ttl, self.stale_while_revalidate, self.stale_if_error);
+        (self.entries, self.capacity, times)
     }
 
     /// Checks the further rules of a cache without HTTP.

@@ -123,8 +123,12 @@ impl<R: Storage, K> Fetch<R, K> {
             config,
             fetch_time: received.saturating_duration_since(started),
             received,
+            miss: (self.stale.is_none())
+                .then(|| R::miss(&self.layer.state.store, &self.query))
+                .flatten(),
+            has_inner_layers: self.layer.shared.has_inner_layers(),
         };
-        let Read { own, reuse } = R::read(response, fetched).await;
+        let Read { own, reuse, miss } = R::read(response, fetched).await;
         match reuse {
             Reuse::Store(entry) => {
                 outcome.is_stored = !outcome.is_failure && !is_injected;
@@ -133,6 +137,9 @@ impl<R: Storage, K> Fetch<R, K> {
             Reuse::Share(entry) => outcome.answer = Answer::Entry(entry),
             Reuse::Never => {}
             Reuse::Broken => outcome.is_failure = true,
+        }
+        if !outcome.is_failure && config.entries > 0 {
+            self.layer.shared.note_fetch(self.stale.is_some(), miss);
         }
         (Ok(own), outcome)
     }
@@ -173,6 +180,7 @@ impl<R: Storage, K> Fetch<R, K> {
             _ => None,
         };
         let replace = || {
+            R::remove_expired(store, now);
             if !outcome.is_failure && shared.settings.get().entries > 0 {
                 R::put(store, &self.query, entry);
             }

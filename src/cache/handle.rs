@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use crate::error::{ConfigError, Kind};
@@ -12,7 +12,8 @@ use crate::telemetry::{Calls, Counter, Metered, Scope, warning};
 use crate::time::Instant;
 use crate::value::Name;
 
-use super::{Bypass, CacheConfig, CacheStatus};
+use super::misses::Misses;
+use super::{Bypass, CacheConfig, CacheStatus, Miss};
 
 const STATUSES: [(CacheStatus, &str); 5] = [
     (CacheStatus::Hit, "hit"),
@@ -25,7 +26,7 @@ const STATUSES: [(CacheStatus, &str); 5] = [
 /// The store and the fetches, without their types.
 pub(super) trait Contents: Send + Sync {
     fn clear(&self, config: &CacheConfig);
-    fn resize(&self, config: &CacheConfig);
+    fn rebuild(&self, config: &CacheConfig);
     fn used(&self) -> f64;
     fn fetches(&self) -> u32;
 }
@@ -43,6 +44,9 @@ pub(super) struct Shared {
     fetched: Counter,
     failed: Counter,
     warned: Once,
+    /// `None` after its warning.
+    misses: Lock<Option<Misses>>,
+    inner_layers: OnceLock<()>,
 }
 
 impl Shared {
@@ -77,6 +81,8 @@ impl Shared {
             fetched: fetches("ok"),
             failed: fetches("error"),
             warned: Once::new(),
+            misses: Lock::new(Some(Misses::default())),
+            inner_layers: OnceLock::new(),
             calls: Calls::new(scope, &[Kind::SharedCallFailed, Kind::DeadlineExceeded]),
         }
     }
@@ -98,13 +104,36 @@ impl Shared {
         counter.increment(1);
     }
 
+    pub(super) fn has_inner_layers(&self) -> bool {
+        self.inner_layers.get().is_some()
+    }
+
+    /// Counts a fetch that succeeded, and warns once if nothing is reused. A refresh shows that a
+    /// stored result was found, and could have covered an outage.
+    #[expect(clippy::cast_possible_truncation, reason = "whole numbers")]
+    #[expect(clippy::cast_sign_loss, reason = "counts")]
+    pub(super) fn note_fetch(&self, is_refresh: bool, miss: Option<Miss>) {
+        let [(_, hits), (_, stale), ..] = &self.results;
+        let reused = (hits.get() + stale.get()) as u64;
+        let due = self.misses.lock().take_if(|misses| {
+            if is_refresh && miss.is_none() {
+                *misses = Misses::default();
+            }
+            misses.count(reused, miss)
+        });
+        if let Some(misses) = due {
+            let what = "the cache reuses nothing";
+            warning(self.calls.scope(), what, format_args!("{misses}"));
+        }
+    }
+
     pub(super) fn note_bypass(&self, reason: Bypass) {
-        if let Bypass::Identity(place) = reason {
+        if let Bypass::Identity { place, remedy } = reason {
             self.warned.call_once(|| {
                 warning(
                     self.calls.scope(),
                     "requests bypass the cache",
-                    format_args!("the {place} may identify a user; set `scope`"),
+                    format_args!("the {place} may identify a user; {remedy}"),
                 );
             });
         }
@@ -141,6 +170,12 @@ impl CacheHandle {
         }
     }
 
+    /// Notes that a layer of the user can change the requests after the cache has compared them.
+    #[cfg(feature = "stack")]
+    pub(crate) fn set_has_inner_layers(&self) {
+        self.shared.inner_layers.get_or_init(|| ());
+    }
+
     /// Invalidates all results. Running fetches store nothing, and later calls do not join them.
     pub fn clear(&self) {
         let _changing = self.shared.changing.lock();
@@ -175,8 +210,8 @@ impl Steer for CacheHandle {
         self.shared.settings.set(config.clone());
         if config.enabled != old.enabled || (config.entries == 0 && old.entries > 0) {
             self.shared.contents.clear(&config);
-        } else if (config.entries, config.capacity) != (old.entries, old.capacity) {
-            self.shared.contents.resize(&config);
+        } else if config.of_store() != old.of_store() {
+            self.shared.contents.rebuild(&config);
         }
     }
 

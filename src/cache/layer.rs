@@ -160,8 +160,8 @@ impl<R: Storage> Contents for State<R> {
         self.flights.clear(|| self.store.clear(config));
     }
 
-    fn resize(&self, config: &CacheConfig) {
-        self.flights.exclude(|| self.store.resize(config));
+    fn rebuild(&self, config: &CacheConfig) {
+        self.flights.exclude(|| self.store.rebuild(config));
     }
 
     fn used(&self) -> f64 {

@@ -2,7 +2,7 @@
 //! result while the service is down.
 //!
 //! Use it for reads that many calls repeat, or for which an old result is better than none.
-//! `docs/caching.md` has the rules for HTTP, reqwest and the separation of users.
+//! **A cache belongs to one client.** `docs/caching.md` has the rules for HTTP and for users.
 //!
 //! Do **not** use it
 //!
@@ -52,6 +52,7 @@
 //! - If its result cannot be shared, all waiters send their own requests at once. For 10 s, that
 //!   key then makes no call wait.
 //! - A failure and the response of a fallback are never stored.
+//! - Without HTTP, each fetch frees the results that have been past their stale windows for 1 s.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
@@ -86,7 +87,8 @@
 //! | `mainstay_cache_results_total` | calls by their [`CacheStatus`]; `result` is `hit`, `stale`, `shared`, `miss` or `bypass` |
 //! | `mainstay_cache_fetches_total` | fetches that have ended, including refreshes; `outcome` is `ok` or `error` |
 //!
-//! The first request that bypasses the cache for a possible identity logs a warning.
+//! A layer logs two warnings, each once: for the first request that bypasses the cache for a
+//! possible identity, and after many fetches without a hit.
 //!
 //! # In a stack
 //! Place it outside of retry, bulkhead, breaker and timeout. A hit then needs no permit, the
@@ -102,6 +104,7 @@ mod handle;
 mod layer;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
+mod misses;
 mod policy;
 mod presets;
 mod rules;
@@ -116,11 +119,12 @@ pub use handle::CacheHandle;
 pub use layer::CacheLayer;
 pub use service::{Cache, ResponseFuture};
 
+pub(crate) use misses::Miss;
 pub(crate) use policy::{Demand, Life};
 pub(crate) use rules::{
     Bypass, EntryOf, Fetched, Read, Reuse, Route, Rules, Storage, StoreOf, Wishes,
 };
-pub(crate) use store::{Entry, Size, Store};
+pub(crate) use store::{Entry, Expires, Room, Store};
 
 /// The source of a call's result. An HTTP response has it in its extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

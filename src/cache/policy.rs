@@ -5,17 +5,18 @@
 //! 3. A result that forbids stale use is never returned after its lifetime.
 //! 4. A result is never older than the caller demands, not even after a failure.
 //! 5. In the pause after a failed fetch, a result that may answer the call starts no fetch.
+//! 6. A call gets the result of an earlier fetch only if it could have been a hit for that call.
 
 use std::time::Duration;
 
-use crate::time::Instant;
+use crate::time::{self, Instant};
 
 use super::CacheConfig;
 
 /// The times of a stored result. `None` stands for the layer's setting, so that a change of the
 /// settings applies to stored results too.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Life {
+pub struct Life {
     pub(crate) received: Instant,
     /// The age at `received`.
     pub(crate) initial_age: Duration,
@@ -74,11 +75,14 @@ impl Life {
         self.lifetime.unwrap_or_else(by_ttl)
     }
 
+    fn age_max(&self, window: Duration, config: &CacheConfig) -> Duration {
+        let window = Some(window).filter(|_| self.allows_stale);
+        (self.lifetime(config)).saturating_add(window.unwrap_or_default())
+    }
+
     /// Returns true if the result is fresh, or stale for less than `window`.
     fn is_within(&self, window: Duration, config: &CacheConfig, now: Instant) -> bool {
-        let window = Some(window).filter(|_| self.allows_stale);
-        let end = self.lifetime(config);
-        self.age(now) < end.saturating_add(window.unwrap_or_default())
+        self.age(now) < self.age_max(window, config)
     }
 
     pub(crate) fn is_fresh(&self, config: &CacheConfig, now: Instant) -> bool {
@@ -87,8 +91,30 @@ impl Life {
 
     /// Returns true if the result can answer any call without the service.
     pub(crate) fn is_useful(&self, config: &CacheConfig) -> bool {
+        self.end(config).is_none_or(|end| end > self.received)
+    }
+
+    /// Returns the end of the lifetime and of both stale windows, or `None` if it never comes.
+    pub(super) fn end(&self, config: &CacheConfig) -> Option<Instant> {
         let window = self.revalidate_window(config);
-        self.is_within(window.max(self.error_window(config)), config, self.received)
+        let age = self.age_max(window.max(self.error_window(config)), config);
+        time::after(self.received, age.saturating_sub(self.initial_age))
+    }
+
+    /// Returns true if the result suits a call that began at `began`, and waited for its fetch. The
+    /// service may have changed between the start of the fetch and that of the call.
+    pub(super) fn suits_waiter(
+        &self,
+        demand: Demand,
+        began: Instant,
+        config: &CacheConfig,
+    ) -> bool {
+        let waited = self.received.saturating_duration_since(began);
+        let age = self.initial_age.saturating_sub(waited);
+        let age_max = (self.lifetime).map(|_| self.age_max(self.revalidate_window(config), config));
+        let mut limits = [age_max, demand.max_age].into_iter().flatten();
+        let came_first = time::after(began, self.fetch_time).is_some_and(|it| it <= self.received);
+        came_first || limits.all(|limit| age < limit)
     }
 
     fn revalidate_window(&self, config: &CacheConfig) -> Duration {

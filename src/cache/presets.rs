@@ -28,6 +28,9 @@ impl<K> CacheLayer<ByUrl, K> {
     /// Declares all of a user's identity that is not in the URL or in a header. Requests with
     /// different scopes never share a response. If there is no such identity, return `""`.
     ///
+    /// **A scope sees only the request.** It cannot see the token, the cookies or the address of a
+    /// client, so each client needs a cache of its own.
+    ///
     /// Without a scope, a request with unknown extensions bypasses the cache, and the results of
     /// two calls of `layer` share no response.
     #[must_use]
@@ -45,6 +48,9 @@ impl<K> CacheLayer<ByUrl, K> {
     /// **The service must then mark each personal response,** with `private` or with `Vary`. Only
     /// `Authorization` is known to be personal; `Cookie` and `X-Api-Key` are not. A request
     /// with unknown extensions, such as each one from axum, still needs a [`scope`](Self::scope).
+    ///
+    /// Add a layer that makes credentials with the stack's `around_call` or `around_attempt`. The
+    /// cache then treats each request as one with `Authorization`.
     #[must_use]
     pub fn shared(mut self) -> Self {
         self.rules = self.rules.shared();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::context::{Deadline, Priority};
 use crate::time::Instant;
 
-use super::{CacheConfig, CacheStatus, Demand, Entry, Store};
+use super::{CacheConfig, CacheStatus, Demand, Entry, Expires, Miss, Store};
 
 pub(crate) type StoreOf<R> = Store<<R as Storage>::Slot, <R as Storage>::Item>;
 pub(crate) type EntryOf<R> = Arc<Entry<<R as Storage>::Value>>;
@@ -23,7 +23,7 @@ pub trait Storage: Clone + Send + Sync + 'static {
     type Value: Send + Sync + 'static;
     /// The keys and the values of the store.
     type Slot: Hash + Eq + Clone + Send + Sync + 'static;
-    type Item: Clone + Send + Sync + 'static;
+    type Item: Expires + Clone + Send + Sync + 'static;
 
     fn key(query: &Self::Query) -> &Self::Key;
 
@@ -34,6 +34,15 @@ pub trait Storage: Clone + Send + Sync + 'static {
 
     /// Removes all results of `key`.
     fn remove(store: &StoreOf<Self>, key: &Self::Key);
+
+    /// Removes results that can answer no call any more. By default they stay until their room is
+    /// needed, because a caller may ask for a stale result.
+    fn remove_expired(_store: &StoreOf<Self>, _now: Instant) {}
+
+    /// Returns the reason for which `query` finds none of the results of its key.
+    fn miss(_store: &StoreOf<Self>, _query: &Self::Query) -> Option<Miss> {
+        None
+    }
 
     /// Separates the fetches of one key. If `only_equal` is false, the variant may join queries
     /// that are not equal, in the hope of a result that is stored for all of them.
@@ -112,7 +121,10 @@ pub enum Bypass {
     /// The request does not allow a stored result.
     Request,
     /// The request may have an identity that the cache cannot compare.
-    Identity(&'static str),
+    Identity {
+        place: &'static str,
+        remedy: &'static str,
+    },
     /// The call could not wait for a fetch.
     Alone,
 }
@@ -126,6 +138,10 @@ pub struct Fetched<'a, R: Storage> {
     pub(crate) config: &'a CacheConfig,
     pub(crate) fetch_time: Duration,
     pub(crate) received: Instant,
+    /// The result of [`Storage::miss`].
+    pub(crate) miss: Option<Miss>,
+    /// True if a layer of the user is known to see the request after the cache.
+    pub(crate) has_inner_layers: bool,
 }
 
 /// A response that has been read.
@@ -134,6 +150,7 @@ pub struct Read<R: Storage, T> {
     /// For the call that started the fetch.
     pub(crate) own: T,
     pub(crate) reuse: Reuse<R::Value>,
+    pub(crate) miss: Option<Miss>,
 }
 
 /// The use of a response for other calls.

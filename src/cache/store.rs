@@ -1,13 +1,19 @@
 //! The stored results. moka bounds their size; their freshness is decided in `policy.rs`.
+//!
+//! moka drops the least recently used item, and cannot know that a newer one is dead. So a ledger
+//! lists the items by their end and by their group, and dead items are removed before moka evicts.
 
+use std::collections::btree_map::{BTreeMap, OccupiedEntry};
 use std::fmt;
 use std::hash::Hash;
+use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 
 use crate::sync::{Lock, Settings};
-use crate::time::Instant;
+use crate::time::{self, Instant};
 
 use super::{CacheConfig, Life};
 
@@ -33,85 +39,245 @@ impl<V> Entry<V> {
     }
 }
 
+/// An item of a store.
+pub trait Expires {
+    /// Returns `None` if the item is of use at any age.
+    fn life(&self) -> Option<&Life>;
+}
+
+impl<V> Expires for Arc<Entry<V>> {
+    fn life(&self) -> Option<&Life> {
+        Some(&self.life)
+    }
+}
+
 /// The room that an item takes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Size {
+pub(crate) struct Room {
     pub(crate) bytes: usize,
     /// False for an item that only helps to find results.
     pub(crate) is_entry: bool,
+    /// The items of a group can be removed together.
+    pub(crate) group: Option<u64>,
 }
 
-/// A map that drops its least recently used items. Only `Flights` orders the writes.
-pub struct Store<K, V>(Settings<Cache<K, (V, Size)>>);
+/// A map that drops its expired items first, and then the least recently used ones. Only `Flights`
+/// orders the writes.
+pub struct Store<K, V>(Settings<Table<K, V>>);
 
 impl<K, V> Store<K, V>
 where
     K: Hash + Eq + Clone + Send + Sync + 'static,
-    V: Clone + Send + Sync + 'static,
+    V: Expires + Clone + Send + Sync + 'static,
 {
     pub(super) fn new(config: &CacheConfig) -> Self {
-        Self(Settings::new(Self::empty(config)))
-    }
-
-    fn empty(config: &CacheConfig) -> Cache<K, (V, Size)> {
-        // A weight is a `u32`. In a larger room, a long body would weigh less than its share.
-        let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
-        let entry_weight = most.checked_div(entries.saturating_add(1));
-        let entry_weight = entry_weight.unwrap_or(1).clamp(1, ENTRY_WEIGHT);
-        // The addition is too small for a further result. It lets a few results have their indexes.
-        let room = entries.saturating_mul(entry_weight);
-        let room = room
-            .saturating_add(entry_weight.saturating_sub(1))
-            .min(most);
-        let capacity = u128::from(config.capacity);
-        let weigh = move |_: &K, (_, size): &(V, Size)| {
-            let share = (size.bytes as u128).saturating_mul(room.into());
-            let least = if size.is_entry { entry_weight } else { 1 };
-            let weight = share.div_ceil(capacity).max(least.into());
-            u32::try_from(weight).unwrap_or(u32::MAX)
-        };
-        // By frequency, a new result could be dropped at once, and be missing in the next outage.
-        let cache = Cache::builder().eviction_policy(EvictionPolicy::lru());
-        cache.weigher(weigh).max_capacity(room).build()
+        Self(Settings::new(Table::new(config)))
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<V> {
-        self.0.get().get(key).map(|(value, _)| value)
+        let table = self.0.get();
+        loop {
+            // An item without a value has just left the map, which may have a newer one.
+            if let Some(value) = table.items.get(key)?.value() {
+                return Some(value);
+            }
+        }
     }
 
-    pub(crate) fn insert(&self, key: K, value: V, size: Size) {
-        self.0.get().insert(key, (value, size));
+    pub(crate) fn insert(&self, key: K, value: V, room: Room) {
+        self.0.get().insert(key, value, room, time::now());
     }
 
     pub(crate) fn remove(&self, key: &K) {
-        self.0.get().invalidate(key);
+        self.0.get().items.invalidate(key);
+    }
+
+    pub(crate) fn has_group(&self, group: u64) -> bool {
+        self.0.get().ledger.lock().members(group).next().is_some()
+    }
+
+    pub(crate) fn remove_group(&self, group: u64) {
+        let table = self.0.get();
+        let keys: Vec<_> = table.ledger.lock().members(group).cloned().collect();
+        for key in keys {
+            table.items.invalidate(&key);
+        }
+    }
+
+    /// Removes the items that had expired at `time`.
+    pub(super) fn remove_expired(&self, time: Instant) {
+        let table = self.0.get();
+        while table.remove_first_expired(time) {}
+    }
+
+    /// Returns true if `life` ends after `other`.
+    pub(crate) fn outlasts(&self, life: &Life, other: &Life) -> bool {
+        let config = &self.0.get().config;
+        let ends = [life, other].map(|life| life.end(config));
+        matches!(ends, [end, Some(other)] if end.is_none_or(|end| end > other))
     }
 
     /// Drops the items beyond the limits. By itself, moka does that only after many writes.
     pub(super) fn evict(&self) {
-        self.0.get().run_pending_tasks();
+        self.0.get().items.run_pending_tasks();
     }
 
     pub(super) fn clear(&self, config: &CacheConfig) {
-        self.0.set(Self::empty(config));
+        self.0.set(Table::new(config));
     }
 
-    /// Applies new limits, and keeps the items that fit.
-    pub(super) fn resize(&self, config: &CacheConfig) {
-        let new = Self::empty(config);
-        for (key, item) in self.0.get().iter() {
-            new.insert(K::clone(&key), item);
+    /// Applies new limits and times, and keeps the newest items that fit.
+    pub(super) fn rebuild(&self, config: &CacheConfig) {
+        let (new, now) = (Table::new(config), time::now());
+        let mut items: Vec<_> = self.0.get().items.iter().collect();
+        items.sort_by_key(|(_, item)| item.number);
+        for (key, item) in items {
+            if let Some(value) = item.value() {
+                new.insert(K::clone(&key), value, item.room, now);
+            }
         }
-        new.run_pending_tasks();
+        new.items.run_pending_tasks();
         self.0.set(new);
     }
 
     /// Returns the share of the room that is used.
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
     pub(super) fn used(&self) -> f64 {
-        let cache = self.0.get();
-        let room = cache.policy().max_capacity().unwrap_or(u64::MAX);
-        cache.weighted_size() as f64 / room as f64
+        let table = self.0.get();
+        table.items.weighted_size() as f64 / table.weight_max as f64
+    }
+}
+
+/// The items under one set of settings.
+struct Table<K, V> {
+    items: Cache<K, Item<V>>,
+    /// Never locked during a call to `items`, because moka's listener locks it.
+    ledger: Arc<Lock<Ledger<K>>>,
+    config: CacheConfig,
+    entry_weight: u64,
+    weight_max: u64,
+}
+
+#[derive(Clone)]
+struct Item<V> {
+    /// Emptied at the removal. moka frees its own copy only after many further operations.
+    value: Arc<ArcSwapOption<V>>,
+    room: Room,
+    /// The position in the order of all inserts.
+    number: u64,
+    weight: u32,
+    end: Option<Instant>,
+}
+
+impl<V: Clone> Item<V> {
+    fn value(&self) -> Option<V> {
+        self.value.load().as_deref().cloned()
+    }
+}
+
+/// The keys of all items that have an end or a group. The second number is that of the item.
+struct Ledger<K> {
+    by_end: BTreeMap<(Instant, u64), K>,
+    by_group: BTreeMap<(u64, u64), K>,
+    inserts: u64,
+    weight: u64,
+}
+
+impl<K, V> Table<K, V>
+where
+    K: Hash + Eq + Clone + Send + Sync + 'static,
+    V: Expires + Clone + Send + Sync + 'static,
+{
+    fn new(config: &CacheConfig) -> Self {
+        // A weight is a `u32`. In a larger room, a long body would weigh less than its share.
+        let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
+        let entry_weight = most.checked_div(entries.saturating_add(1));
+        let entry_weight = entry_weight.unwrap_or(1).clamp(1, ENTRY_WEIGHT);
+        // The addition is too small for a further result. It lets a few results have their indexes.
+        let weight_max = (entries.saturating_mul(entry_weight))
+            .saturating_add(entry_weight.saturating_sub(1))
+            .min(most);
+        let ledger = Arc::new(Lock::new(Ledger {
+            by_end: BTreeMap::new(),
+            by_group: BTreeMap::new(),
+            inserts: 0,
+            weight: 0,
+        }));
+        let listener = Arc::clone(&ledger);
+        let items = Cache::builder()
+            // By frequency, a new result could be dropped at once, and be missing in an outage.
+            .eviction_policy(EvictionPolicy::lru())
+            .eviction_listener(move |_, item, _| {
+                listener.lock().remove(&item);
+                item.value.store(None);
+            })
+            .weigher(|_, item: &Item<V>| item.weight)
+            .max_capacity(weight_max);
+        Self {
+            items: items.build(),
+            ledger,
+            config: config.clone(),
+            entry_weight,
+            weight_max,
+        }
+    }
+
+    fn insert(&self, key: K, value: V, room: Room, now: Instant) {
+        let share = (room.bytes as u128).saturating_mul(self.weight_max.into());
+        let least = if room.is_entry { self.entry_weight } else { 1 };
+        let weight = (share.div_ceil(self.config.capacity.into())).max(least.into());
+        let mut item = Item {
+            end: value.life().and_then(|life| life.end(&self.config)),
+            weight: u32::try_from(weight).unwrap_or(u32::MAX),
+            number: 0,
+            value: Arc::new(ArcSwapOption::from_pointee(value)),
+            room,
+        };
+        let weight_left = self.weight_max.saturating_sub(item.weight.into());
+        let is_full = || self.ledger.lock().weight > weight_left;
+        while is_full() && self.remove_first_expired(now) {}
+        self.ledger.lock().add(&key, &mut item);
+        self.items.insert(key, item);
+    }
+
+    /// Returns false if no item had expired at `time`.
+    fn remove_first_expired(&self, time: Instant) -> bool {
+        let mut ledger = self.ledger.lock();
+        let first = ledger.by_end.first_entry();
+        let key = first
+            .filter(|it| it.key().0 <= time)
+            .map(OccupiedEntry::remove);
+        drop(ledger);
+        key.map(|key| self.items.invalidate(&key)).is_some()
+    }
+}
+
+impl<K: Clone> Ledger<K> {
+    fn add<V>(&mut self, key: &K, item: &mut Item<V>) {
+        self.inserts = self.inserts.wrapping_add(1);
+        item.number = self.inserts;
+        self.weight = self.weight.saturating_add(item.weight.into());
+        if let Some(end) = item.end {
+            self.by_end.insert((end, item.number), key.clone());
+        }
+        if let Some(group) = item.room.group {
+            self.by_group.insert((group, item.number), key.clone());
+        }
+    }
+
+    fn remove<V>(&mut self, item: &Item<V>) {
+        self.weight = self.weight.saturating_sub(item.weight.into());
+        if let Some(end) = item.end {
+            self.by_end.remove(&(end, item.number));
+        }
+        if let Some(group) = item.room.group {
+            self.by_group.remove(&(group, item.number));
+        }
+    }
+
+    fn members(&self, group: u64) -> impl Iterator<Item = &K> {
+        let members = self.by_group.range((group, 0)..=(group, u64::MAX));
+        members.map(|(_, key)| key)
     }
 }
 

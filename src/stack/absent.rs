@@ -27,6 +27,13 @@ impl<const LAYER: char> Absent<LAYER> {
     }
 }
 
+#[cfg(not(feature = "cache"))]
+impl Cache {
+    pub(super) const fn set_has_inner_layers(&self) {
+        match self.0 {}
+    }
+}
+
 impl<const LAYER: char> SettingsOnly for Absent<LAYER> {
     type Config = Self;
 

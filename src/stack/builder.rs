@@ -27,6 +27,7 @@ pub struct StackBuilder<L> {
     added: Vec<Part>,
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
+    pub(super) has_call_layers: bool,
     pub(super) has_attempt_layers: bool,
     pub(super) sources: Sources,
     /// The first setting that was out of range.
@@ -47,6 +48,7 @@ impl<L> StackBuilder<L> {
             layers,
             parts,
             added: Vec::new(),
+            has_call_layers: false,
             has_attempt_layers: false,
             wrong: Ok(()),
             registry: None,
@@ -107,6 +109,7 @@ impl<L> StackBuilder<L> {
             parts: self.parts,
             added: self.added,
             deadline: self.deadline,
+            has_call_layers: self.has_call_layers,
             has_attempt_layers: self.has_attempt_layers,
             sources: self.sources,
             wrong: self.wrong,
@@ -148,6 +151,12 @@ impl<L> StackBuilder<L> {
             self.parts.push(part);
         }
         self.parts.extend(deadline);
+        let has_own_layers = self.has_call_layers || self.has_attempt_layers;
+        for part in self.parts.iter().filter(|_| has_own_layers) {
+            if let Part::Cache(cache) = part {
+                cache.set_has_inner_layers();
+            }
+        }
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
         for part in self.parts.iter().filter(|_| has_quota) {
             if let Part::Retry(retry) = part {

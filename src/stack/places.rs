@@ -28,9 +28,10 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     pub fn around_call<N>(
-        self,
+        mut self,
         layer: N,
     ) -> ClientBuilder<Outer<D, B, (A, N)>, R, M, K, C, Y, T, I> {
+        self.has_call_layers = true;
         self.map(|Client(((a, d, b), r, m, k, c, y, t, i))| {
             Client((((a, layer), d, b), r, m, k, c, y, t, i))
         })
@@ -49,7 +50,11 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ) -> ClientBuilder<Outer<D, B, (A, IdempotencyKeyLayer<PostAndPatch>)>, R, M, K, C, Y, T, I>
     {
         let keys = IdempotencyKeyLayer::http(self.name().clone());
-        self.around_call(keys)
+        // This layer makes no credential, so a cache need not know of it.
+        let has_call_layers = self.has_call_layers;
+        let mut with_keys = self.around_call(keys);
+        with_keys.has_call_layers = has_call_layers;
+        with_keys
     }
 }
 

@@ -17,17 +17,17 @@ use tokio::task::yield_now;
 
 use crate::kit::HOUR;
 use crate::support::MS;
-use crate::web::{HttpCache, config, http};
+use crate::web::{HttpCache, config, headers, http};
 
 /// Responds with the number of the request and its key. Each response needs a permit.
-struct Server {
-    url: String,
+pub(crate) struct Server {
+    pub(crate) url: String,
     requests: Arc<AtomicU32>,
     permits: Arc<Semaphore>,
 }
 
 impl Server {
-    async fn start(control: &'static str, permits: usize) -> Self {
+    pub(crate) async fn start(control: &'static str, permits: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Self {
             url: format!("http://{}/page", listener.local_addr().unwrap()),
@@ -207,4 +207,24 @@ async fn each_key_of_a_per_key_layer_has_its_own_store() {
         let response = request.header("x-request-id", key).send_with(&stacks).await;
         assert_eq!(text(response).await, expected);
     }
+}
+
+#[tokio::test]
+async fn default_cache_control_counts_as_that_of_the_request() {
+    let server = Server::start("max-age=3600", 9).await;
+    let strict = Client::builder().default_headers(headers("cache-control: no-cache"));
+    let strict = strict.no_proxy().build().unwrap();
+    let chain = ClientBuilder::new(strict.clone()).build_with(stack(), |it| it);
+    let stack = stack();
+    for expected in [["1", "2"], ["3", "4"]] {
+        let plain = text(strict.get(&server.url).send_with(&stack).await).await;
+        assert_eq!(
+            [plain, text(chain.get(&server.url).send().await).await],
+            expected
+        );
+    }
+    let own = strict
+        .get(&server.url)
+        .header("cache-control", "max-age=3600");
+    assert_eq!(text(own.send_with(&stack).await).await, "3");
 }

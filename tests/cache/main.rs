@@ -6,10 +6,14 @@ mod fetches;
 mod freshness;
 mod kit;
 mod limits;
+mod memory;
 mod operation;
+mod random_exchanges;
 mod random_users;
+mod reasons;
 mod redirects;
 mod rfc;
+mod site;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod users;

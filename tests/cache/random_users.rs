@@ -42,7 +42,7 @@ struct Call {
     reply: Reply,
 }
 
-fn pick<T: Copy>(rng: &Rng, all: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &Rng, all: &[T]) -> T {
     all[usize::try_from(rng.bits() % 1000).unwrap() % all.len()]
 }
 

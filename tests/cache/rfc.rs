@@ -87,6 +87,10 @@ async fn directives_allow_and_forbid_stale_responses() {
         (600, "must-revalidate", "max-stale", Miss),
         (600, "proxy-revalidate", "", Miss),
         (600, "s-maxage=60", "", Miss),
+        (0, "s-maxage=60, stale-if-error=600", "", Stale),
+        (0, "s-maxage=60, stale-while-revalidate=600", "", Stale),
+        (600, "s-maxage=60, stale-while-revalidate=10", "", Miss),
+        (0, "must-revalidate, stale-if-error=600", "", Miss),
         (600, "no-cache", "", Miss),
         (600, "", "no-cache", Miss),
         (600, "", "max-age=600", Miss),
@@ -219,4 +223,72 @@ async fn read_that_overlaps_a_write_is_not_stored() {
     assert_eq!(web.get("/", "").await.text, "3");
     web.cache.invalidate(&"http://shop.test".parse().unwrap());
     assert_eq!(web.get("/", "").await.text, "4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_lost_to_another_one_invalidates_its_url() {
+    for (code, status) in [(409, Miss), (412, Miss), (403, Hit)] {
+        let web = Web::new(http(config()), FRESH);
+        web.get("/", "").await;
+        web.responds(code, "");
+        web.get("PATCH /", "").await;
+        assert_eq!(web.get("/", "").await.status, status, "{code}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_call_gets_no_response_that_was_stale_for_it() {
+    for (control, text) in [
+        ("no-cache", "2"),
+        ("max-age=0", "2"),
+        ("max-age=0, stale-if-error=60", "2"),
+        ("max-age=0, stale-while-revalidate=60", "1"),
+        ("max-age=1", "1"),
+        ("", "1"),
+    ] {
+        let web = Web::new(http(config()), &format!("cache-control: {control}"));
+        let after = async |millis: u32| {
+            sleep(millis * MS).await;
+            web.get("/", "").await.text
+        };
+        let texts = join_all([0, 0, 3, 5, 9].map(after)).await;
+        assert_eq!(texts, ["1", "1", text, text, text], "{control}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stale_response_covers_a_rate_limit_with_any_status() {
+    for (lines, code) in [
+        ("retry-after: 60", 200),
+        ("x-ratelimit-remaining: 0\nx-ratelimit-reset: 60", 200),
+        ("x-ratelimit-remaining: 7\nx-ratelimit-reset: 60", 403),
+    ] {
+        let web = Web::new(http(config().stale_if_error(HOUR)), FRESH);
+        web.get("/", "").await;
+        sleep(2 * MINUTE).await;
+        web.responds(403, lines);
+        assert_eq!(web.get("/", "").await.code, code, "{lines}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn not_modified_opens_a_response_to_no_further_user() {
+    for mark in [
+        "vary: cookie",
+        "vary: origin, Cookie",
+        "cache-control: private",
+    ] {
+        let lines = format!("{FRESH}\netag: \"a\"\n{mark}");
+        let web = Web::new(http(config()).shared(), &lines);
+        web.get("/", "cookie: ann").await;
+        for _ in 0..2 {
+            sleep(MINUTE).await;
+            web.responds(304, &format!("{FRESH}\nvary: origin"));
+            let vary = web.get("/", "cookie: ann").await.headers;
+            assert!(vary.get_all("vary").iter().count() <= 2);
+        }
+        web.responds(200, "");
+        assert_eq!(web.get("/", "cookie: ann").await.text, "1");
+        assert_eq!(web.get("/", "cookie: bob").await.text, "4", "{mark}");
+    }
 }

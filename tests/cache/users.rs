@@ -5,8 +5,10 @@ use futures::future::join_all;
 use http::Request;
 use mainstay::cache::CacheStatus;
 use mainstay::context::Baggage;
+use mainstay::stack::Stack;
 use mainstay::{Deadline, Priority};
 use tokio::time::Instant;
+use tower::layer::util::Identity;
 use tower::{Layer, ServiceExt};
 
 use crate::support::{Events, MS, SECOND};
@@ -266,4 +268,40 @@ async fn id_of_one_call_is_not_returned_to_another() {
     assert_eq!(web.get("/", "").await.headers["x-request-id"], "1");
     let hit = web.get("/", "").await.headers;
     assert!(!hit.contains_key("x-request-id") && hit.contains_key("cache-control"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn inner_layer_may_have_made_a_credential_from_any_header() {
+    for (lines, without_layer, with_layer) in [
+        ("", true, false),
+        ("cache-control: public", true, true),
+        (
+            "cache-control: public\nvary: accept-encoding, origin",
+            true,
+            true,
+        ),
+        ("cache-control: public\nvary: tenant", true, false),
+        ("cache-control: public\nvary: x-user", false, false),
+        ("cache-control: public\nvary: authorization", false, false),
+    ] {
+        let (lines, users) = (format!("{FRESH}\n{lines}"), ["cookie: ann", "cookie: bob"]);
+        let both = users.map(|user| request("/", user));
+        assert_eq!(
+            share(shared, &lines, both.clone()).await,
+            without_layer,
+            "{lines}"
+        );
+
+        let web = Web::new(shared(), &lines);
+        let stack = Stack::client("origin").around_call(Identity::new());
+        let client = stack
+            .cache(shared())
+            .build()
+            .unwrap()
+            .service(web.origin.clone());
+        for request in both {
+            client.clone().oneshot(request).await.unwrap();
+        }
+        assert_eq!(web.fetches() == 1, with_layer, "{lines}");
+    }
 }

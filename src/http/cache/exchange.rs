@@ -8,12 +8,13 @@ use std::task::Poll;
 use bytes::Bytes;
 use http::header::{
     CONTENT_LOCATION, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LOCATION,
+    TRANSFER_ENCODING,
 };
 use http::response::Parts;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{HeaderMap, Request, Response, StatusCode, Uri};
 use http_body::Body;
 
-use crate::cache::{Bypass, CacheStatus, Entry, Fetched, Read, Reuse, Route, Rules};
+use crate::cache::{Bypass, CacheStatus, Entry, Fetched, Miss, Read, Reuse, Route, Rules};
 use crate::context::{Deadline, Priority};
 use crate::http::ReadBody;
 use crate::http::buffer::{BodyBuffer, ReadEnd};
@@ -22,7 +23,7 @@ use crate::time::{self, Instant, Timer};
 use super::ByUrl;
 use super::identity::{DEADLINES, Detached};
 use super::request::{Query, resolve, spellings};
-use super::reqwest_url::is_redirected;
+use super::reqwest_url::{final_url, is_redirected};
 use super::response::Terms;
 use super::stored::{Stored, apply_conditions};
 
@@ -46,23 +47,37 @@ where
             None => return response,
             Some(Bypass::Request) => "request",
             Some(Bypass::Alone) => "alone",
-            Some(Bypass::Identity(place)) => place,
+            Some(Bypass::Identity { place, .. }) => place,
         };
-        let value = HeaderValue::try_from(format!("mainstay; fwd=bypass; detail={detail}"));
-        marked(response, CacheStatus::Bypass, value.ok())
+        marked(
+            response,
+            CacheStatus::Bypass,
+            forwarded("bypass", Some(detail)),
+        )
     }
 
     fn changed(url: Arc<str>, response: &Response<B>) -> Vec<Arc<str>> {
-        if response.status().as_u16() >= 400 {
+        let last = final_url(response.extensions());
+        let is_asked = |key: &Arc<str>| spellings(Arc::clone(&url)).any(|it| it == *key);
+        let target = last.as_ref().and_then(|last| resolve(&url, last));
+        // After a redirect, the status is that of a later request. A 409 and a 412 show that the
+        // write of another client came first.
+        let has_changed = matches!(response.status().as_u16(), ..400 | 409 | 412)
+            || target.is_some_and(|target| !is_asked(&target));
+        if !has_changed {
             return Vec::new();
         }
+        // A balancer has replaced the origin, so only the path is of use.
+        let last = last.and_then(|last| last.parse::<Uri>().ok());
+        let last = last.and_then(|last| resolve(&url, last.path_and_query()?.as_str()));
+        let base = last.unwrap_or_else(|| Arc::clone(&url));
         let places = [LOCATION, CONTENT_LOCATION].into_iter();
         let places = places.filter_map(|name| response.headers().get(name)?.to_str().ok());
-        let places = places.filter_map(|place| resolve(&url, place));
-        places
-            .flat_map(spellings)
-            .chain([Arc::clone(&url)])
-            .collect()
+        let places = places.flat_map(|place| [&url, &base].map(|base| resolve(base, place)));
+        let mut keys: Vec<_> = places.flatten().flat_map(spellings).collect();
+        keys.extend([base, url]);
+        keys.dedup();
+        keys
     }
 
     fn without_fetch(query: &Query) -> Option<Self::Response> {
@@ -103,29 +118,45 @@ where
         if let Some(stored) = confirmed {
             stored.complete(&mut head);
         }
-        let terms = Terms::of(&head, &fetch).filter(|_| is_direct);
+        let terms = Terms::of(&head, &fetch);
+        let mut terms = if is_direct { terms } else { Err("redirect") };
+        if let (Some(Stored { public: None, .. }), Ok(terms)) = (confirmed, &mut terms) {
+            // The body was made for one user, whatever the 304 allows.
+            terms.public = None;
+        }
+        let mut unstorable = terms
+            .as_ref()
+            .map_or_else(|it| Some(*it), |it| it.unstorable);
         let content = match (confirmed, &terms) {
             (Some(stored), _) => Ok((stored.data.clone(), stored.trailers.clone())),
-            (None, Some(_)) => buffer(body, &fetch).await,
-            (None, None) => Err((ReadBody::new(body), Reuse::Never)),
+            (None, Ok(_)) => buffer(body, &fetch).await,
+            (None, Err(_)) => Err((ReadBody::new(body), Reuse::Never)),
         };
         let (body, reuse) = match content {
             Ok((data, trailers)) => {
+                // The body now has a size. A server would add a `Content-Length` too.
+                head.headers.remove(TRANSFER_ENCODING);
                 let stored = |terms| reuse(&head, &data, trailers.as_ref(), terms, &fetch);
                 let reuse = terms.map_or(Reuse::Never, stored);
                 (ReadBody::whole(data, trailers), reuse)
             }
-            Err(unread) => unread,
+            Err(unread) => {
+                unstorable = unstorable.or(Some("body"));
+                unread
+            }
         };
-        let value = match (confirmed, stale) {
-            (Some(_), _) => "mainstay; fwd=stale; fwd-status=304",
-            (None, Some(_)) => "mainstay; fwd=stale",
-            (None, None) => "mainstay; fwd=miss",
+        let miss = unstorable.map(Miss::from).or(fetch.miss);
+        let forward = match (confirmed, stale) {
+            (Some(_), _) => "stale; fwd-status=304",
+            (None, Some(_)) => "stale",
+            (None, None) => "miss",
         };
+        let value = forwarded(forward, miss.as_ref().map(|miss| miss.detail));
         let own = apply_conditions(Response::from_parts(head, body), &fetch.query.headers);
         Read {
-            own: mark(own, CacheStatus::Miss, value),
+            own: marked(own, CacheStatus::Miss, value),
             reuse,
+            miss,
         }
     }
 
@@ -156,7 +187,7 @@ fn reuse(
     stored.public = terms.public;
     stored.was_fresh = terms.life.is_fresh(fetch.config, fetch.received);
     let entry = Arc::new(Entry::new(stored, terms.life));
-    if terms.is_storable {
+    if terms.unstorable.is_none() {
         Reuse::Store(entry)
     } else {
         Reuse::Share(entry)
@@ -191,6 +222,13 @@ async fn buffer<B: Body<Data = Bytes> + Unpin>(
         ReadEnd::LimitExceeded => Err((ReadBody::begun(data, body), Reuse::Never)),
         ReadEnd::Failed(error) => Err((ReadBody::failed(data, error), Reuse::Broken)),
     }
+}
+
+fn forwarded(forward: &str, detail: Option<&str>) -> Option<HeaderValue> {
+    let (name, detail) = detail.map_or(("", ""), |detail| ("; detail=", detail));
+    format!("mainstay; fwd={forward}{name}{detail}")
+        .try_into()
+        .ok()
 }
 
 fn mark<B>(response: Response<B>, status: CacheStatus, value: &'static str) -> Response<B> {

@@ -10,7 +10,10 @@ use http::request::Parts;
 use http_body::Body;
 use http_body_util::Full;
 
-use crate::context::{Attempt, Deadline, Priority, TraceContext};
+use crate::cache::Bypass;
+use crate::context::{Attempt, Baggage, Deadline, Priority, TraceContext};
+
+use super::directives::members;
 
 /// The headers that carry the caller's time limit.
 pub(super) const DEADLINES: [&str; 3] = [
@@ -20,15 +23,24 @@ pub(super) const DEADLINES: [&str; 3] = [
 ];
 
 /// The other headers that belong to one call, and not to its user.
-const OF_CALL: [&str; 19] = [
+const OF_CALL: [&str; 40] = [
     "b3",
     "cache-control",
+    "elastic-apm-traceparent",
+    "grpc-trace-bin",
     "if-modified-since",
     "if-none-match",
+    "newrelic",
+    "ot-tracer-sampled",
+    "ot-tracer-spanid",
+    "ot-tracer-traceid",
     "request-id",
     "sentry-trace",
+    "sw8",
+    "sw8-x",
     "traceparent",
     "tracestate",
+    "uber-trace-id",
     "x-amzn-trace-id",
     "x-b3-flags",
     "x-b3-parentspanid",
@@ -37,10 +49,41 @@ const OF_CALL: [&str; 19] = [
     "x-b3-traceid",
     "x-cloud-trace-context",
     "x-correlation-id",
+    "x-datadog-origin",
+    "x-datadog-parent-id",
+    "x-datadog-sampling-priority",
+    "x-datadog-tags",
+    "x-datadog-trace-id",
+    "x-dynatrace",
+    "x-honeycomb-trace",
+    "x-instana-l",
+    "x-instana-s",
+    "x-instana-t",
+    "x-ms-client-request-id",
+    "x-ot-span-context",
     "x-request-id",
     "x-request-priority",
     "x-retry-attempt",
 ];
+
+pub(super) const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
+
+/// No scope can see a client's credential, so this remedy must not name one.
+const CLIENT: Bypass = Bypass::Identity {
+    place: "client",
+    remedy: "give each client a cache of its own, use `build_with` in place of `send_with`, and \
+             send cookies as a header of the request",
+};
+
+const EXTENSIONS: Bypass = Bypass::Identity {
+    place: "extensions",
+    remedy: "use this cache for only one client, and return that user from `scope`",
+};
+
+const BODY: Bypass = Bypass::Identity {
+    place: "body",
+    remedy: "use a type of body that the cache can read, such as `Bytes`",
+};
 
 /// The client of a request of reqwest. It replaces the id of the service, because a stack makes
 /// new services for each such request.
@@ -50,6 +93,8 @@ pub(crate) struct Sender {
     pub(crate) id: Bytes,
     /// True if two clients with this id may send different credentials.
     pub(crate) is_ambiguous: bool,
+    /// True if a middleware may change the request after the stack.
+    pub(crate) has_middleware: bool,
     /// The request's own timeout, which reqwest keeps in a private extension.
     pub(crate) timeout: Option<Duration>,
 }
@@ -68,18 +113,26 @@ pub(super) fn push(key: &mut Vec<u8>, part: &[u8]) {
     key.extend(part);
 }
 
-/// Appends the headers that may identify a user. The order of different names has no effect.
-pub(super) fn push_headers(key: &mut Vec<u8>, headers: &HeaderMap) {
-    let mut all: Vec<_> = headers.iter().filter(|it| !is_of_call(it.0)).collect();
-    all.sort_by_key(|(name, _)| name.as_str());
-    for (name, value) in all {
-        push(key, name.as_ref());
-        push(key, value.as_bytes());
-    }
+/// Returns the headers that may identify a user, sorted by name. An inner layer sends the baggage
+/// of the context as a header.
+pub(super) fn compared<'a>(
+    headers: &'a HeaderMap,
+    baggage: &'a Baggage,
+) -> Vec<(&'a str, &'a [u8])> {
+    let plain = (headers.iter()).filter(|(name, _)| !is_of_call(name) && *name != BAGGAGE);
+    let plain = plain.map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let of_header = members(headers, BAGGAGE).map(|member| ("baggage", member));
+    let of_context = baggage.as_str().split_terminator(',');
+    let of_context = of_context.map(|member| ("the baggage", member.as_bytes()));
+    // Sentry sends the id and the sampling of its trace as baggage.
+    let baggage = (of_header.chain(of_context)).filter(|(_, it)| !it.starts_with(b"sentry-"));
+    let mut all: Vec<_> = plain.chain(baggage).collect();
+    all.sort_by_key(|(name, _)| *name);
+    all
 }
 
 /// Returns the place of a possible identity that the cache cannot compare.
-pub(super) fn hidden(head: &Parts, body: &dyn Any) -> Option<&'static str> {
+pub(super) fn hidden(head: &Parts, body: &dyn Any) -> Option<Bypass> {
     let extensions = &head.extensions;
     let sender = extensions.get::<Sender>();
     let known = [
@@ -90,12 +143,12 @@ pub(super) fn hidden(head: &Parts, body: &dyn Any) -> Option<&'static str> {
         sender.is_some(),
         sender.is_some_and(|sender| sender.timeout.is_some()),
     ];
-    if extensions.len() > known.into_iter().filter(|is_there| *is_there).count() {
-        Some("extensions")
-    } else if sender.is_some_and(|sender| sender.is_ambiguous) {
-        Some("client")
+    if sender.is_some_and(|sender| sender.is_ambiguous) {
+        Some(CLIENT)
+    } else if extensions.len() > known.into_iter().filter(|is_there| *is_there).count() {
+        Some(EXTENSIONS)
     } else {
-        is_empty(body).is_none().then_some("body")
+        is_empty(body).is_none().then_some(BODY)
     }
 }
 

@@ -13,8 +13,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::request::Parts;
+use tower::BoxError;
 
 use crate::classify::{Classify, Failure, Outcome};
+
+use super::ByStatus;
 
 pub(crate) use identity::{Detached, Sender};
 pub(crate) use request::{cache_key, spellings};
@@ -51,16 +54,21 @@ impl fmt::Debug for ByUrl {
     }
 }
 
-/// The classifier of an HTTP cache: an error, a 5xx, a 408 and a 429 are failures. So a stale
-/// response hides no other 4xx.
+/// The classifier of an HTTP cache: an error, a 5xx and each failure of [`ByStatus`] are failures.
+/// So a stale response hides a 408 or a rate limit, but not a 401, a plain 403 or a 404.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServerErrors;
 
 impl<B, E> Classify<http::Response<B>, E> for ServerErrors {
     fn classify(&self, result: Result<&http::Response<B>, &E>) -> Outcome {
-        match result.map(|response| response.status().as_u16()) {
-            Ok(408 | 429 | 500..600) | Err(_) => Outcome::Failure(Failure::transient()),
-            Ok(_) => Outcome::Success,
+        let is_answer = result.is_ok_and(|response| {
+            !response.status().is_server_error()
+                && ByStatus.classify(Ok::<_, &BoxError>(response)) == Outcome::Success
+        });
+        if is_answer {
+            Outcome::Success
+        } else {
+            Outcome::Failure(Failure::transient())
         }
     }
 }

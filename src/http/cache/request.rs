@@ -17,7 +17,7 @@ use crate::context::{Baggage, Deadline, Priority};
 
 use super::ByUrl;
 use super::directives::Directives;
-use super::identity::{self, Sender, push, push_headers};
+use super::identity::{self, Sender, push};
 use super::reqwest_url::normalised;
 
 /// Only the service can answer a request with one of these headers.
@@ -30,8 +30,10 @@ pub struct Query {
     /// Must be equal for any shared response.
     pub(super) scope: Vec<u8>,
     /// The scope and the headers. Must be equal for a response that is not public.
-    pub(super) identity: Vec<u8>,
+    pub(super) identity: Arc<[u8]>,
     pub(super) headers: HeaderMap,
+    pub(super) baggage: Baggage,
+    pub(super) has_middleware: bool,
     pub(super) is_shared_cache: bool,
     pub(super) only_if_cached: bool,
 }
@@ -51,21 +53,25 @@ impl ByUrl {
             return Route::Pass(Bypass::Request);
         }
         let is_declared = self.scope.is_some();
-        if let Some(place) = identity::hidden(head, body).filter(|_| !is_declared) {
-            return Route::Pass(Bypass::Identity(place));
+        if let Some(reason) = identity::hidden(head, body).filter(|_| !is_declared) {
+            return Route::Pass(reason);
         }
         let scope = self.scope_of(head, if is_declared { 0 } else { service });
         let mut identity = scope.clone();
-        // An inner layer sends the baggage as a header.
         let baggage = head.extensions.get().cloned();
         let baggage = baggage.unwrap_or_else(Baggage::current);
-        push(&mut identity, baggage.as_str().as_bytes());
-        push_headers(&mut identity, headers);
+        for (name, value) in identity::compared(headers, &baggage) {
+            push(&mut identity, name.as_bytes());
+            push(&mut identity, value);
+        }
+        let sender = head.extensions.get::<Sender>();
         let query = Query {
             url: url(),
             scope,
-            identity,
+            identity: identity.into(),
             headers: headers.clone(),
+            baggage,
+            has_middleware: sender.is_some_and(|sender| sender.has_middleware),
             is_shared_cache: self.is_shared,
             only_if_cached: directives.has("only-if-cached"),
         };

@@ -33,10 +33,21 @@ pub(super) fn is_redirected(extensions: &Extensions, asked: &str) -> bool {
         && answered(extensions).is_some_and(|got| reqwest::Url::parse(asked) != Ok(got))
 }
 
+/// Returns the URL that has answered, if reqwest has sent the request.
+#[cfg(feature = "reqwest")]
+pub(super) fn final_url(extensions: &Extensions) -> Option<String> {
+    answered(extensions).map(String::from)
+}
+
 /// Returns the key of a request that reqwest makes from the text `url`.
 #[cfg(feature = "reqwest")]
 pub(super) fn normalised(url: &str) -> Option<Arc<str>> {
     Some(reqwest::Url::parse(url).ok()?.as_str().into())
+}
+
+#[cfg(not(feature = "reqwest"))]
+pub(super) const fn final_url(_: &Extensions) -> Option<String> {
+    None
 }
 
 #[cfg(not(feature = "reqwest"))]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use http::StatusCode;
 use http::header::{
     AGE, AUTHORIZATION, DATE, ETAG, EXPIRES, HeaderMap, HeaderName, LAST_MODIFIED, SET_COOKIE, VARY,
 };
@@ -16,41 +15,56 @@ use crate::http::retry_after::{date, received};
 
 use super::ByUrl;
 use super::directives::{Directives, members, seconds};
-use super::identity::is_of_call;
+use super::identity::{BAGGAGE, is_of_call};
+
+/// The headers that only the caller sets, and that a service's CORS and compression vary on.
+const OF_CALLER: [&str; 4] = [
+    "accept-encoding",
+    "access-control-request-headers",
+    "access-control-request-method",
+    "origin",
+];
 
 /// The terms on which other calls may get a response.
 pub(super) struct Terms {
     pub(super) life: Life,
-    /// False if only the calls that wait for the response may get it.
-    pub(super) is_storable: bool,
+    /// The reason for which only the calls that wait for the response may get it.
+    pub(super) unstorable: Option<&'static str>,
     /// The `Vary` of a response that users with other headers may get.
     pub(super) public: Option<Arc<[HeaderName]>>,
 }
 
 impl Terms {
-    /// Returns `None` if the response is only for its own caller.
-    pub(super) fn of(head: &Parts, fetch: &Fetched<'_, ByUrl>) -> Option<Self> {
+    /// # Errors
+    /// The reason for which the response is only for its own caller.
+    pub(super) fn of(head: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
         let (headers, directives) = (&head.headers, Directives::of(&head.headers));
-        if matches!(head.status.as_u16(), ..200 | 206 | 304)
-            || directives.has("no-store")
-            || headers.contains_key(SET_COOKIE)
-            || head.extensions.get::<Degraded>().is_some()
-            || is_event_stream(headers)
-        {
-            return None;
-        }
-        let vary = vary(headers)?;
+        let status = head.status.as_u16();
+        first_reason([
+            (matches!(status, ..200 | 206 | 304), "status"),
+            (directives.has("no-store"), "no-store"),
+            (headers.contains_key(SET_COOKIE), "set-cookie"),
+            (head.extensions.get::<Degraded>().is_some(), "fallback"),
+            (is_event_stream(headers), "body"),
+        ])?;
+        let vary = vary(headers).ok_or("vary")?;
         let life = life(headers, &directives, fetch);
         let has_lifetime = lifetime(headers, &directives, fetch.query.is_shared_cache).is_some();
         let has_validator = headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED);
-        let is_understood = head.status.canonical_reason().is_some();
-        // RFC 6585 forbids storing the last three.
-        let is_storable = !matches!(head.status.as_u16(), 500..|408| 428 | 429 | 431)
-            && (has_lifetime || head.status == StatusCode::OK)
-            && (is_understood || !directives.has("must-understand"))
-            && (has_validator || life.is_useful(fetch.config));
+        let is_unknown = head.status.canonical_reason().is_none();
+        let storable = first_reason([
+            // RFC 6585 forbids storing the last three.
+            (matches!(status, 500..|408| 428 | 429 | 431), "status"),
+            (status != 200 && !has_lifetime, "status"),
+            (is_unknown && directives.has("must-understand"), "status"),
+            (!has_validator && !life.is_useful(fetch.config), "lifetime"),
+        ]);
+        let (request, has_layers) = (
+            &fetch.query.headers,
+            fetch.has_inner_layers || fetch.query.has_middleware,
+        );
         let permissions = ["public", "must-revalidate", "s-maxage"];
-        let is_permitted = !fetch.query.headers.contains_key(AUTHORIZATION)
+        let is_permitted = !(has_layers || request.contains_key(AUTHORIZATION))
             || permissions.into_iter().any(|name| directives.has(name));
         // `Expires: 0` and `max-age=0` are common ways to forbid caching.
         let reuses = ["public", "stale-while-revalidate", "stale-if-error"];
@@ -61,13 +75,29 @@ impl Terms {
             && is_permitted
             && is_for_reuse
             && !directives.has("private")
-            // An inner layer makes this header, so only the identity has its value.
-            && !vary.iter().any(|name| name == "baggage");
-        Some(Self {
+            && !(vary.iter()).any(|name| may_be_set_later(name, request, has_layers));
+        Ok(Self {
             life,
-            is_storable,
+            unstorable: storable.err(),
             public: is_public.then_some(vary),
         })
+    }
+}
+
+fn first_reason<const N: usize>(all: [(bool, &'static str); N]) -> Result<(), &'static str> {
+    let first = all.into_iter().find(|(applies, _)| *applies);
+    first.map_or(Ok(()), |(_, reason)| Err(reason))
+}
+
+/// Returns true if the service may have seen another value of the header than the cache. An inner
+/// layer can make it from any other header, so the response then needs all of them to be equal.
+fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) -> bool {
+    let (text, is_there) = (name.as_str(), request.contains_key(name));
+    if has_layers {
+        !(OF_CALLER.contains(&text) || (is_there && text.starts_with("accept")))
+    } else {
+        // The transport may have layers too.
+        name == AUTHORIZATION || name == BAGGAGE || (!is_there && text.starts_with("x-"))
     }
 }
 
@@ -86,17 +116,22 @@ fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
 fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, ByUrl>) -> Life {
     let is_shared = fetch.query.is_shared_cache;
     let no_cache = directives.has("no-cache");
+    let windows = ["stale-while-revalidate", "stale-if-error"].map(|name| directives.time(name));
+    // `s-maxage` forbids each stale use that the response does not allow by name.
+    let no_window = (is_shared && directives.has("s-maxage")).then_some(Duration::ZERO);
     let forbids_stale = no_cache
         || directives.has("must-revalidate")
-        || (is_shared && (directives.has("proxy-revalidate") || directives.has("s-maxage")));
+        || (is_shared && directives.has("proxy-revalidate"))
+        || (no_window.is_some() && windows == [None; 2]);
+    let [while_revalidate, if_error] = windows.map(|window| window.or(no_window));
     let age = members(headers, AGE).next().and_then(seconds);
     let no_lifetime = no_cache.then_some(Duration::ZERO);
     Life {
         // RFC 9111 §4.2.3, without the apparent age: it would depend on two clocks that agree.
         initial_age: age.unwrap_or_default().saturating_add(fetch.fetch_time),
         lifetime: no_lifetime.or_else(|| lifetime(headers, directives, is_shared)),
-        while_revalidate: directives.time("stale-while-revalidate"),
-        if_error: directives.time("stale-if-error"),
+        while_revalidate,
+        if_error,
         allows_stale: !forbids_stale,
         ..Life::new(fetch.received, fetch.fetch_time)
     }

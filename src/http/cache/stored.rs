@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::header::{
     AGE, CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG,
     HeaderMap, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
+    TRANSFER_ENCODING, VARY,
 };
 use http::response::Parts;
 use http::{Extensions, Response, StatusCode, Version};
@@ -41,8 +42,14 @@ const OF_CONTENT: [&str; 5] = [
     "etag",
 ];
 
-/// An estimate of the bytes that a header needs beside its name and its value.
-const HEADER_OVERHEAD: usize = 128;
+/// The bytes of one place in a `HeaderMap`, used or not.
+const PLACE_BYTES: usize = 110;
+
+/// The bytes that a header needs beside its place, its name and its value.
+const HEADER_BYTES: usize = 48;
+
+/// The bytes that reqwest's URL needs in the extensions, beside its text.
+const URL_BYTES: usize = 256;
 
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub struct Stored {
@@ -72,10 +79,14 @@ impl Stored {
         }
     }
 
-    pub(super) fn size(&self) -> usize {
-        let headers = self.headers.iter().chain(self.trailers.iter().flatten());
-        let sizes =
-            headers.flat_map(|(name, value)| [name.as_str().len(), value.len(), HEADER_OVERHEAD]);
+    /// Returns the bytes that the response has on the heap.
+    pub(super) fn size(&self, url: &str) -> usize {
+        let maps = || self.trailers.iter().chain([&self.headers]);
+        let places = maps().map(|map| map.capacity().saturating_mul(PLACE_BYTES));
+        let headers = maps().flatten();
+        let headers = headers.flat_map(|(name, it)| [name.as_str().len(), it.len(), HEADER_BYTES]);
+        let url = (!self.extensions.is_empty()).then_some([URL_BYTES, url.len()]);
+        let sizes = places.chain(headers).chain(url.into_iter().flatten());
         sizes.fold(self.data.len(), usize::saturating_add)
     }
 
@@ -90,6 +101,16 @@ impl Stored {
     pub(super) fn complete(&self, head: &mut Parts) {
         for name in OF_CONTENT {
             head.headers.remove(name);
+        }
+        // The body still depends on all that it was made for. A layer that compresses names
+        // `Accept-Encoding` only in a response with a body.
+        let is_new =
+            |old: &&[u8]| !members(&head.headers, VARY).any(|it| it.eq_ignore_ascii_case(old));
+        let missing: Vec<_> = members(&self.headers, VARY).filter(is_new).collect();
+        if !missing.is_empty() && head.headers.contains_key(VARY) {
+            let missing = HeaderValue::from_bytes(&missing.join(b", ".as_slice()));
+            let missing = missing.unwrap_or(HeaderValue::from_static("*"));
+            drop(head.headers.try_append(VARY, missing));
         }
         let is_kept =
             |name: &HeaderName| !head.headers.contains_key(name) && name != AGE && name != DATE;
@@ -136,7 +157,12 @@ pub(super) fn apply_conditions<B: Body>(
     if is_unchanged && response.status() == StatusCode::OK {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         *response.body_mut() = ReadBody::default();
-        for name in [CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE] {
+        for name in [
+            CONTENT_ENCODING,
+            CONTENT_LENGTH,
+            CONTENT_TYPE,
+            TRANSFER_ENCODING,
+        ] {
             response.headers_mut().remove(name);
         }
     }

@@ -1,65 +1,130 @@
 //! Stores the responses of one URL for different users.
 //!
-//! Each URL has an index. Its generation is part of the keys of the URL's responses, so removing
-//! the index invalidates them all. They stay in the store, unreachable, until they are evicted.
+//! Each URL has an index. It names the two groups of the store that hold the URL's personal and
+//! public responses, and a group is part of a response's key.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, HeaderValue};
 
-use crate::cache::{EntryOf, Size, Storage, StoreOf};
+use crate::cache::{EntryOf, Expires, Life, Miss, Room, Storage, StoreOf};
+use crate::time;
 
 use super::ByUrl;
-use super::identity::push;
+use super::identity::{compared, push};
 use super::request::Query;
 use super::stored::Stored;
 
-/// An estimate of the bytes that the store needs for an item, beside its key and its value.
-const OVERHEAD: usize = 400;
+/// The bytes that moka and the ledger need for an item. `tests/cache/memory.rs` checks the sum.
+const ITEM_BYTES: usize = 680;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub enum Slot {
     Index(Arc<str>),
-    /// By generation and identity.
-    Personal(u64, Vec<u8>),
-    /// By generation, scope and the headers that `Vary` names.
-    Public(u64, Vec<u8>),
+    /// By group, and by the identity or else the scope and the headers that `Vary` names.
+    Response(u64, Arc<[u8]>),
 }
 
 #[derive(Clone)]
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub enum Item {
-    Index(Index),
+    Index(Arc<Index>),
     Response(EntryOf<ByUrl>),
+}
+
+impl Expires for Item {
+    fn life(&self) -> Option<&Life> {
+        match self {
+            Self::Index(index) => index.life.as_ref(),
+            // A 304 can renew a response of any age.
+            Self::Response(entry) => {
+                (entry.life()).filter(|_| entry.value.conditions().count() == 0)
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
 pub struct Index {
-    generation: u64,
+    personal: u64,
+    public: u64,
     /// The `Vary` of the last public response.
     vary: Option<Arc<[HeaderName]>>,
     /// True if the last response could answer other users, so that waiting for them is of use.
     was_reusable: bool,
+    /// The times of the response that lasts longest.
+    life: Option<Life>,
+    /// The hashes of the scope and of each header of the last request, to explain a miss.
+    last: (u64, Vec<u64>),
 }
 
 impl Index {
-    fn of(store: &StoreOf<ByUrl>, query: &Query) -> Option<Self> {
-        match store.get(&Slot::Index(Arc::clone(&query.url)))? {
+    fn new() -> Self {
+        // Each `RandomState` has other keys.
+        let [personal, public] = [(); 2].map(|()| RandomState::new().hash_one(()));
+        Self {
+            personal,
+            public,
+            vary: None,
+            was_reusable: false,
+            life: None,
+            last: (0, Vec::new()),
+        }
+    }
+
+    fn of(store: &StoreOf<ByUrl>, url: &Arc<str>) -> Option<Arc<Self>> {
+        match store.get(&Slot::Index(Arc::clone(url)))? {
             Item::Index(index) => Some(index),
             Item::Response(_) => None,
         }
     }
 
     fn personal(&self, query: &Query) -> Slot {
-        Slot::Personal(self.generation, query.identity.clone())
+        Slot::Response(self.personal, Arc::clone(&query.identity))
     }
 
     fn public(&self, query: &Query) -> Option<Slot> {
         let vary = self.vary.as_ref().filter(|_| query.is_shared_cache)?;
-        Some(Slot::Public(self.generation, selected(query, vary)))
+        Some(Slot::Response(self.public, selected(query, vary).into()))
     }
+
+    fn is_empty(&self, store: &StoreOf<ByUrl>) -> bool {
+        !store.has_group(self.personal) && !store.has_group(self.public)
+    }
+
+    fn add(&mut self, store: &StoreOf<ByUrl>, query: &Query, entry: EntryOf<ByUrl>) {
+        let vary = entry.value.public.as_ref();
+        if vary.is_some() && vary != self.vary.as_ref() {
+            // No request can find the responses with the old `Vary` any more.
+            store.remove_group(self.public);
+            self.vary = vary.cloned();
+        }
+        let (group, key) = match vary {
+            Some(vary) => (self.public, selected(query, vary).into()),
+            None => (self.personal, Arc::clone(&query.identity)),
+        };
+        let sizes = [
+            size_of_val(&*entry),
+            entry.value.size(&query.url),
+            key.len(),
+        ];
+        let item = Item::Response(entry);
+        self.life = match (item.life(), self.life) {
+            (Some(new), Some(old)) if store.outlasts(new, &old) => Some(*new),
+            (Some(_), old) => old,
+            (None, _) => None,
+        };
+        let headers = compared(&query.headers, &query.baggage);
+        self.last = (hash(&query.scope), headers.iter().map(hash).collect());
+        store.insert(Slot::Response(group, key), item, room(sizes, Some(group)));
+    }
+}
+
+fn hash(part: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(part)
 }
 
 /// Returns the scope and the values of the headers in `vary`, with the normal forms of
@@ -84,10 +149,12 @@ fn selected(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
     key
 }
 
-const fn size(bytes: usize, is_entry: bool) -> Size {
-    Size {
-        bytes: bytes.saturating_add(OVERHEAD),
-        is_entry,
+/// Only responses have a group.
+fn room(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
+    Room {
+        bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
+        is_entry: group.is_some(),
+        group,
     }
 }
 
@@ -103,7 +170,7 @@ impl Storage for ByUrl {
     }
 
     fn find(store: &StoreOf<Self>, query: &Query) -> Option<EntryOf<Self>> {
-        let index = Index::of(store, query)?;
+        let index = Index::of(store, &query.url)?;
         let slots = [index.public(query), Some(index.personal(query))];
         let responses = slots
             .iter()
@@ -115,58 +182,75 @@ impl Storage for ByUrl {
     }
 
     fn put(store: &StoreOf<Self>, query: &Query, entry: Option<EntryOf<Self>>) {
-        let mut index = match Index::of(store, query) {
-            Some(index) => index,
+        let mut index = match Index::of(store, &query.url) {
+            Some(index) => Index::clone(&index),
             None if entry.is_none() && !query.is_shared_cache => return,
-            None => Index {
-                // Each `RandomState` has other keys.
-                generation: RandomState::new().hash_one(()),
-                vary: None,
-                was_reusable: false,
-            },
+            None => Index::new(),
         };
         store.remove(&index.personal(query));
         if let Some(slot) = index.public(query).filter(|_| entry.is_none()) {
             store.remove(&slot);
         }
-        let vary = entry.as_ref().and_then(|entry| entry.value.public.clone());
-        index.was_reusable = vary.is_some() && entry.as_ref().is_some_and(|it| it.value.was_fresh);
-        let public = vary.and_then(|vary| {
-            index.vary = Some(vary);
-            index.public(query)
-        });
+        if index.is_empty(store) {
+            index.life = Some(Life {
+                lifetime: Some(Duration::ZERO),
+                allows_stale: false,
+                ..Life::new(time::now(), Duration::ZERO)
+            });
+        }
+        let stored = entry.as_ref().map(|entry| &entry.value);
+        index.was_reusable = stored.is_some_and(|it| it.public.is_some() && it.was_fresh);
         if let Some(entry) = entry {
-            let slot = public.unwrap_or_else(|| index.personal(query));
-            let request = query.identity.len().saturating_add(query.url.len());
-            let bytes = entry.value.size().saturating_add(request);
-            store.insert(slot, Item::Response(entry), size(bytes, true));
+            index.add(store, query, entry);
         }
         let names = index.vary.iter().flat_map(|vary| vary.iter());
-        let names = names.map(|name| name.as_str().len().saturating_add(size_of::<HeaderName>()));
-        let size = size(names.fold(query.url.len(), usize::saturating_add), false);
-        store.insert(
-            Slot::Index(Arc::clone(&query.url)),
-            Item::Index(index),
-            size,
-        );
+        let names = names.flat_map(|name| [name.as_str().len(), size_of::<HeaderName>()]);
+        let own = [
+            size_of::<Index>(),
+            size_of_val(&*index.last.1),
+            query.url.len(),
+        ];
+        let room = room(names.chain(own), None);
+        let slot = Slot::Index(Arc::clone(&query.url));
+        store.insert(slot, Item::Index(Arc::new(index)), room);
     }
 
     fn remove(store: &StoreOf<Self>, url: &Arc<str>) {
-        store.remove(&Slot::Index(Arc::clone(url)));
+        if let Some(index) = Index::of(store, url) {
+            store.remove(&Slot::Index(Arc::clone(url)));
+            store.remove_group(index.personal);
+            store.remove_group(index.public);
+        }
+    }
+
+    fn miss(store: &StoreOf<Self>, query: &Query) -> Option<Miss> {
+        let index = Index::of(store, &query.url).filter(|index| !index.is_empty(store))?;
+        let (scope, last) = &index.last;
+        if *scope != hash(&query.scope) {
+            return Some("scope".into());
+        }
+        let own = compared(&query.headers, &query.baggage);
+        let differing = own.iter().filter(|header| !last.contains(&hash(header)));
+        let mut headers: Vec<_> = differing.map(|(name, _)| (*name).to_owned()).collect();
+        headers.dedup();
+        (!headers.is_empty() || own.len() != last.len()).then_some(Miss {
+            detail: "headers",
+            headers,
+        })
     }
 
     fn variant(store: &StoreOf<Self>, query: &Query, only_equal: bool) -> Vec<u8> {
         if only_equal || !query.is_shared_cache {
-            return query.identity.clone();
+            return query.identity.to_vec();
         }
-        match Index::of(store, query) {
+        match Index::of(store, &query.url).as_deref() {
             None => query.scope.clone(),
             Some(Index {
                 vary: Some(vary),
                 was_reusable: true,
                 ..
-            }) => selected(query, &vary),
-            Some(_) => query.identity.clone(),
+            }) => selected(query, vary),
+            Some(_) => query.identity.to_vec(),
         }
     }
 

@@ -46,34 +46,30 @@ impl Origin {
             _ => Vec::new(),
         });
         for name in names {
-            let is_missing = !request.headers().contains_key(&name);
-            if let Some(value) = is_missing.then(|| self.default_header(&name)).flatten() {
-                let _ = request.headers_mut().try_insert(name, value);
+            if !request.headers().contains_key(&name) {
+                add_default(&self.text(), name, request);
             }
         }
     }
 
-    /// Only the client's text shows the header, unless its value is sensitive or escaped.
-    fn default_header(&self, name: &HeaderName) -> Option<HeaderValue> {
-        let text = format!("{:?}", self.client.as_ref()?);
-        let (_, headers) = text.split_once("default_headers: {")?;
-        let (_, rest) = headers.split_once(&format!("\"{name}\": \""))?;
-        let (value, _) = rest.split_once('"')?;
-        value.parse().ok().filter(|_| !value.contains('\\'))
+    /// A client has no identity. Only its text shows its default headers and its proxies.
+    fn text(&self) -> String {
+        let text = self.client.as_ref().map(|client| format!("{client:?}"));
+        text.unwrap_or_default()
     }
 
     /// Adds the description to `request`, if `stack` has a cache.
     #[cfg(feature = "cache")]
     pub(super) fn describe(&self, stack: &StackHandle, request: &mut Request) {
         if stack.parts().iter().any(|part| part.kind() == "cache") {
-            // A client has no identity. Only its text shows its default headers and its proxies.
-            let text = self.client.as_ref().map(|client| format!("{client:?}"));
-            let text = text.unwrap_or_default();
+            let text = self.text();
+            add_default(&text, http::header::CACHE_CONTROL, request);
             let is_ambiguous = !client_text::has_only_known_fields(&text)
                 || (self.id.is_none() && !client_text::shows_all_headers(&text));
             request.extensions_mut().insert(crate::http::Sender {
                 id: self.id.map_or(text, |id| id.to_string()).into(),
                 is_ambiguous,
+                has_middleware: self.id.is_some(),
                 timeout: self.timeout,
             });
         }
@@ -81,4 +77,14 @@ impl Origin {
 
     #[cfg(not(feature = "cache"))]
     pub(super) const fn describe(&self, _: &StackHandle, _: &mut Request) {}
+}
+
+/// Adds a default header as the client would. Its `text` shows no sensitive or escaped value.
+fn add_default(text: &str, name: HeaderName, request: &mut Request) -> Option<()> {
+    let (_, headers) = text.split_once("default_headers: {")?;
+    let (_, rest) = headers.split_once(&format!("\"{name}\": \""))?;
+    let (value, _) = rest.split_once('"').filter(|it| !it.0.contains('\\'))?;
+    let value = HeaderValue::from_str(value).ok()?;
+    let place = request.headers_mut().try_entry(name).ok()?;
+    place.or_try_insert(value).ok().map(drop)
 }

@@ -1,0 +1,68 @@
+//! The reasons for which results are not reused, and the count that leads to a warning.
+
+use std::fmt;
+
+/// The fetches without any reuse after which the cache warns. A cold start has as many as the
+/// service has keys, so the number is high.
+const UNEXPLAINED_MAX: u32 = 1000;
+
+/// The same for fetches with a known [`Miss`].
+const EXPLAINED_MAX: u32 = 100;
+
+/// The reason for which a fetch was needed, or for which the next call will need one too.
+#[derive(Clone, Debug)]
+pub struct Miss {
+    /// One word, for `Cache-Status`.
+    pub(crate) detail: &'static str,
+    /// The names of the headers that differ. They depend on other users, so only the log has them.
+    pub(crate) headers: Vec<String>,
+}
+
+impl From<&'static str> for Miss {
+    fn from(detail: &'static str) -> Self {
+        Self {
+            detail,
+            headers: Vec::new(),
+        }
+    }
+}
+
+/// The fetches since a stored result was last of use.
+#[derive(Debug, Default)]
+pub(super) struct Misses {
+    /// The hits and the stale results of the layer before these fetches.
+    reused: u64,
+    fetches: u32,
+    explained: u32,
+    last: Option<Miss>,
+}
+
+impl Misses {
+    /// Counts a fetch that succeeded. Returns true if the count calls for a warning.
+    pub(super) fn count(&mut self, reused: u64, miss: Option<Miss>) -> bool {
+        if reused != self.reused {
+            *self = Self {
+                reused,
+                ..Self::default()
+            };
+        }
+        self.fetches = self.fetches.saturating_add(1);
+        self.explained = self.explained.saturating_add(miss.is_some().into());
+        self.last = miss.or(self.last.take());
+        self.fetches >= UNEXPLAINED_MAX || self.explained >= EXPLAINED_MAX
+    }
+}
+
+impl fmt::Display for Misses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} fetches without a hit; ", self.fetches)?;
+        let Some(Miss { detail, headers }) = &self.last else {
+            return f.write_str("no key was asked for again while its result was stored");
+        };
+        write!(f, "the last reason is `{detail}`")?;
+        if !headers.is_empty() {
+            write!(f, " ({})", headers.join(", "))?;
+        }
+        f.write_str(", see docs/caching.md")
+    }
+}
