@@ -186,6 +186,14 @@ impl fmt::Debug for ClientKey {
     }
 }
 
+/// Writes 64 hexadecimal digits. All attempts of a request have the same ones, so they can be the
+/// id of a saga, or the idempotency key for a provider.
+impl fmt::Display for StoreKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
 impl fmt::Debug for StoreKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         short(&self.0, "StoreKey", f)

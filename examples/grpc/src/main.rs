@@ -16,6 +16,7 @@ mod shop {
 
 use std::time::Duration;
 
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::{Deadline, grpc};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
@@ -27,7 +28,9 @@ use shop::{AuditRequest, CountRequest};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let address = server::serve()?;
+    // It begins as soon as it is run. A service uses `Shutdown::new`, which waits for SIGTERM.
+    let shutdown = Shutdown::on(async {}, ShutdownConfig::default())?;
+    let (shutdown, address) = server::serve(shutdown)?;
     let mut stock = client::connect(address)?;
 
     // The server fails the first attempt; the client's stack sends a second one.
@@ -74,7 +77,8 @@ async fn main() -> Result<(), BoxError> {
         .err()
         .ok_or("the audit did not end at its deadline")?;
     println!("Audit:  {:?} at the deadline of its caller", late.code());
-    expect(late.code(), Code::DeadlineExceeded)
+    expect(late.code(), Code::DeadlineExceeded)?;
+    Ok(shutdown.run().await?)
 }
 
 fn expect(code: Code, expected: Code) -> Result<(), BoxError> {

@@ -7,6 +7,7 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use mainstay::error;
 use mainstay::grpc::RespondLayer;
+use mainstay::shutdown::Shutdown;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::TraceServerLayer;
 use tonic::service::LayerExt;
@@ -43,7 +44,7 @@ impl Stock for Shelf {
     }
 }
 
-pub fn serve() -> Result<SocketAddr, BoxError> {
+pub fn serve(shutdown: Shutdown) -> Result<(Shutdown, SocketAddr), BoxError> {
     let capacity = BulkheadConfig::default().concurrency(1).queue(0);
     let limit = TimeoutConfig::default().limit(Duration::from_secs(10));
     let stack = ServiceBuilder::new()
@@ -62,10 +63,10 @@ pub fn serve() -> Result<SocketAddr, BoxError> {
     let (reporter, health) = tonic_health::server::health_reporter();
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)?;
     let address = incoming.local_addr()?;
-    tokio::spawn(async move {
+    let shutdown = shutdown.server("stock", |stop| async move {
         reporter.set_serving::<StockServer<Shelf>>().await;
         let server = Server::builder().add_service(health).add_service(stock);
-        server.serve_with_incoming(incoming).await
+        server.serve_with_incoming_shutdown(incoming, stop).await
     });
-    Ok(address)
+    Ok((shutdown, address))
 }

@@ -7,12 +7,11 @@ use mainstay_store_examples::Engine;
 use mainstay_store_tests::{etcd, postgres, redis};
 use tokio::time::sleep;
 
-const PAYMENTS: &str = env!("CARGO_BIN_EXE_payments");
 const LEADER_WORKER: &str = env!("CARGO_BIN_EXE_leader_worker");
 const READ_REPLICAS: &str = env!("CARGO_BIN_EXE_read_replicas");
 
-/// The example checks its own result, and fails if a payment was charged twice or not at all, or if
-/// a late write was accepted.
+/// The example checks its own result, and fails if an order is half done, or if a late write was
+/// accepted.
 async fn run(program: &'static str, url: String) {
     while Engine::connect(&url).await.is_err() {
         sleep(Duration::from_millis(50)).await;
@@ -22,21 +21,6 @@ async fn run(program: &'static str, url: String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (printed, errors) = (text(&output.stdout), text(&output.stderr));
     assert!(output.status.success(), "{printed}\n{errors}");
-}
-
-#[tokio::test]
-async fn payments_on_postgres() {
-    if let Some(engine) = postgres(&[]).await {
-        let address = engine.server.address();
-        run(PAYMENTS, format!("postgres://postgres@{address}/postgres")).await;
-    }
-}
-
-#[tokio::test]
-async fn payments_on_redis() {
-    if let Some(engine) = redis(&[]).await {
-        run(PAYMENTS, format!("redis://{}/", engine.server.address())).await;
-    }
 }
 
 #[tokio::test]
@@ -100,10 +84,9 @@ async fn read_replicas_on_postgres() {
 }
 
 #[tokio::test]
-async fn checkout_by_saga_and_by_choreography_on_postgres() {
+async fn choreography_on_postgres() {
     if let Some(engine) = postgres(&[]).await {
         let url = format!("postgres://postgres@{}/postgres", engine.server.address());
-        run(env!("CARGO_BIN_EXE_checkout"), url.clone()).await;
         run(env!("CARGO_BIN_EXE_choreography"), url).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The orders of `checkout` without a runner: each service reacts to the events of the others.
+//! A checkout without a saga runner: each service reacts to the events of the others.
 //!
 //! `choreography postgres://user@host/database` runs the three services in one process. Each
 //! commits its effect, its next event and the id of the received event in one transaction. The
@@ -7,10 +7,9 @@
 //! An order has one event on its way at a time, so no undo overtakes its step. The price: no place
 //! has the state of an order, and nothing gives a step up if a service stays away.
 
-#[path = "checkout/books.rs"]
+#[path = "choreography/books.rs"]
 mod books;
 
-use std::future::pending;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use deadpool_postgres::Pool;
 use mainstay::idempotency::{
     ByMessageId, DoneOnly, Execution, IdempotencyConfig, IdempotencyLayer, Stored,
 };
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
 use mainstay_postgres::{Database, PostgresStore};
 use tokio::sync::mpsc::unbounded_channel;
@@ -68,10 +68,18 @@ async fn main() -> Result<(), BoxError> {
             Ok(())
         }
     });
+    let all_ended = async move {
+        let mut open: Vec<i32> = (1..=books::ORDERS).collect();
+        while !open.is_empty() {
+            let order = ended.recv().await;
+            open.retain(|open| Some(*open) != order);
+        }
+    };
+    let mut shutdown = Shutdown::on(all_ended, ShutdownConfig::default())?;
     for (name, outbox) in [&shop, &warehouse, &bank] {
         let config = RelayConfig::default().base_delay(Duration::from_millis(50));
         let relay = Relay::new(*name, outbox.clone(), broker.clone(), config)?;
-        tokio::spawn(relay.run(pending()));
+        shutdown = shutdown.worker(*name, |stop| relay.run(stop));
     }
 
     for order in 1..=books::ORDERS {
@@ -82,11 +90,7 @@ async fn main() -> Result<(), BoxError> {
         shop.1.stage(&transaction, event).await?;
         transaction.commit().await?;
     }
-    let mut open: Vec<i32> = (1..=books::ORDERS).collect();
-    while !open.is_empty() {
-        let order = ended.recv().await;
-        open.retain(|open| Some(*open) != order);
-    }
+    shutdown.run().await?;
     books::audit(&pool, &schema).await
 }
 

@@ -1,9 +1,5 @@
-//! The example `payments` with three server processes that share their keys in PostgreSQL or Redis.
-//!
-//! ```text
-//! cargo run -p mainstay-store-examples --bin payments -- postgres://postgres@127.0.0.1/shop
-//! cargo run -p mainstay-store-examples --bin payments -- redis://127.0.0.1/
-//! ```
+//! The servers of the example `payments` as three processes that share their keys in PostgreSQL or
+//! Redis.
 //!
 //! Each request of a client goes to the next server, so duplicates arrive at different processes.
 //! One process after another is killed under load. Each payment must be charged exactly once.
@@ -16,7 +12,6 @@ mod faults;
 mod ledger;
 #[path = "../../../../examples/payments/load.rs"]
 mod load;
-#[path = "payments/remote.rs"]
 mod remote;
 #[path = "../../../../examples/payments/report.rs"]
 mod report;
@@ -30,6 +25,7 @@ use mainstay::idempotency::Store;
 use mainstay_postgres::PostgresStore;
 use mainstay_redis::{RedisConfig, RedisStore};
 use mainstay_store_examples::Engine;
+use mainstay_store_tests::{postgres, redis};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::sleep;
 use tower::BoxError;
@@ -43,18 +39,40 @@ use server::{AppState, Server};
 
 const SERVERS: usize = 3;
 
-#[tokio::main]
-async fn main() -> Result<(), BoxError> {
-    let arguments: Vec<_> = std::env::args().skip(1).collect();
-    match &arguments[..] {
-        [url] => pay(url).await,
+/// Has the URL of the store, the port and the address of the ledger, in a server process.
+const SERVER: &str = "SHARED_KEYS_SERVER";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payments_on_postgres() {
+    if let Some(engine) = postgres(&[]).await {
+        let url = format!("postgres://postgres@{}/postgres", engine.server.address());
+        pay(&url).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payments_on_redis() {
+    if let Some(engine) = redis(&[]).await {
+        let url = format!("redis://{}/", engine.server.address());
+        pay(&url).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "the other tests start it as a process"]
+async fn server_process() -> Result<(), BoxError> {
+    let arguments = std::env::var(SERVER).unwrap_or_default();
+    match arguments.split(' ').collect::<Vec<_>>()[..] {
         [url, port, ledger] => serve(url, port.parse()?, ledger.parse()?).await,
-        _ => Err("give the URL of a server: postgres://... or redis://...".into()),
+        _ => Ok(()),
     }
 }
 
 /// Makes all payments, and compares them with the ledger.
 async fn pay(url: &str) -> Result<(), BoxError> {
+    while Engine::connect(url).await.is_err() {
+        sleep(std::time::Duration::from_millis(50)).await;
+    }
     let (faults, counters) = (Faults::seeded(1), Counters::default());
     let (ledger, ledger_file) = Ledger::open()?;
     let ledger = remote::serve(ledger).await?;
@@ -136,12 +154,11 @@ impl Processes {
     }
 
     fn spawn(&self, server: usize) -> Result<Child, BoxError> {
+        let (url, port, ledger) = (&self.url, self.ports[server], self.ledger);
         let child = Command::new(std::env::current_exe()?)
-            .args([
-                &self.url,
-                &self.ports[server].to_string(),
-                &self.ledger.to_string(),
-            ])
+            .args(["--exact", "server_process", "--ignored"])
+            .env(SERVER, format!("{url} {port} {ledger}"))
+            .stdout(Stdio::null())
             .stdin(Stdio::piped())
             .spawn()?;
         Ok(child)
