@@ -23,6 +23,12 @@ pub trait Pool: Clone + Send + Sync + 'static {
 
     /// Borrows a connection.
     fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
+
+    /// Returns the size of the pool when it is full. [`Replicas`](crate::replicas::Replicas) keeps
+    /// half of the primary's pool free of reads. The default is `None`: reads may use all of it.
+    fn most_connections(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// A connection that was borrowed from a [`Pool`].
@@ -64,6 +70,10 @@ macro_rules! deadpool_driver {
 
                 async fn get(&self) -> Result<Object, Self::Error> {
                     Self::get(self).await
+                }
+
+                fn most_connections(&self) -> Option<usize> {
+                    Some(self.status().max_size)
                 }
             }
 

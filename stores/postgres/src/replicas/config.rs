@@ -5,6 +5,7 @@ use std::time::Duration;
 use mainstay::ConfigError;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
+const SHORTEST_LAG: Duration = Duration::from_millis(100);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Settings of [`Replicas`](super::Replicas).
@@ -13,6 +14,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 pub struct ReplicasConfig {
     pub(super) wait: Duration,
     pub(super) time_limit: Duration,
+    pub(super) max_lag: Duration,
 }
 
 impl Default for ReplicasConfig {
@@ -20,6 +22,7 @@ impl Default for ReplicasConfig {
         Self {
             wait: Duration::from_millis(50),
             time_limit: Duration::from_secs(30),
+            max_lag: Duration::from_secs(10),
         }
     }
 }
@@ -42,6 +45,13 @@ impl ReplicasConfig {
         self
     }
 
+    /// The longest time that a replica may lack a commit, and still serve users who have not seen
+    /// that commit. Default: 10 s. Range: from 100 ms; `Duration::MAX` means no limit.
+    pub const fn max_lag(mut self, lag: Duration) -> Self {
+        self.max_lag = lag;
+        self
+    }
+
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         let out_of_range = |field, value: Duration, allowed| {
             Err(ConfigError::new(field, format!("{value:?}"), allowed))
@@ -51,6 +61,9 @@ impl ReplicasConfig {
         }
         if self.time_limit < MILLISECOND {
             return out_of_range("time_limit", self.time_limit, "at least 1 ms");
+        }
+        if self.max_lag < SHORTEST_LAG {
+            return out_of_range("max_lag", self.max_lag, "at least 100 ms");
         }
         Ok(())
     }
@@ -67,6 +80,8 @@ mod tests {
         for valid in [
             config().wait(MILLISECOND).time_limit(MILLISECOND),
             config().wait(MINUTE).time_limit(Duration::MAX),
+            config().max_lag(SHORTEST_LAG),
+            config().max_lag(Duration::MAX),
         ] {
             assert_eq!(valid.validate(), Ok(()));
         }
@@ -75,6 +90,10 @@ mod tests {
             ("wait", config().wait(MINUTE + tick)),
             ("wait", config().wait(Duration::MAX)),
             ("time_limit", config().time_limit(Duration::ZERO)),
+            (
+                "max_lag",
+                config().max_lag(SHORTEST_LAG.saturating_sub(tick)),
+            ),
         ] {
             assert_eq!(invalid.validate().unwrap_err().field(), field);
         }

@@ -17,6 +17,9 @@ mod sealed {
 
     pub trait Lend<C> {
         fn borrow_client(&self) -> BoxFuture<'_, Result<Box<dyn Lent<C>>, Error>>;
+
+        /// Returns the most connections that the pool opens.
+        fn size_limit(&self) -> Option<usize>;
     }
 
     /// Dropping it returns the connection to its pool.
@@ -44,6 +47,10 @@ impl<P: Pool> Lend<P::Connection> for P {
             let borrowed = self.get().await;
             Ok(Box::new(borrowed.map_err(|error| Error::Pool(error.into()))?) as _)
         })
+    }
+
+    fn size_limit(&self) -> Option<usize> {
+        self.most_connections()
     }
 }
 
@@ -83,6 +90,10 @@ macro_rules! sqlx_driver {
                     let connection = self.acquire().await;
                     Ok(Box::new(connection.map_err(|error| Error::Pool(error.into()))?) as _)
                 })
+            }
+
+            fn size_limit(&self) -> Option<usize> {
+                self.options().get_max_connections().try_into().ok()
             }
         }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::ConfigError;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Error;
 use crate::server::within;
@@ -16,14 +17,17 @@ use super::driver::ReplicaDriver;
 use super::loan::{Lender, Loan};
 use super::policy::Reason;
 use super::position::Position;
+use super::primary::Primary;
 use super::search::Search;
 use super::status::Status;
 use super::telemetry;
 
 /// How long the check after a closure may take.
 const LAST_CHECK: Duration = Duration::from_secs(1);
-/// The number of connections that a call tries. After a failover, a pool still has old ones.
-const CONNECTIONS: usize = 3;
+/// The first and the longest pause between searches for a replica, while the primary has no room
+/// for a read.
+const FIRST_PAUSE: Duration = Duration::from_millis(25);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Classes and codes of errors: a feature that a standby lacks, an object in the wrong state, a
 /// missing schema, another missing object or right, and a missing value of an enum.
 const UNSUPPORTED: [&str; 5] = ["0A", "55000", "3F", "42", "22P02"];
@@ -31,10 +35,19 @@ const UNSUPPORTED: [&str; 5] = ["0A", "55000", "3F", "42", "22P02"];
 /// A primary and its replicas. Clones share the pools and the results of their checks.
 #[derive(Clone)]
 pub struct Replicas<P = deadpool_postgres::Pool> {
-    primary: Lender<P>,
+    primary: Arc<Primary<P>>,
     search: Arc<Search<P>>,
     time_limit: Duration,
 }
+
+/// The server for a read.
+enum Route<C: 'static> {
+    Replica(Loan<C>),
+    Primary(Detour),
+}
+
+/// The reason and the right of a read to use the primary.
+struct Detour(Reason, OwnedSemaphorePermit);
 
 impl<P: ReplicaDriver> Replicas<P> {
     /// Uses one pool for the primary, and one for each replica. Without replicas, the primary
@@ -49,9 +62,10 @@ impl<P: ReplicaDriver> Replicas<P> {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let replicas = replicas.into_iter().map(Lender::new).collect();
+        let search = Arc::new(Search::new(replicas, &config));
         Ok(Self {
-            primary: Lender::new(primary),
-            search: Arc::new(Search::new(replicas, config.wait)),
+            primary: Arc::new(Primary::new(primary, Arc::clone(&search))),
+            search,
             time_limit: config.time_limit,
         })
     }
@@ -69,7 +83,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         seen: &mut Position,
         write: impl AsyncFnOnce(&mut P::Client) -> Result<T, E>,
     ) -> Result<T, Error> {
-        self.on_primary(seen, None, write).await
+        self.on_primary(seen, None, Instant::now(), write).await
     }
 
     /// Runs `read` on a server that has everything up to `seen`, and moves `seen` past the data
@@ -85,14 +99,61 @@ impl<P: ReplicaDriver> Replicas<P> {
         seen: &mut Position,
         read: impl AsyncFnOnce(&mut P::Client) -> Result<T, E> + Clone,
     ) -> Result<T, Error> {
-        let reason = match self.search.find(*seen).await {
-            Ok(loan) => match self.on_replica(loan, seen, read.clone()).await {
+        let mut started = Instant::now();
+        let detour = match self.route(*seen, &mut started).await? {
+            Route::Primary(detour) => detour,
+            Route::Replica(loan) => match self.on_replica(loan, seen, read.clone()).await {
                 Ok(result) => return result,
-                Err(reason) => reason,
+                Err(reason) => {
+                    started = Instant::now();
+                    let slot = async { Ok(self.primary.read_slot().await) };
+                    Detour(reason, within(self.time_limit, slot).await?)
+                }
             },
+        };
+        self.on_primary(seen, Some(detour), started, read).await
+    }
+
+    /// Returns a replica, or else the first server that has room. Sets `started` when the wait for
+    /// the primary begins.
+    async fn route(
+        &self,
+        seen: Position,
+        started: &mut Instant,
+    ) -> Result<Route<P::Client>, Error> {
+        let reason = match self.find_replica(seen).await {
+            Ok(loan) => return Ok(Route::Replica(loan)),
             Err(reason) => reason,
         };
-        self.on_primary(seen, Some(reason), read).await
+        *started = Instant::now();
+        let replica = async {
+            let mut pause = FIRST_PAUSE;
+            loop {
+                sleep(pause).await;
+                if let Ok(loan) = self.find_replica(seen).await {
+                    return loan;
+                }
+                pause = pause.saturating_mul(2).min(LONGEST_PAUSE);
+            }
+        };
+        let first = async {
+            tokio::select! {
+                biased;
+                slot = self.primary.read_slot() => Ok(Route::Primary(Detour(reason, slot))),
+                loan = replica => Ok(Route::Replica(loan)),
+            }
+        };
+        within(self.time_limit, first).await
+    }
+
+    async fn find_replica(&self, seen: Position) -> Result<Loan<P::Client>, Reason> {
+        if seen.needs_primary {
+            return Err(Reason::Position);
+        }
+        if self.search.has_replicas() {
+            self.primary.sample().await;
+        }
+        self.search.find(seen).await
     }
 
     /// Returns a reason if the read must run again on the primary.
@@ -120,56 +181,34 @@ impl<P: ReplicaDriver> Replicas<P> {
         Ok(result)
     }
 
-    /// Runs a write, or a read that has a `reason` to use the primary.
+    /// Runs a write, or a read that makes a `detour`. Its time has run since `started`.
     async fn on_primary<T, E: Into<Error>>(
         &self,
         seen: &mut Position,
-        reason: Option<Reason>,
+        detour: Option<Detour>,
+        started: Instant,
         closure: impl AsyncFnOnce(&mut P::Client) -> Result<T, E>,
     ) -> Result<T, Error> {
-        let started = Instant::now();
-        let (loan, before) = within(self.time_limit, self.connect(*seen)).await?;
-        if let Some(reason) = reason {
+        let left = || self.time_limit.saturating_sub(started.elapsed());
+        let timed_out = |_| Error::TimedOut(self.time_limit);
+        let connected = timeout(left(), self.primary.connect(*seen)).await;
+        let (mut loan, before) = connected.map_err(timed_out)??;
+        if let Some(Detour(reason, slot)) = detour {
+            loan.slot = Some(slot);
             let is_outside = seen.is_outside(before.history);
             telemetry::primary_read(if is_outside { Reason::Timeline } else { reason });
         }
         // Replaces a forged position too. This one remains if the call does not reach its end.
         *seen = before.merge(Position::PRIMARY);
-        let limit = self.time_limit.saturating_sub(started.elapsed());
-        let ended = run(loan, limit, closure).await;
-        let (result, status) = ended.map_err(|_| Error::TimedOut(self.time_limit))?;
+        let asked = Instant::now();
+        let (result, status) = run(loan, left(), closure).await.map_err(timed_out)?;
         match status {
-            Ok(after) if self.is_primary(after, before) => *seen = after.position,
+            Ok(after) if self.primary.admit(after, before, asked) => *seen = after.position,
             Err(Error::OpenTransaction) => return result.and(Err(Error::OpenTransaction)),
             // An error here would report a committed write as failed.
             Ok(_) | Err(_) => {}
         }
         result
-    }
-
-    /// Returns a connection to the primary, and its position.
-    async fn connect(&self, seen: Position) -> Result<(Loan<P::Client>, Position), Error> {
-        let mut error = Error::NotPrimary;
-        for _ in 0..CONNECTIONS {
-            let mut loan = self.primary.lend().await?;
-            error = match loan.status().await {
-                Ok(status) if self.is_primary(status, seen) => return Ok((loan, status.position)),
-                Ok(_) => Error::NotPrimary,
-                // The rollback may lose rows that were confirmed, so the caller must notice it.
-                Err(Error::OpenTransaction) => {
-                    crate::telemetry::found_transaction("is rolled back");
-                    return Err(Error::OpenTransaction);
-                }
-                Err(error) => error,
-            };
-            loan.close();
-        }
-        Err(error)
-    }
-
-    fn is_primary(&self, status: Status, seen: Position) -> bool {
-        let now = Instant::now();
-        self.search.policy().admit_primary(status, seen, now)
     }
 }
 
@@ -186,7 +225,7 @@ async fn run<C, T, E: Into<Error>>(
     limit: Duration,
     closure: impl AsyncFnOnce(&mut C) -> Result<T, E>,
 ) -> Result<(Result<T, Error>, Result<Status, Error>), Elapsed> {
-    let result = timeout(limit, closure(loan.client())).await?;
+    let result = timeout(limit, async { closure(loan.client().await).await }).await?;
     let result = result.map_err(Into::into);
     Ok((result, within(LAST_CHECK, loan.status()).await))
 }

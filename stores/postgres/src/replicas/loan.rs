@@ -4,22 +4,22 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 
 use crate::Error;
 
 use super::driver::{Lent, ReplicaDriver};
-use super::orphans::Orphans;
+use super::orphans::{Orphans, WATCH_CONNECTION};
 use super::status::{QUERY, Status};
 
 /// How long a statement that was given up may take to end by itself.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// The pool of one server.
-#[derive(Clone)]
 pub(super) struct Lender<P> {
     pool: P,
     orphans: Arc<Orphans>,
@@ -35,7 +35,8 @@ impl<P: ReplicaDriver> Lender<P> {
         Ok(Loan {
             lent: Some(self.pool.borrow_client().await?),
             state: State::Idle,
-            session: String::new(),
+            watch: Watch::Unsupported,
+            slot: None,
             orphans: Arc::clone(&self.orphans),
         })
     }
@@ -46,8 +47,9 @@ pub(super) struct Loan<C: 'static> {
     /// `None` only while this is dropped.
     lent: Option<Box<dyn Lent<C>>>,
     state: State,
-    /// The session on the server, from the last good check.
-    session: String,
+    watch: Watch,
+    /// The right of a read to use the primary. It lasts as long as the read's statement.
+    pub(super) slot: Option<OwnedSemaphorePermit>,
     orphans: Arc<Orphans>,
 }
 
@@ -57,6 +59,14 @@ enum State {
     /// A statement of a closure may be running.
     InUse,
     Unfit,
+}
+
+/// The session's check for a closed connection: `client_connection_check_interval`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Watch {
+    On,
+    Off,
+    Unsupported,
 }
 
 impl<C> Loan<C> {
@@ -71,16 +81,27 @@ impl<C> Loan<C> {
             Err(error) if error.is(&SqlState::IN_FAILED_SQL_TRANSACTION) => String::new(),
             text => text?,
         };
-        let (session, status) = text.split_once(' ').ok_or(Error::OpenTransaction)?;
+        let (interval, status) = text.split_once(' ').ok_or(Error::OpenTransaction)?;
         let status = Status::parse(status).ok_or(Error::OpenTransaction)?;
-        session.clone_into(&mut self.session);
+        self.watch = match interval {
+            "none" => Watch::Unsupported,
+            "0" => Watch::Off,
+            _ => Watch::On,
+        };
         self.state = State::Idle;
         Ok(status)
     }
 
     /// Returns the connection for a closure. A good check must come first.
-    pub(super) fn client(&mut self) -> &mut C {
+    pub(super) async fn client(&mut self) -> &mut C {
         self.state = State::InUse;
+        if self.watch == Watch::Off {
+            // If the connection is broken, the closure gets that error.
+            let interval = self.lent().text(WATCH_CONNECTION).await;
+            if interval.is_ok_and(|interval| interval != "0") {
+                self.watch = Watch::On;
+            }
+        }
         self.lent().connection()
     }
 
@@ -89,23 +110,14 @@ impl<C> Loan<C> {
         self.state = State::Unfit;
     }
 
-    /// Ends the statement of a closure that was given up. Until then, the connection keeps its
-    /// place in the pool. Otherwise each such call would add a running statement to the server.
-    async fn settle(mut self, session: String) {
-        let orphans = Arc::clone(&self.orphans);
-        let has_ended = {
-            let mut check = pin!(self.status());
-            if timeout(GRACE, &mut check).await.is_ok() {
-                return;
-            }
-            let ended = select(check, Box::pin(orphans.pursue(&session))).await;
-            matches!(ended, Either::Left(_))
-        };
-        // A signal may be on its way to the session.
-        self.close();
-        if !has_ended {
-            // A pool that cannot open a connection beside its own has room only now.
-            orphans.end(&session).await;
+    /// Waits for the statement of a closure that was given up, or closes the connection to end it.
+    /// Until then, the connection keeps its place in the pool. Otherwise each such call would add a
+    /// running statement to the server.
+    async fn settle(mut self) {
+        let (orphans, is_watched) = (Arc::clone(&self.orphans), self.watch == Watch::On);
+        let mut check = pin!(self.status());
+        if timeout(GRACE, &mut check).await.is_err() {
+            select(check, Box::pin(orphans.until_closing(is_watched))).await;
         }
     }
 
@@ -128,10 +140,11 @@ impl<C> Drop for Loan<C> {
                 let loan = Self {
                     lent: Some(lent),
                     state: State::Unfit,
-                    session: String::new(),
+                    watch: self.watch,
+                    slot: self.slot.take(),
                     orphans: Arc::clone(&self.orphans),
                 };
-                runtime.spawn(loan.settle(std::mem::take(&mut self.session)));
+                runtime.spawn(loan.settle());
             }
             (State::InUse | State::Unfit, _) => lent.discard(),
         }

@@ -3,10 +3,12 @@
 mod config;
 mod driver;
 mod handle;
+mod lag;
 mod loan;
 mod orphans;
 mod policy;
 mod position;
+mod primary;
 mod search;
 mod status;
 mod telemetry;

@@ -5,11 +5,13 @@
 //! 3. A former primary is rejected only if a server has shown a later timeline. A position alone is
 //!    no proof, because it may be forged.
 //! 4. No rejection and no pause lasts for ever.
+//! 5. A replica serves a new user only after this process has seen the primary's cluster.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::lag::Marks;
 use super::position::{History, Position};
 use super::status::{Role, Status};
 
@@ -20,12 +22,32 @@ pub(super) const CHECK: Duration = Duration::from_secs(10);
 /// How long a timeline of the primary excludes earlier ones. An operator may return to an earlier
 /// one on purpose.
 const MEMORY: Duration = Duration::from_secs(60);
+/// How long reads wait for the primary's position, if no recent one is known.
+const SAMPLE_WAIT: Duration = Duration::from_secs(1);
+/// How long they do not wait after a failure. It covers the next attempt.
+const SAMPLE_FAILURE: Duration = CHECK.saturating_mul(2);
 
 /// The results of the last checks of all servers.
 #[derive(Debug)]
 pub(super) struct Policy {
     primary: Option<(History, Instant)>,
+    marks: Marks,
+    /// The start of a query for the primary's position that has not ended.
+    sampling: Option<Instant>,
+    /// The end of the last such query, if it has failed.
+    sample_failed: Option<Instant>,
     replicas: Vec<Replica>,
+}
+
+/// The state of a replica at its last check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Health {
+    #[default]
+    Serves,
+    Fails,
+    /// It belongs to another cluster, or to a former timeline.
+    Foreign,
+    Lags,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +55,7 @@ struct Replica {
     history: Option<History>,
     /// The start and the length of a time without reads.
     pause: Option<(Instant, Duration)>,
-    is_failing: bool,
+    health: Health,
 }
 
 /// Why a read uses the primary. Of the reasons of several replicas, the greatest is counted.
@@ -41,6 +63,7 @@ struct Replica {
 pub(super) enum Reason {
     Unavailable,
     Timeline,
+    Lagging,
     Behind,
     Position,
     Interrupted,
@@ -48,14 +71,18 @@ pub(super) enum Reason {
 }
 
 impl Policy {
-    pub(super) fn new(replicas: usize) -> Self {
+    pub(super) fn new(replicas: usize, max_lag: Duration) -> Self {
         Self {
             primary: None,
+            marks: Marks::new(max_lag),
+            sampling: None,
+            sample_failed: None,
             replicas: vec![Replica::default(); replicas],
         }
     }
 
-    /// Returns true if a server from the primary's pool is the primary.
+    /// Returns true if a server from the primary's pool is the primary. `now` is a time
+    /// before its query.
     pub(super) fn admit_primary(&mut self, status: Status, seen: Position, now: Instant) -> bool {
         let history = status.position.history;
         let is_replaced = self.primary.is_some_and(|(known, checked)| {
@@ -66,26 +93,79 @@ impl Policy {
         let is_primary = status.role == Role::Primary && !is_replaced && !is_behind;
         if is_primary {
             self.primary = Some((history, now));
+            self.marks.record(status, now);
         }
         is_primary
     }
 
+    /// Returns true if the caller must ask for the primary's position.
+    pub(super) fn starts_sample(&mut self, now: Instant) -> bool {
+        let is_within =
+            |time: Option<Instant>, span| time.is_some_and(|at| now.duration_since(at) < span);
+        let starts = self.marks.is_due(now)
+            && !is_within(self.sampling, CHECK)
+            && !is_within(self.sample_failed, self.marks.interval());
+        if starts {
+            self.sampling = Some(now);
+        }
+        starts
+    }
+
+    /// Returns the time until which a read waits for the primary's position, if it waits.
+    pub(super) fn sample_awaited_until(&self, now: Instant) -> Option<Instant> {
+        let is_recent = |failed| now.duration_since(failed) < SAMPLE_FAILURE;
+        let is_awaited = self.marks.is_outdated(now) && !self.sample_failed.is_some_and(is_recent);
+        let end = self.sampling?.checked_add(SAMPLE_WAIT)?;
+        (is_awaited && now < end).then_some(end)
+    }
+
+    /// Records the end of a query for the primary's position. Returns true if the one before it
+    /// has not failed.
+    pub(super) fn sampled(&mut self, has_succeeded: bool, now: Instant) -> bool {
+        self.sampling = None;
+        std::mem::replace(&mut self.sample_failed, (!has_succeeded).then_some(now)).is_none()
+    }
+
     /// Returns the reason why a replica must not serve `seen`, if there is one.
     pub(super) fn admit_replica(&self, status: Status, seen: Position) -> Result<(), Reason> {
-        let Role::Replica { replayed } = status.role else {
-            return Err(Reason::Unavailable);
-        };
-        let history = status.position.history;
-        let is_left_behind = self.primary.is_some_and(|(primary, _)| {
-            history.cluster != primary.cluster || history.is_before(primary)
-        });
-        if is_left_behind || seen.is_outside(history) {
+        let knows_no_cluster = self.primary.is_none() && seen.history == History::default();
+        if status.role == Role::Primary || knows_no_cluster {
+            Err(Reason::Unavailable)
+        } else if self.is_foreign(status) || seen.is_outside(status.position.history) {
             Err(Reason::Timeline)
-        } else if replayed < seen.lsn {
+        } else if status.progress.lsn < seen.lsn {
             Err(Reason::Behind)
         } else {
             Ok(())
         }
+    }
+
+    /// The same for a read that begins at `now`, so that the lag counts too.
+    pub(super) fn admit_read(
+        &self,
+        status: Status,
+        seen: Position,
+        now: Instant,
+    ) -> Result<(), Reason> {
+        match self.admit_replica(status, seen) {
+            Ok(()) | Err(Reason::Behind) if self.marks.is_lagging(status, now) => {
+                Err(Reason::Lagging)
+            }
+            Ok(()) if !self.marks.is_fresh(status, now) => Err(Reason::Behind),
+            admitted => admitted,
+        }
+    }
+
+    pub(super) fn lag(&self, status: Status, now: Instant) -> Option<Duration> {
+        let lag = self.marks.lag(status, now);
+        lag.filter(|_| status.role == Role::Replica)
+    }
+
+    fn is_foreign(&self, status: Status) -> bool {
+        let history = status.position.history;
+        self.primary.is_some_and(|(primary, _)| {
+            history.cluster != primary.cluster || history.is_before(primary)
+        })
     }
 
     pub(super) fn is_paused(&self, index: usize, now: Instant) -> bool {
@@ -108,15 +188,25 @@ impl Policy {
         self.replicas.get(index).and_then(|replica| replica.pause) == Some((since, CHECK))
     }
 
-    /// Records the end of a check. Returns true if the replica began or ceased to fail.
-    pub(super) fn checked(&mut self, index: usize, status: Option<Status>, now: Instant) -> bool {
+    /// Records the end of a check. Returns the replica's health if that has changed.
+    pub(super) fn checked(
+        &mut self,
+        index: usize,
+        status: Option<Status>,
+        now: Instant,
+    ) -> Option<Health> {
+        let health = match status.filter(|status| status.role == Role::Replica) {
+            None => Health::Fails,
+            Some(status) if self.is_foreign(status) => Health::Foreign,
+            Some(status) if self.marks.is_lagging(status, now) => Health::Lags,
+            Some(_) => Health::Serves,
+        };
         let Some(replica) = self.replicas.get_mut(index) else {
             unreachable!("each pool has a replica");
         };
-        let is_failing = status.is_none_or(|status| status.role == Role::Primary);
         replica.history = status.map(|status| status.position.history);
-        replica.pause = is_failing.then_some((now, PAUSE));
-        std::mem::replace(&mut replica.is_failing, is_failing) != is_failing
+        replica.pause = (health == Health::Fails).then_some((now, PAUSE));
+        (std::mem::replace(&mut replica.health, health) != health).then_some(health)
     }
 }
 
@@ -125,16 +215,16 @@ mod tests {
     use super::*;
 
     fn primary(timeline: u32) -> Status {
-        Status::parse(&format!("primary 7 {timeline} 800 8192 16777216 8")).unwrap()
+        Status::parse(&format!("primary 7 {timeline} 800 8192 16777216 8 800 0")).unwrap()
     }
 
     fn replica(cluster: u64, timeline: u32, lsn: u64) -> Status {
-        Status::parse(&format!("replica {cluster} {timeline} {lsn} {lsn}")).unwrap()
+        Status::parse(&format!("replica {cluster} {timeline} {lsn} {lsn} 0")).unwrap()
     }
 
     #[test]
     fn replica_needs_the_history_and_the_lsn() {
-        let admit = |status| Policy::new(1).admit_replica(status, primary(2).position);
+        let admit = |status| Policy::new(1, MEMORY).admit_replica(status, primary(2).position);
         assert_eq!(admit(replica(7, 2, 799)), Err(Reason::Behind));
         assert_eq!(admit(replica(7, 2, 800)), Ok(()));
         assert_eq!(admit(replica(7, 2, u64::MAX)), Ok(()));
@@ -146,7 +236,9 @@ mod tests {
 
     #[test]
     fn replica_that_was_left_behind_serves_no_new_user() {
-        let (mut policy, new) = (Policy::new(1), Position::default());
+        let (mut policy, new) = (Policy::new(1, MEMORY), Position::default());
+        let unknown = policy.admit_replica(replica(7, 2, 1), new);
+        assert_eq!(unknown, Err(Reason::Unavailable), "invariant 5");
         assert!(policy.admit_primary(primary(2), new, Instant::now()));
         for other in [replica(7, 1, 900), replica(8, 2, 900)] {
             let admitted = policy.admit_replica(other, new);
@@ -157,7 +249,7 @@ mod tests {
 
     #[test]
     fn later_timeline_counts_only_if_a_server_has_it() {
-        let (mut policy, now) = (Policy::new(1), Instant::now());
+        let (mut policy, now) = (Policy::new(1, MEMORY), Instant::now());
         let seen = primary(2).position;
         assert!(policy.admit_primary(primary(1), seen, now), "invariant 3");
         policy.checked(0, Some(primary(2)), now);
@@ -169,23 +261,40 @@ mod tests {
 
     #[test]
     fn earlier_primary_is_accepted_again_after_a_minute() {
-        let (mut policy, now, new) = (Policy::new(0), Instant::now(), Position::default());
+        let (mut policy, now, new) = (Policy::new(0, MEMORY), Instant::now(), Position::default());
         assert!(policy.admit_primary(primary(2), new, now));
         assert!(!policy.admit_primary(primary(1), new, now + MEMORY / 2));
         assert!(policy.admit_primary(primary(1), new, now + MEMORY));
     }
 
     #[test]
+    fn primary_that_hangs_delays_reads_only_once() {
+        let (mut policy, now) = (Policy::new(1, PAUSE), Instant::now());
+        assert!(policy.starts_sample(now) && !policy.starts_sample(now + PAUSE));
+        assert_eq!(policy.sample_awaited_until(now), Some(now + SAMPLE_WAIT));
+        assert_eq!(policy.sample_awaited_until(now + SAMPLE_WAIT), None);
+        let failed = now + CHECK;
+        assert!(policy.sampled(false, failed) && !policy.starts_sample(failed));
+        assert!(policy.starts_sample(failed + PAUSE));
+        assert_eq!(policy.sample_awaited_until(failed + PAUSE), None);
+        let later = failed + SAMPLE_FAILURE;
+        assert!(policy.starts_sample(later), "invariant 4");
+        assert!(policy.sample_awaited_until(later).is_some());
+    }
+
+    #[test]
     fn pause_ends_with_a_good_check_or_by_itself() {
-        let (mut policy, now) = (Policy::new(2), Instant::now());
+        let (mut policy, now) = (Policy::new(2, MEMORY), Instant::now());
         assert!(policy.overdue(0, now) && !policy.overdue(0, now + PAUSE));
         assert!(policy.is_overdue(0, now));
         assert!(policy.is_paused(0, now + PAUSE) && !policy.is_paused(1, now));
         assert!(!policy.is_paused(0, now + CHECK), "invariant 4");
-        assert!(policy.checked(0, None, now) && !policy.checked(0, None, now));
+        assert_eq!(policy.checked(0, None, now), Some(Health::Fails));
+        assert_eq!(policy.checked(0, None, now), None);
         assert!(!policy.is_overdue(0, now));
         assert!(policy.is_paused(0, now) && !policy.is_paused(0, now + PAUSE));
-        assert!(policy.checked(0, Some(replica(7, 1, 1)), now));
+        let changed = policy.checked(0, Some(replica(7, 1, 1)), now);
+        assert_eq!(changed, Some(Health::Serves));
         assert!(!policy.is_paused(0, now));
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::Error;
 use crate::server::within;
 
+use super::config::ReplicasConfig;
 use super::driver::ReplicaDriver;
 use super::loan::{Lender, Loan};
 use super::policy::{CHECK, Policy, Reason};
@@ -39,13 +40,17 @@ pub(super) struct Search<P> {
 }
 
 impl<P: ReplicaDriver> Search<P> {
-    pub(super) fn new(pools: Vec<Lender<P>>, wait: Duration) -> Self {
+    pub(super) fn new(pools: Vec<Lender<P>>, config: &ReplicasConfig) -> Self {
         Self {
-            policy: Mutex::new(Policy::new(pools.len())),
+            policy: Mutex::new(Policy::new(pools.len(), config.max_lag)),
             pools,
-            wait,
+            wait: config.wait,
             turn: AtomicUsize::new(0),
         }
+    }
+
+    pub(super) fn has_replicas(&self) -> bool {
+        !self.pools.is_empty()
     }
 
     pub(super) fn policy(&self) -> MutexGuard<'_, Policy> {
@@ -54,9 +59,6 @@ impl<P: ReplicaDriver> Search<P> {
 
     /// Returns a connection to a replica that may serve `seen`, within the wait.
     pub(super) async fn find(self: &Arc<Self>, seen: Position) -> Result<Loan<P::Client>, Reason> {
-        if seen.needs_primary {
-            return Err(Reason::Position);
-        }
         let mut reason = Reason::Unavailable;
         let found = timeout(self.wait, self.poll_replicas(seen, &mut reason)).await;
         found.ok().flatten().ok_or(reason)
@@ -87,7 +89,8 @@ impl<P: ReplicaDriver> Search<P> {
             let (index, pause, Some((loan, status))) = checked? else {
                 continue;
             };
-            let Err(rejected) = self.policy().admit_replica(status, seen) else {
+            let now = Instant::now();
+            let Err(rejected) = self.policy().admit_read(status, seen, now) else {
                 return Some(loan);
             };
             *reason = rejected.max(*reason);
@@ -164,9 +167,16 @@ impl<P: ReplicaDriver> Search<P> {
         checked: Result<(Loan<P::Client>, Status), Error>,
     ) -> Option<(Loan<P::Client>, Status)> {
         let (status, now) = (checked.as_ref().map(|(_, status)| *status), Instant::now());
-        let has_changed = self.policy().checked(index, status.ok(), now);
-        if has_changed {
-            telemetry::changed(index, status);
+        let (changed, lag) = {
+            let mut policy = self.policy();
+            let lag = status.ok().and_then(|status| policy.lag(status, now));
+            (policy.checked(index, status.ok(), now), lag)
+        };
+        if let Some(health) = changed {
+            telemetry::changed(index, health, status.err());
+        }
+        if let Some(lag) = lag {
+            telemetry::lag(index, lag);
         }
         let (loan, status) = checked.ok()?;
         if status.role == Role::Primary {

@@ -1,11 +1,12 @@
 //! The role of a server, and its place in the log.
 
+use std::time::Duration;
+
 use super::position::{History, Position};
 
-/// Returns one text: a word for the session, and the words that [`Status::parse`] reads. It is
+/// Returns one text: a setting of the session, and the words that [`Status::parse`] reads. It is
 /// sent as a simple query: that takes one round trip with each driver, and works behind a pooler.
 ///
-/// - A process id alone could belong to a session on another server, or to a later one.
 /// - `pg_is_in_recovery` comes first, because a promoted server keeps its last replay position.
 /// - The control file has the timeline only minutes after a promotion. The WAL receiver and the
 ///   name of the current WAL file have it at once.
@@ -13,9 +14,10 @@ use super::position::{History, Position};
 ///   history of a later timeline, but none of its WAL files.
 /// - `query_to_xml` defers the check of the right to list files, which would fail the whole query.
 /// - `pg_current_wal_lsn` would miss commits with `synchronous_commit = off`.
+/// - Lag is measured by the flushed position, because an idle primary keeps other records for 15 s.
+/// - A replica that has replayed no commit since its start has the time of its checkpoint.
 pub(super) const QUERY: &str = "
-SELECT concat_ws('/', pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time()),
-    extract(epoch FROM now())) || ' ' || CASE
+SELECT coalesce(current_setting('client_connection_check_interval', true), 'none') || ' ' || CASE
 WHEN now() <> statement_timestamp() THEN 'transaction'
 WHEN pg_is_in_recovery() THEN concat_ws(' ', 'replica',
     (pg_control_system()).system_identifier,
@@ -28,13 +30,17 @@ WHEN pg_is_in_recovery() THEN concat_ws(' ', 'replica',
                 || lpad(to_hex(lsn % 4294967296 / bytes_per_wal_segment), 8, '0')
         $$, false, true, '')::text, '<timeline>([0-9]+)')::bigint END)),
     pg_last_wal_replay_lsn() - '0/0',
-    coalesce(pg_last_wal_receive_lsn() - '0/0', 0))
+    coalesce(pg_last_wal_receive_lsn() - '0/0', 0),
+    (1000 * extract(epoch FROM coalesce(pg_last_xact_replay_timestamp(),
+        (pg_control_checkpoint()).checkpoint_time)))::bigint)
 ELSE concat_ws(' ', 'primary',
     (pg_control_system()).system_identifier,
     ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::bigint,
     pg_current_wal_insert_lsn() - '0/0',
     (SELECT concat_ws(' ', wal_block_size, bytes_per_wal_segment, max_data_alignment)
-        FROM pg_control_init()))
+        FROM pg_control_init()),
+    pg_current_wal_flush_lsn() - '0/0',
+    (1000 * extract(epoch FROM clock_timestamp()))::bigint)
 END";
 
 /// The bytes of the header of a WAL page, before alignment.
@@ -48,15 +54,21 @@ pub(super) struct Status {
     pub(super) role: Role,
     /// Includes every commit that a query on this server can have seen so far.
     pub(super) position: Position,
+    pub(super) progress: Progress,
+}
+
+/// The place in the log that a primary has flushed, or that a replica has replayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) lsn: u64,
+    /// A time since 1970 on the primary's clock. The server has all commits before it.
+    pub(super) time: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Primary,
-    /// Later queries see every commit up to `replayed`.
-    Replica {
-        replayed: u64,
-    },
+    Replica,
 }
 
 impl Status {
@@ -70,15 +82,19 @@ impl Status {
             timeline: words.next()?.parse().ok()?,
         };
         let mut number = || words.next()?.parse::<u64>().ok();
-        let (role, lsn) = if role == "primary" {
-            let lsn = last_record(number()?, number()?, number()?, number()?)?;
-            (Role::Primary, lsn)
+        let (role, seen, lsn) = if role == "primary" {
+            let last = last_record(number()?, number()?, number()?, number()?)?;
+            (Role::Primary, last, number()?.min(last))
         } else {
             let replayed = number()?;
-            (Role::Replica { replayed }, visible(replayed, number()?))
+            (Role::Replica, visible(replayed, number()?), replayed)
         };
-        let position = Position::new(history, lsn);
-        Some(Self { role, position })
+        let time = Duration::from_millis(number()?);
+        Some(Self {
+            role,
+            position: Position::new(history, seen),
+            progress: Progress { lsn, time },
+        })
     }
 }
 
@@ -125,15 +141,15 @@ mod tests {
             (8192 + 24, 4, 8192 + 24),
             (segment + 36, 4, segment),
         ] {
-            let text = format!("primary -7 1 {insert} 8192 {segment} {alignment}");
+            let text = format!("primary -7 1 {insert} 8192 {segment} {alignment} 0 0");
             assert_eq!(lsn(&text), expected, "{text}");
         }
     }
 
     #[test]
     fn read_on_a_replica_includes_the_record_in_replay() {
-        assert_eq!(lsn("replica 7 1 800 800"), 800);
-        assert_eq!(lsn("replica 7 1 800 900"), 801);
+        assert_eq!(lsn("replica 7 1 800 800 0 0"), 800);
+        assert_eq!(lsn("replica 7 1 800 900 0"), 801);
         // The replica reads an archive, or its own files after a restart.
         assert_eq!(lsn("replica 7 1 800 0"), 801);
     }

@@ -1,12 +1,13 @@
 //! Metrics and events of reads from replicas.
 
-use metrics::counter;
+use std::time::Duration;
+
+use metrics::{counter, gauge};
 
 use crate::Error;
 use crate::error::text;
 
-use super::policy::Reason;
-use super::status::{Role, Status};
+use super::policy::{Health, Reason};
 
 pub(super) fn replica_read() {
     counter!("mainstay_postgres_replica_reads_total").increment(1);
@@ -16,6 +17,7 @@ pub(super) fn primary_read(reason: Reason) {
     let reason = match reason {
         Reason::Unavailable => "unavailable",
         Reason::Timeline => "timeline",
+        Reason::Lagging => "lagging",
         Reason::Behind => "behind",
         Reason::Position => "position",
         Reason::Interrupted => "interrupted",
@@ -24,15 +26,26 @@ pub(super) fn primary_read(reason: Reason) {
     counter!("mainstay_postgres_primary_reads_total", "reason" => reason).increment(1);
 }
 
-/// Logs that a replica began or ceased to fail.
-pub(super) fn changed(replica: usize, checked: Result<Status, &Error>) {
-    let error = match checked.map(|status| status.role) {
-        Ok(Role::Replica { .. }) => {
+pub(super) fn lag(replica: usize, lag: Duration) {
+    gauge!("mainstay_postgres_replica_lag_seconds", "replica" => replica.to_string()).set(lag);
+}
+
+/// Logs the new health of a replica, with the error of its check.
+pub(super) fn changed(replica: usize, health: Health, error: Option<&Error>) {
+    let error = match (health, error) {
+        (Health::Serves, _) => {
             tracing::info!(target: "mainstay", replica, "a replica serves reads again");
             return;
         }
-        Ok(Role::Primary) => "the server is not a standby".to_owned(),
-        Err(error) => text(error),
+        (Health::Fails, Some(error)) => &text(error),
+        (Health::Fails, None) => "the server is not a standby",
+        (Health::Foreign, _) => "the server belongs to another cluster, or to a former timeline",
+        (Health::Lags, _) => "the server lags by more than `max_lag`",
     };
     tracing::warn!(target: "mainstay", replica, error, "a replica cannot serve reads");
+}
+
+pub(super) fn primary_lost(error: &Error) {
+    let error = text(error);
+    tracing::warn!(target: "mainstay", error, "cannot read the primary's position, so the lag of replicas is unknown");
 }

@@ -57,10 +57,7 @@ async fn pool_leaves_a_standby_and_a_former_primary() {
     let fresh = || replicas(&new, &[&left_behind], LONG);
     assert_eq!(read(&fresh(), seen).await, Primary(2));
 
-    let db = fresh();
-    assert_eq!(read(&db, Position::default()).await, Replica(1));
-    execute(&db, &mut Position::default(), "").await.unwrap();
-    assert_eq!(read(&db, Position::default()).await, Primary(2));
+    assert_eq!(read(&fresh(), Position::default()).await, Primary(2));
 
     let db = fresh();
     new.engine.server.kill();

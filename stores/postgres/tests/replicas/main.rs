@@ -4,6 +4,7 @@ mod drivers;
 mod failover;
 mod faults;
 mod formats;
+mod lag;
 mod orphans;
 mod routes;
 mod sessions;
@@ -154,8 +155,9 @@ async fn connect(address: SocketAddr) -> Client {
     client
 }
 
+/// Tests pause replicas, and a slow machine must not make them lag.
 fn waiting(wait: Duration) -> ReplicasConfig {
-    ReplicasConfig::default().wait(wait)
+    ReplicasConfig::default().wait(wait).max_lag(Duration::MAX)
 }
 
 fn replicas(primary: &Node, replicas: &[&Node], wait: Duration) -> Replicas {

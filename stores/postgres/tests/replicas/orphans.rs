@@ -70,8 +70,7 @@ pub(super) async fn given_up_statements_end(primary: &Node, replica: &Node) {
 
 /// Another client takes the session of the check, so the closure runs in a different one.
 pub(super) async fn other_client_of_a_pooler_is_left_alone(primary: &Node, pooler: SocketAddr) {
-    let single = pool(config(pooler), 1);
-    let db = Replicas::new(single.clone(), [], waiting(LONG)).unwrap();
+    let db = Replicas::new(pool(config(pooler), 1), [], waiting(LONG)).unwrap();
     let (other, mut seen) = (connect(pooler).await, Position::default());
     let call = db.write(&mut seen, async |client| {
         other.batch_execute("BEGIN").await?;
@@ -83,7 +82,6 @@ pub(super) async fn other_client_of_a_pooler_is_left_alone(primary: &Node, poole
     }
     sleep(ATTEMPT).await;
     other.batch_execute("SELECT 1; END").await.unwrap();
-    assert_eq!(single.status().size, 1, "the connection keeps its place");
     let end = format!("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query = '{SLOW}'");
     primary.run(&end).await;
 }

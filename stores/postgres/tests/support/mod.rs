@@ -127,7 +127,7 @@ impl Pooler {
              listen_port = {port}\nunix_socket_dir =\nauth_type = any\n\
              pool_mode = transaction\ndefault_pool_size = 8\nmax_client_conn = 1000\n"
         );
-        let settings = settings.replace("* = ", "postgres = user=postgres ");
+        let settings = settings.replace("* = ", "postgres = user=postgres client_encoding=UTF8 ");
         let path = folder.path().join("pgbouncer.ini");
         fs::write(&path, settings).unwrap();
         let command = Command::new(program).args([path]).not_as_root("postgres");

@@ -1,0 +1,107 @@
+//! Lends connections to the primary, and keeps its position recent.
+
+use std::sync::Arc;
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use crate::Error;
+use crate::server::within;
+
+use super::driver::ReplicaDriver;
+use super::loan::{Lender, Loan};
+use super::policy::CHECK;
+use super::position::Position;
+use super::search::Search;
+use super::status::Status;
+use super::telemetry;
+
+/// The number of connections that a call tries. After a failover, a pool still has old ones.
+const CONNECTIONS: usize = 3;
+
+/// The pool of the primary.
+pub(super) struct Primary<P> {
+    pool: Lender<P>,
+    search: Arc<Search<P>>,
+    /// The connections that reads may use.
+    read_slots: Arc<Semaphore>,
+    sampled: Notify,
+}
+
+impl<P: ReplicaDriver> Primary<P> {
+    pub(super) fn new(pool: P, search: Arc<Search<P>>) -> Self {
+        let size = pool.size_limit().filter(|_| search.has_replicas());
+        let half = size.map_or(usize::MAX, |size| (size / 2).max(1));
+        Self {
+            pool: Lender::new(pool),
+            search,
+            read_slots: Arc::new(Semaphore::new(half.min(Semaphore::MAX_PERMITS))),
+            sampled: Notify::new(),
+        }
+    }
+
+    /// Waits for the right to read on the primary.
+    pub(super) async fn read_slot(&self) -> OwnedSemaphorePermit {
+        match Arc::clone(&self.read_slots).acquire_owned().await {
+            Ok(slot) => slot,
+            Err(_) => unreachable!("the semaphore is never closed"),
+        }
+    }
+
+    /// Returns a connection to the primary, and its position.
+    pub(super) async fn connect(
+        &self,
+        seen: Position,
+    ) -> Result<(Loan<P::Client>, Position), Error> {
+        let mut error = Error::NotPrimary;
+        for _ in 0..CONNECTIONS {
+            let mut loan = self.pool.lend().await?;
+            let asked = Instant::now();
+            error = match loan.status().await {
+                Ok(status) if self.admit(status, seen, asked) => {
+                    return Ok((loan, status.position));
+                }
+                Ok(_) => Error::NotPrimary,
+                // The rollback may lose rows that were confirmed, so the caller must notice it.
+                Err(Error::OpenTransaction) => {
+                    crate::telemetry::found_transaction("is rolled back");
+                    return Err(Error::OpenTransaction);
+                }
+                Err(error) => error,
+            };
+            loan.close();
+        }
+        Err(error)
+    }
+
+    /// Returns true if the response to a query that was sent after `asked` is from the primary.
+    pub(super) fn admit(&self, status: Status, seen: Position, asked: Instant) -> bool {
+        self.search.policy().admit_primary(status, seen, asked)
+    }
+
+    /// Asks for the primary's position in the background if that is due. Waits for it only if no
+    /// recent one is known.
+    pub(super) async fn sample(self: &Arc<Self>) {
+        let (sampled, now) = (self.sampled.notified(), Instant::now());
+        let (starts, awaited_until) = {
+            let mut policy = self.search.policy();
+            (policy.starts_sample(now), policy.sample_awaited_until(now))
+        };
+        if starts {
+            tokio::spawn(Arc::clone(self).take_sample());
+        }
+        if let Some(end) = awaited_until {
+            timeout_at(end, sampled).await.ok();
+        }
+    }
+
+    async fn take_sample(self: Arc<Self>) {
+        let result = within(CHECK, self.connect(Position::default())).await;
+        let (error, now) = (result.err(), Instant::now());
+        let has_begun_to_fail = self.search.policy().sampled(error.is_none(), now);
+        self.sampled.notify_waiters();
+        if let Some(error) = error.filter(|_| has_begun_to_fail) {
+            telemetry::primary_lost(&error);
+        }
+    }
+}
