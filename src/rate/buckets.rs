@@ -34,9 +34,6 @@ pub(super) struct Buckets {
 pub(super) enum Owner {
     Unkeyed,
     Key(RateKey),
-    /// A key that found the table full. A shared limit keeps it out of the store, which bounds the
-    /// store's memory.
-    KeyWithoutRoom,
     AllKeys,
 }
 
@@ -94,7 +91,7 @@ impl Buckets {
         let entry = self.table.lock().get(key, limits, self.nanos(now), make);
         let found = match entry {
             Some(entry) if entry.has_room => return (Cow::Owned(entry.bucket), Owner::Key(key)),
-            Some(entry) => (Cow::Owned(entry.bucket), Owner::KeyWithoutRoom),
+            Some(entry) => (Cow::Owned(entry.bucket), Owner::Key(key)),
             None => (Cow::Borrowed(&self.common), Owner::AllKeys),
         };
         self.without_room.record(now);

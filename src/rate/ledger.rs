@@ -53,12 +53,17 @@ impl Ledger {
         meters.collect()
     }
 
-    /// Records the response to a request that was sent at `now`, and returns its arrival times.
-    pub(super) fn confirm(&mut self, meters: &[Meter], now: u64) -> Arrivals {
+    /// Records the response to the request of `call`, and returns the arrival times of the share.
+    /// They include the calls that the share has admitted since the request was sent.
+    pub(super) fn confirm(&mut self, meters: &[Meter], call: Call) -> Arrivals {
         for (arrival, meter) in self.confirmed.0.iter_mut().zip(meters) {
-            *arrival = now.saturating_add(time::nanos(meter.used));
+            *arrival = call.now.saturating_add(time::nanos(meter.used));
         }
-        self.confirmed
+        let mut share = self.confirmed;
+        for (arrival, owed) in share.0.iter_mut().zip(self.unreported) {
+            *arrival = arrival.saturating_add(owed.saturating_mul(call.processes.into()));
+        }
+        share
     }
 
     /// Records a call that passed without the store.

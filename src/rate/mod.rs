@@ -117,13 +117,14 @@
 //!
 //! # A limit for several processes
 //! [`RateLayer::shared`] keeps the limits in a [`RateStore`], such as that of `mainstay-redis`.
-//! Each call asks the store once, and waits at most for the [`timeout`](Sharing::timeout).
+//! Each call asks the store once. A store fails if it misses the [`timeout`](Sharing::timeout).
 //!
 //! - While the store fails, each process admits its share: the limits divided by the number of
 //!   processes. A share admits at least one call, so ten processes admit ten calls of a limit of 5.
-//! - Calls do not wait then, except for one probe at a time. The pause before a probe is four times
-//!   as long as the failed request took, and at least 100 ms. After a successful probe, its call
-//!   asks the store as usual.
+//! - In the first second of a failure, a call that the share would reject waits for the store. So a
+//!   late reply rejects no call that is within its limit.
+//! - Other calls do not wait then, except for one probe at a time. The pause before a probe is four
+//!   times as long as the failed request took, and at least 100 ms.
 //! - When the store is back, a process reports the calls of its share with its next call of the
 //!   same key. Until then, other processes can use these units again. A request that timed out
 //!   counts as charged.
@@ -132,8 +133,8 @@
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
 //! - A caller that leaves does not get its units back from the store.
 //! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
-//! - A key that finds the table full gets the share of the process, until there is room or it has
-//!   used half of its share. So a flood of keys does not fill the store.
+//! - The limit holds for any number of keys: [`keys`](RateConfig::keys) bounds only the memory of the
+//!   process. The store keeps each key until its limits are full again, so limit its memory too.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
@@ -166,7 +167,7 @@
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
-//! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or the key had no room |
+//! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or was late |
 //! | `mainstay_keys_without_room_total` | calls whose key found the table full |
 //! | `mainstay_rate_without_key_total` | calls without a key, in a layer that has a [`key`](RateLayer::key) |
 //!

@@ -2,7 +2,9 @@
 //!
 //! The local bucket of a key follows each response of the store. So the local share continues where
 //! the store stopped. The calls that the share admits are reported with the key's next request.
+//! A share is far tighter than the limit, so it rejects calls only after the store's grace.
 
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,6 +30,9 @@ const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause is this many times as long as the failed request took. So a caller with one call after
 /// the other spends at most a fifth of its time on probes.
 const PAUSE_PER_WAIT: u32 = 4;
+/// For this time after the store began to fail, a call that the share would reject goes to the
+/// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
+const GRACE: Duration = Duration::from_secs(1);
 
 /// The store of a layer, and its health.
 #[derive(Debug)]
@@ -35,6 +40,8 @@ pub(super) struct Remote {
     sharing: Sharing,
     outages: OutageLog,
     next_probe: Lock<Option<Instant>>,
+    /// The end of the grace of the last outage.
+    grace: Lock<Option<Instant>>,
     local_calls: Counter,
 }
 
@@ -62,6 +69,9 @@ pub(super) struct Exceeded {
 /// The turn of a call, or `None` if it may pass now.
 pub(super) type Verdict = Result<Option<Turn>, Exceeded>;
 
+/// The decision of this process's share: a wait and its payment.
+type Local = Result<(Duration, Payment), Exceeded>;
+
 /// The reason why a call has no response from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Missed {
@@ -77,6 +87,7 @@ impl Remote {
             sharing,
             outages: OutageLog::new(),
             next_probe: Lock::new(None),
+            grace: Lock::new(None),
             local_calls: scope.counter(
                 "mainstay_rate_local_total",
                 "Calls of a shared rate limit that were decided without its store.",
@@ -94,23 +105,53 @@ impl Remote {
         }
         is_probe
     }
+
+    /// Returns the end of the store's grace, if a call with this decision can use it.
+    fn grace_for(&self, local: &Local) -> Option<Instant> {
+        let (now, ends) = (time::now(), *self.grace.lock());
+        ends.filter(|ends| local.is_err() && now < *ends)
+    }
+
+    /// Records the failure of a request.
+    fn failed(&self, scope: &Scope, sent_at: Instant, cause: &dyn Display) {
+        let now = time::now();
+        let waited = now.saturating_duration_since(sent_at);
+        let pause = waited
+            .min(self.sharing.timeout)
+            .saturating_mul(PAUSE_PER_WAIT);
+        *self.next_probe.lock() = time::after(now, pause.max(PROBE_PAUSE));
+        if !self.outages.is_failing() {
+            *self.grace.lock() = time::after(sent_at, GRACE);
+        }
+        let message = "the store failed, so this process admits its share of the rate limit";
+        self.outages.failed(scope, message, cause);
+    }
 }
 
 impl Applicant {
     pub(super) async fn apply(mut self) -> Verdict {
-        let verdict = self.ask_store().await;
-        verdict.unwrap_or_else(|missed| self.use_share(time::now(), missed))
+        let (wait, payment) = match self.ask_store().await {
+            Ok(wait) => (wait?, None),
+            Err(local) => {
+                self.remote.local_calls.increment(1);
+                local.map(|(wait, payment)| (wait, Some(payment)))?
+            }
+        };
+        let place = self.place.take().filter(|_| !wait.is_zero());
+        Ok(place
+            .map(|place| Turn::new(self.bucket, payment, place, time::after(time::now(), wait))))
     }
 
-    async fn ask_store(&mut self) -> Result<Verdict, Missed> {
-        let key = self.store_key().ok_or(Missed::Uncharged)?;
+    /// Returns the decision of the store, or that of the share as the error.
+    async fn ask_store(&self) -> Result<Result<Duration, Exceeded>, Local> {
+        let key = self.store_key();
         if self.remote.outages.is_failing() {
             if !self.remote.starts_probe(time::now()) {
-                return Err(Missed::Uncharged);
+                let local = self.use_share(Missed::Uncharged);
+                self.remote.grace_for(&local).ok_or(local)?;
             }
             // A probe charges nothing, because a stalled store runs all probes when it is back.
-            let probe = self.request(&key, &mut [], Duration::ZERO).await;
-            probe.map_err(|_| Missed::Uncharged)?;
+            self.request(&key, &mut [], Duration::ZERO).await?;
         }
         let (sharing, sent_at) = (&self.remote.sharing, time::now());
         let max_wait = self.max_wait(sent_at);
@@ -125,53 +166,57 @@ impl Applicant {
         let known_at = now.saturating_add(time::nanos(sharing.timeout));
         let mut meters =
             self.update(|ledger, share| ledger.meters(&self.limits, *share, call, known_at));
-        let response = self.request(&key, &mut meters, max_wait).await;
-        if response == Err(Missed::Uncharged) {
-            self.update(|ledger, _| ledger.owe_again(&meters));
-        }
-        let wait = response?;
+        let wait = self.request(&key, &mut meters, max_wait).await?;
         self.remote.outages.succeeded(self.shared.calls().scope());
-        self.update(|ledger, share| *share = ledger.confirm(&meters, now));
+        self.update(|ledger, share| *share = ledger.confirm(&meters, call));
         Ok(if wait > max_wait {
             Err(Exceeded {
                 retry_after: wait,
                 cost: self.cost,
             })
         } else {
-            Ok(self.turn(time::now(), wait, None))
+            Ok(wait)
         })
     }
 
-    /// Sends one request to the store, and records its failure.
+    /// Sends one request to the store. Without a response, it returns the decision of the share.
     async fn request(
         &self,
         key: &str,
         meters: &mut [Meter],
         max_wait: Duration,
-    ) -> Result<Duration, Missed> {
+    ) -> Result<Duration, Local> {
         let Sharing { store, timeout, .. } = &self.remote.sharing;
         let (scope, sent_at) = (self.shared.calls().scope(), time::now());
-        let charge = store.charge(key, meters, max_wait);
+        let missed = if meters.is_empty() {
+            Missed::Uncharged
+        } else {
+            Missed::Late
+        };
         // Half of a short deadline is left for the call itself.
         let left = self.left(sent_at);
-        let patience = left.checked_div(2).unwrap_or(left).min(*timeout);
-        let (missed, cause) = match within(time::after(sent_at, patience), charge).await {
-            Some(Ok(wait)) => return Ok(wait),
-            Some(Err(error)) => (Missed::Uncharged, Causes(&*error).to_string()),
-            // One caller's short deadline is not a failure of the store.
-            None if patience < *timeout => return Err(Missed::Late),
-            None => (
-                Missed::Late,
-                format!("the store did not respond within {timeout:?}"),
-            ),
-        };
-        let now = time::now();
-        let waited = now.saturating_duration_since(sent_at).min(*timeout);
-        let pause = waited.saturating_mul(PAUSE_PER_WAIT).max(PROBE_PAUSE);
-        *self.remote.next_probe.lock() = time::after(now, pause);
-        let message = "the store failed, so this process admits its share of the rate limit";
-        self.remote.outages.failed(scope, message, &cause);
-        Err(missed)
+        let patience = left.checked_div(2).unwrap_or(left);
+        let mut charge = store.charge(key, meters, max_wait);
+        let mut response = within(time::after(sent_at, patience.min(*timeout)), &mut charge).await;
+        // One caller's short deadline is not a failure of the store.
+        if response.is_none() && patience >= *timeout {
+            let cause = format!("the store did not respond within {timeout:?}");
+            self.remote.failed(scope, sent_at, &cause);
+            let local = self.use_share(missed);
+            let grace = self.remote.grace_for(&local).ok_or(local)?;
+            let patience = patience.min(grace.saturating_duration_since(sent_at));
+            response = within(time::after(sent_at, patience), &mut charge).await;
+        }
+        drop(charge);
+        match response {
+            Some(Ok(wait)) => Ok(wait),
+            Some(Err(error)) => {
+                self.remote.failed(scope, sent_at, &Causes(&*error));
+                self.update(|ledger, _| ledger.owe_again(meters));
+                Err(self.use_share(Missed::Uncharged))
+            }
+            None => Err(self.use_share(missed)),
+        }
     }
 
     /// Returns the time until the deadline.
@@ -189,19 +234,18 @@ impl Applicant {
         self.bucket.with_ledger(&self.limits, update)
     }
 
-    /// Returns the name of the key in the store, or `None` if it is kept out of the store.
-    fn store_key(&self) -> Option<String> {
+    fn store_key(&self) -> String {
         let name = self.shared.calls().scope().name();
         match self.owner {
-            Owner::Unkeyed => Some(format!("{}:unkeyed", &*name)),
-            Owner::Key(key) => Some(format!("{}:{:016x}", &*name, key.common())),
-            Owner::AllKeys => Some(format!("{}:others", &*name)),
-            Owner::KeyWithoutRoom => None,
+            Owner::Unkeyed => format!("{}:unkeyed", &*name),
+            Owner::Key(key) => format!("{}:{:016x}", &*name, key.common()),
+            Owner::AllKeys => format!("{}:others", &*name),
         }
     }
 
-    fn use_share(&mut self, now: Instant, missed: Missed) -> Verdict {
-        self.remote.local_calls.increment(1);
+    /// Charges the call to the share, if the share admits it.
+    fn use_share(&self, missed: Missed) -> Local {
+        let now = time::now();
         let (limits, shares) = (&self.limits, self.remote.sharing.processes);
         let arrival = self.bucket.nanos(now);
         let left = self
@@ -219,10 +263,7 @@ impl Applicant {
             (decision, Payment { before, after })
         });
         match decision {
-            Decision::At(at) => {
-                let wait = Duration::from_nanos(at.saturating_sub(arrival));
-                Ok(self.turn(now, wait, Some(payment)))
-            }
+            Decision::At(at) => Ok((Duration::from_nanos(at.saturating_sub(arrival)), payment)),
             Decision::Exceeded(retry_after) => Err(Exceeded {
                 retry_after,
                 cost: self.cost.saturating_mul(shares),
@@ -230,16 +271,10 @@ impl Applicant {
             Decision::NeverPasses => unreachable!("a call above a burst does not apply"),
         }
     }
-
-    fn turn(&mut self, now: Instant, wait: Duration, payment: Option<Payment>) -> Option<Turn> {
-        let place = self.place.take().filter(|_| !wait.is_zero())?;
-        let (bucket, at) = (Arc::clone(&self.bucket), time::after(now, wait));
-        Some(Turn::new(bucket, payment, place, at))
-    }
 }
 
 /// Returns the output of `request`, or `None` at `ends`.
-async fn within<T>(ends: Option<Instant>, mut request: BoxFuture<'_, T>) -> Option<T> {
+async fn within<T>(ends: Option<Instant>, request: &mut BoxFuture<'_, T>) -> Option<T> {
     let mut timer = pin!(Timer::armed("rate", ends));
     poll_fn(|cx| match request.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),

@@ -76,7 +76,8 @@ impl Sharing {
         }
     }
 
-    /// The longest wait for a response of the store. Default: 50 ms. Range: above zero.
+    /// The wait for a response of the store, before a call uses the share. A call that the share
+    /// would reject waits up to 1 s. Default: 50 ms. Range: above zero.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

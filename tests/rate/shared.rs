@@ -9,7 +9,7 @@ use futures::future::join_all;
 use mainstay::http::RateLimitFields;
 use mainstay::rate::{Meter, Rate, RateConfig, RateExceeded, RateLayer, RateStore, Sharing};
 use mainstay::{Deadline, Kind, Rng};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::support::{Events, MS, Metrics, SECOND, rejection};
@@ -35,6 +35,8 @@ enum Health {
     Works,
     Fails,
     Hangs,
+    /// Charges each request, and responds at this time.
+    StallsUntil(Instant),
 }
 
 impl MapStore {
@@ -68,10 +70,20 @@ impl RateStore for MapStore {
             state.health
         };
         match health {
-            Health::Works => {}
-            Health::Fails => return Err("connection refused".into()),
+            Health::Works => Ok(self.apply(key, meters, max_wait)),
+            Health::Fails => Err("connection refused".into()),
             Health::Hangs => std::future::pending().await,
+            Health::StallsUntil(end) => {
+                let wait = self.apply(key, meters, max_wait);
+                sleep_until(end).await;
+                Ok(wait)
+            }
         }
+    }
+}
+
+impl MapStore {
+    fn apply(&self, key: &str, meters: &mut [Meter], max_wait: Duration) -> Duration {
         let (now, mut state) = (Instant::now(), self.0.lock().unwrap());
         let full = state.keys.entry(key.to_owned()).or_default();
         let mut wait = Duration::ZERO;
@@ -95,7 +107,7 @@ impl RateStore for MapStore {
             }
             full.insert(meter.id, (now + meter.used, *meter));
         }
-        Ok(wait)
+        wait
     }
 }
 
@@ -286,20 +298,56 @@ async fn call_with_a_short_deadline_uses_the_share_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flood_of_keys_is_bounded_in_the_store() {
-    let store = MapStore::default();
-    let desk = desk(&store.layer(RateConfig::from(Rate::per_hour(5)).keys(2)));
-    let mut passed = 0;
-    for tenant in 1..100 {
-        passed += pass(&desk, order(tenant)).await;
+async fn limit_holds_for_more_keys_than_the_table_has() {
+    let (store, rng) = (MapStore::default(), Rng::seeded(1));
+    let config = RateConfig::from(Rate::per_day(4)).keys(10);
+    let processes = [(); 3].map(|()| desk(&store.layer(config.clone())));
+    let mut passed = [0; 200];
+    for tenant in (0..200_u8).cycle().take(200 * 12) {
+        let process = processes[usize::try_from(rng.bits() % 3).unwrap()].clone();
+        let result = process.oneshot(order(u64::from(tenant) + 1)).await;
+        passed[usize::from(tenant)] += u32::from(result.is_ok());
     }
-    // A key without room gets the share of this process, until it is near its limit.
-    assert_eq!(passed, 2 * 5 + 97);
-    assert_eq!(store.0.lock().unwrap().keys.len(), 2);
+    assert_eq!(passed, [4; 200]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_key_without_room_moves_to_the_store_with_its_use() {
+async fn short_stall_rejects_no_call_within_the_limit() {
+    let stalls = [60, 100, 400, 950].map(|stall| [0, 5, 30].map(|gap| (stall, gap)));
+    for (stall, gap) in stalls.into_iter().flatten() {
+        let store = MapStore::default();
+        let layer = RateLayer::shared("desk", Rate::per_day(100), Sharing::new(store.clone(), 20));
+        let desk = desk(
+            &layer
+                .unwrap()
+                .key(by_tenant as OrderKey)
+                .cost(cost as OrderCost),
+        );
+        store.set(Health::StallsUntil(Instant::now() + MS * stall));
+        let page = join_all((0..20).map(async |call| {
+            sleep(MS * gap * call).await;
+            desk.clone().oneshot(order(1)).await
+        }));
+        let passed = page.await.iter().flatten().count();
+        sleep(SECOND).await;
+        let left = pass(&desk, order(1)).await;
+        assert_eq!((passed, left), (20, 80), "stall {stall}, gap {gap}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn share_rejects_after_a_second_of_silence() {
+    let store = MapStore::default();
+    store.set(Health::Hangs);
+    let (desk, started) = (desk(&store.layer(Rate::per_day(90))), Instant::now());
+    assert_eq!(pass(&desk, order(1)).await, 30);
+    assert_eq!(started.elapsed(), SECOND);
+    assert_eq!(pass(&desk, order(1)).await, 0);
+    assert!(started.elapsed() <= SECOND + MS * 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_key_without_room_gets_the_whole_limit() {
     let store = MapStore::default();
     let desk = desk(&store.layer(RateConfig::from(Rate::per_hour(90)).keys(2)));
     for tenant in 1..=2 {
