@@ -32,9 +32,9 @@ const IN_FLIGHT: usize = 32;
 /// The shortest wait for a batch, even if its callers have left. So batches do not pile up.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The writes of one store that replicas must confirm.
-pub(crate) struct Batches<C> {
-    connection: C,
+/// The writes of one store that replicas must confirm. It has no connection, so that the store is
+/// `Send` whenever its connection is.
+pub(crate) struct Batches {
     replicas: u32,
     slots: Arc<Slots>,
     /// A lane exists while a task sends its writes.
@@ -49,11 +49,10 @@ struct Write {
 
 type Reply = oneshot::Sender<Result<Value, Error>>;
 
-impl<C: Connection> Batches<C> {
-    pub(crate) fn new(connection: C, replicas: u32) -> Self {
+impl Batches {
+    pub(crate) fn new(connection: &impl Connection, replicas: u32) -> Self {
         Self {
-            slots: Arc::new(Slots::new(as_cluster(&connection))),
-            connection,
+            slots: Arc::new(Slots::new(as_cluster(connection))),
             replicas,
             lanes: Mutex::default(),
             in_flight: Semaphore::new(IN_FLIGHT),
@@ -64,19 +63,25 @@ impl<C: Connection> Batches<C> {
     /// is dropped before the command's batch is sent, the command is not sent.
     pub(crate) async fn send(
         self: &Arc<Self>,
+        connection: &impl Connection,
         key: &[u8],
         command: impl Fn() -> Cmd,
     ) -> Result<Value, Error> {
-        match self.queue(key, command()).await {
+        match self.queue(connection, key, command()).await {
             Err(Error::Redis(error)) if slots::is_misrouted(&error) => {
                 self.slots.forget();
-                self.queue(key, command()).await
+                self.queue(connection, key, command()).await
             }
             reply => reply,
         }
     }
 
-    async fn queue(self: &Arc<Self>, key: &[u8], command: Cmd) -> Result<Value, Error> {
+    async fn queue(
+        self: &Arc<Self>,
+        connection: &impl Connection,
+        key: &[u8],
+        command: Cmd,
+    ) -> Result<Value, Error> {
         let lane = self.slots.lane(key);
         let (reply, response) = oneshot::channel();
         let is_new = {
@@ -98,7 +103,7 @@ impl<C: Connection> Batches<C> {
                 lane,
                 is_done: false,
             };
-            tokio::spawn(sender.run());
+            tokio::spawn(sender.run(connection.clone()));
         }
         // Without a reply, the runtime of the lane has ended.
         let ended = || RedisError::from(std::io::Error::from(std::io::ErrorKind::Interrupted));
@@ -106,7 +111,12 @@ impl<C: Connection> Batches<C> {
     }
 
     /// Sends one batch, and passes the replies on.
-    async fn send_batch(&self, lane: Option<Slot>, writes: Vec<Write>) {
+    async fn send_batch(
+        &self,
+        connection: &impl Connection,
+        lane: Option<Slot>,
+        writes: Vec<Write>,
+    ) {
         let mut pipeline = Pipeline::with_capacity(writes.len());
         let mut callers = Vec::with_capacity(writes.len());
         for Write { command, reply } in writes {
@@ -114,7 +124,7 @@ impl<C: Connection> Batches<C> {
             callers.push(reply);
         }
         pipeline.cmd("WAIT").arg(self.replicas).arg(CONFIRMATION);
-        let mut response = std::pin::pin!(self.exchange(lane, pipeline));
+        let mut response = std::pin::pin!(Self::exchange(connection, lane, pipeline));
         let response = loop {
             match timeout(PATIENCE, &mut response).await {
                 Ok(response) => break response,
@@ -142,25 +152,23 @@ impl<C: Connection> Batches<C> {
     }
 
     async fn exchange(
-        &self,
+        connection: &impl Connection,
         lane: Option<Slot>,
         pipeline: Pipeline,
     ) -> Result<Vec<Value>, RedisError> {
         let count = pipeline.len();
-        if let (Some(mut cluster), Some(slot)) = (as_cluster(&self.connection), lane) {
+        if let (Some(mut cluster), Some(slot)) = (as_cluster(connection), lane) {
             // The usual way rejects a pipeline with several slots, even if one node has them all.
             let node = Route::with_slot(slot, SlotAddr::Master);
             let node = SingleNodeRoutingInfo::SpecificNode(node);
             return cluster.route_pipeline(pipeline, 0, count, node).await;
         }
-        self.connection
+        connection
             .clone()
             .req_packed_commands(&pipeline, 0, count)
             .await
     }
-}
 
-impl<C> Batches<C> {
     fn lanes(&self) -> MutexGuard<'_, HashMap<Option<Slot>, VecDeque<Write>>> {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -171,20 +179,20 @@ fn as_cluster(connection: &dyn Any) -> Option<ClusterConnection> {
 }
 
 /// The task of a lane.
-struct LaneSender<C> {
-    batches: Arc<Batches<C>>,
+struct LaneSender {
+    batches: Arc<Batches>,
     lane: Option<Slot>,
     is_done: bool,
 }
 
-impl<C: Connection> LaneSender<C> {
-    async fn run(mut self) {
+impl LaneSender {
+    async fn run(mut self, connection: impl Connection) {
         let batches = Arc::clone(&self.batches);
         while let Ok(_turn) = batches.in_flight.acquire().await {
             let Some(writes) = self.next_batch() else {
                 return;
             };
-            batches.send_batch(self.lane, writes).await;
+            batches.send_batch(&connection, self.lane, writes).await;
         }
     }
 
@@ -205,7 +213,7 @@ impl<C: Connection> LaneSender<C> {
 }
 
 /// A task that ends with its runtime must not leave a lane behind that no task sends.
-impl<C> Drop for LaneSender<C> {
+impl Drop for LaneSender {
     fn drop(&mut self) {
         if !self.is_done {
             self.batches.lanes().remove(&self.lane);

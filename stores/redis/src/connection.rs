@@ -48,7 +48,7 @@ pub struct RedisConnection {
 #[derive(Clone)]
 enum State {
     Up(Arc<Link>),
-    /// The link has just failed. Requests wait for the first attempt to replace it.
+    /// The link has just failed, or there was none yet. Requests wait for the first attempt.
     Connecting,
     Down(RedisError),
 }
@@ -73,6 +73,21 @@ impl RedisConnection {
     pub async fn open(server: impl IntoConnectionInfo) -> RedisResult<Self> {
         let client = Client::open(server)?;
         Self::open_with(move || std::future::ready(Ok(client.clone()))).await
+    }
+
+    /// Does the same as [`open`](Self::open), but returns at once and connects in the background.
+    /// So a service that needs Redis only for a rate limit starts while Redis is down. A wrong
+    /// address or password shows in the errors of requests.
+    ///
+    /// # Errors
+    /// If the address is malformed, or if it is called outside of a tokio runtime.
+    pub fn lazy(server: impl IntoConnectionInfo) -> RedisResult<Self> {
+        let client = Client::open(server)?;
+        tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
+        let info = client.get_connection_info();
+        let (address, db) = (info.addr().clone(), info.redis_settings().db());
+        let find = move || std::future::ready(Ok(client.clone()));
+        Ok(Self::start(State::Connecting, address, db, find))
     }
 
     /// Connects to the primary that the Sentinels return, and follows its failovers. Requests wait
@@ -119,14 +134,22 @@ impl RedisConnection {
         let link = Link::open(find()).await?;
         let db = link.connection.get_db();
         let address = link.address.clone();
-        let state = watch::Sender::new(State::Up(link));
+        Ok(Self::start(State::Up(link), address, db, find))
+    }
+
+    fn start<F, R>(state: State, address: ConnectionAddr, db: i64, find: F) -> Self
+    where
+        F: FnMut() -> R + Send + 'static,
+        R: Future<Output = RedisResult<Client>> + Send + 'static,
+    {
+        let state = watch::Sender::new(state);
         let task = tokio::spawn(keep_connected(state.clone(), address, find));
-        Ok(Self {
+        Self {
             state,
             db,
             sentinels: None,
             _task: Arc::new(Task(task.abort_handle())),
-        })
+        }
     }
 
     /// Returns the link for a request.

@@ -35,14 +35,14 @@ pub(crate) struct Server<C> {
     prefix: Arc<str>,
     replicas: u32,
     /// Only if replicas must confirm writes.
-    batches: Option<Arc<Batches<C>>>,
+    batches: Option<Arc<Batches>>,
     evictions: Arc<EvictionWatch>,
     leaving: Arc<Interval>,
 }
 
 impl<C: Connection> Server<C> {
     pub(crate) fn new(connection: C, config: &RedisConfig) -> Self {
-        let batches = || Arc::new(Batches::new(connection.clone(), config.replicas));
+        let batches = || Arc::new(Batches::new(&connection, config.replicas));
         Self {
             batches: (config.replicas > 0).then(batches),
             leaving: Arc::default(),
@@ -70,7 +70,8 @@ impl<C: Connection> Server<C> {
             None => self.run_unconfirmed(script, key, arguments).await,
             // With its code, because a missing script would cost another wait for the replicas.
             Some(batches) => {
-                let request = batches.send(key, || script.by_code(key, &arguments));
+                let request =
+                    batches.send(&self.connection, key, || script.by_code(key, &arguments));
                 self.observe(script.request, request).await
             }
         }
@@ -101,7 +102,7 @@ impl<C: Connection> Server<C> {
         let command = || redis::cmd("DEL").arg(key).clone();
         let request = async {
             match &self.batches {
-                Some(batches) => batches.send(key, command).await,
+                Some(batches) => batches.send(&self.connection, key, command).await,
                 None => self.send(command()).await,
             }
         };

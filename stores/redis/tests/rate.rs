@@ -231,6 +231,64 @@ async fn calls_during_a_stall_are_charged_once() {
     assert_eq!(pass(&other).await, 10);
 }
 
+#[tokio::test]
+async fn late_reply_neither_rejects_nor_overcharges() {
+    let Some(redis) = redis(&[]).await else {
+        return;
+    };
+    let other = replica(&redis, Rate::per_day(100), HOUR).await;
+    // Loads the script.
+    other.clone().oneshot(1).await.unwrap();
+    let late = replica(&redis, Rate::per_day(100), Duration::from_millis(20)).await;
+    redis.server.pause();
+    let resume = async {
+        sleep(Duration::from_millis(60)).await;
+        redis.server.resume();
+    };
+    // The share admits one of them.
+    let [first, second] = [10, 10].map(|cost| late.clone().oneshot(cost));
+    let (first, second, ()) = tokio::join!(first, second, resume);
+    assert!(first.is_ok() && second.is_ok());
+    assert_eq!(pass(&other).await, 79);
+}
+
+#[tokio::test]
+async fn lazy_connection_starts_while_the_server_is_down() {
+    let Some(mut redis) = redis(&[]).await else {
+        return;
+    };
+    redis.server.kill();
+    let connection = RedisConnection::lazy(format!("redis://{}/2", redis.server.address()));
+    let store = store(connection.unwrap());
+    let sharing = Sharing::new(store, 10).timeout(HOUR);
+    let layer = RateLayer::shared("api", Rate::per_day(100), sharing).unwrap();
+    let inner = tower::service_fn(|_: u32| std::future::ready(Ok::<_, BoxError>(())));
+    let replica = BoxCloneService::new(layer.layer(inner));
+    assert_eq!(pass(&replica).await, 10);
+
+    redis.server.restart().await;
+    while replica.clone().oneshot(1).await.is_err() {
+        sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(pass(&replica).await, 89);
+}
+
+#[test]
+fn lazy_connection_needs_an_address_and_a_runtime() {
+    for (url, cause) in [("127.0.0.1", "URL"), ("redis://127.0.0.1:1/", "runtime")] {
+        let error = RedisConnection::lazy(url).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+/// Compiles only if the bounds follow from those of the connection.
+fn _stores_are_as_send_as_their_connection<C: Send>(
+    store: RedisStore<C>,
+    lease: mainstay_redis::RedisLease<C>,
+) -> impl Send {
+    (store, lease)
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "several processes compare their times"
