@@ -1,13 +1,21 @@
 //! Carries stamps in the headers of HTTP and gRPC calls.
 
 use std::marker::PhantomData;
+use std::sync::Mutex;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode};
+use tokio::time::Instant;
 use tower::{Layer, Service};
 
+use crate::lock;
+
 use super::{LogicalClock, StampError};
+
+/// The shortest time between two warnings of the process, so that a peer cannot fill the log.
+const QUIET: Duration = Duration::from_secs(60);
 
 /// Sends and receives the stamps of a clock with each request and each response.
 #[derive(Clone, Debug)]
@@ -28,8 +36,9 @@ impl<C: LogicalClock> StampLayer<C, Server> {
     /// Creates the layer for a server. The handler finds the stamp of the receipt in the request's
     /// extensions.
     ///
-    /// If the clock rejects the request's stamp, the handler does not run. The response is then a
-    /// 400 with the reason in the header `stamp-error`.
+    /// If the clock rejects the request's stamp, the handler gets a new stamp of this clock and the
+    /// [`StampError`]. The response has the reason in the header `stamp-error`. Only a malformed
+    /// stamp gets a 400.
     pub const fn server(clock: C) -> Self {
         let side = PhantomData;
         Self { clock, side }
@@ -80,17 +89,24 @@ where
 
     fn call(&mut self, mut request: Request<In>) -> Self::Future {
         let clock = self.layer.clock.clone();
-        match clock.extract(&request) {
-            Ok(stamp) => request.extensions_mut().insert(stamp),
-            Err(error) => {
-                report(C::HEADER, error);
+        let received = clock.extract(&request);
+        let error = received.as_ref().err().copied();
+        if let Some(error) = error {
+            report(C::HEADER, error);
+            if matches!(error, StampError::Malformed { .. }) {
                 return Box::pin(async move { Ok(bad_request(error)) });
             }
-        };
+            request.extensions_mut().insert(error);
+        }
+        let stamp = received.unwrap_or_else(|_| clock.tick());
+        request.extensions_mut().insert(stamp);
         let response = self.inner.call(request);
         Box::pin(async move {
             let mut response = response.await?;
             clock.inject(response.headers_mut());
+            if let Some(error) = error {
+                explain(&mut response, error);
+            }
             Ok(response)
         })
     }
@@ -130,15 +146,28 @@ where
 fn bad_request<Body: Default>(error: StampError) -> Response<Body> {
     let mut response = Response::new(Body::default());
     *response.status_mut() = StatusCode::BAD_REQUEST;
+    explain(&mut response, error);
+    response
+}
+
+fn explain<Body>(response: &mut Response<Body>, error: StampError) {
     if let Ok(reason) = HeaderValue::try_from(error.to_string()) {
         response.headers_mut().insert("stamp-error", reason);
     }
     response.extensions_mut().insert(error);
-    response
 }
 
 fn report(header: &'static str, error: StampError) {
+    static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
+
     metrics::counter!("mainstay_stamps_rejected_total", "header" => header).increment(1);
-    // Not a warning, because a peer could fill the log.
-    tracing::debug!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp");
+    let (now, mut last) = (Instant::now(), lock(&LAST_WARNING));
+    if last.is_some_and(|last| now.duration_since(last) < QUIET) {
+        drop(last);
+        tracing::debug!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp");
+    } else {
+        *last = Some(now);
+        drop(last);
+        tracing::warn!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp");
+    }
 }

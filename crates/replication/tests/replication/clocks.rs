@@ -147,18 +147,34 @@ async fn layers_order_request_handler_and_response() {
 }
 
 #[tokio::test]
-async fn server_rejects_a_request_from_too_far_ahead() {
+async fn server_runs_a_request_from_too_far_ahead() {
     let (server, recorder) = (hybrid(1000), DebuggingRecorder::new());
     let _guard = metrics::set_default_local_recorder(&recorder);
     let response = call(hybrid(2000), server.clone()).await;
-    assert_eq!(response.status(), 400);
-    assert!(!response.headers().contains_key("handled"));
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["handled"], stamp(1000, 0).to_string());
     let reason = response.headers()["stamp-error"].to_str().unwrap();
     assert!(reason.contains("1000 ms ahead"), "{reason}");
-    assert_eq!(server.tick(), stamp(1000, 0));
+    assert_eq!(server.tick(), stamp(1000, 2));
     let (key, _, _, count) = recorder.snapshotter().snapshot().into_vec().remove(0);
     assert_eq!(key.key().name(), "mainstay_stamps_rejected_total");
     assert_eq!(count, DebugValue::Counter(1));
+}
+
+#[tokio::test]
+async fn handler_gets_the_error_unless_the_stamp_is_malformed() {
+    let echo = async |Extension(error): Extension<StampError>| [("handled", error.to_string())];
+    let app = Router::new().route("/", get(echo));
+    let app = app.layer(StampLayer::server(VectorClock::new("a").unwrap()));
+    for (text, status) in [("vector1-a=9", 200), (&nodes(64), 200), ("a=9", 400)] {
+        let request = Request::get("/").header("vector-stamp", text);
+        let request = request.body(Body::empty()).unwrap();
+        let response = app.clone().oneshot(request).await.unwrap();
+        assert_eq!(response.status(), status);
+        let headers = response.headers();
+        let reason = (status == 200).then_some(&headers["stamp-error"]);
+        assert_eq!(headers.get("handled"), reason);
+    }
 }
 
 #[tokio::test]
