@@ -1,5 +1,6 @@
 """Checks that all dependencies support our minimum Rust version, that the package has the right files, and that its
-version agrees with the changelog and with the deprecations.
+version agrees with the changelog and with the deprecations. Also checks the `[dependencies]` on the pages of the other
+crates.
 
 Arguments: a file with the output of `cargo metadata`, and one with the output of `cargo package --list`.
 """
@@ -8,6 +9,7 @@ import json
 import os
 import re
 import sys
+import tomllib
 from pathlib import Path
 
 REQUIRED = {
@@ -43,6 +45,24 @@ def linked(metadata):
     return seen
 
 
+def page_faults(page: Path, packages: list[dict]) -> list[str]:
+    """Checks that a crate's page names its minimum Rust, and only versions and features that are tested here."""
+    text = page.read_text(encoding="utf-8")
+    block = re.search(r"^```(.*)\n((?s:.*?))^```", text, re.MULTILINE)
+    if not block or block[1] != "toml":
+        return [f"{page} must begin with a `[dependencies]` block"]
+    faults = []
+    for name, wanted in tomllib.loads(block[2])["dependencies"].items():
+        number, features = (wanted, []) if isinstance(wanted, str) else (wanted["version"], wanted.get("features", []))
+        tested = [it for it in packages if it["name"] == name and f"{it['version']}.".startswith(f"{number}.")]
+        if not any(set(features) <= set(it["features"]) for it in tested):
+            faults.append(f"{page} names {name} {number} with the features {features}, which Cargo.lock does not have")
+    rust = tomllib.loads(page.with_name("Cargo.toml").read_text(encoding="utf-8"))["package"]["rust-version"]
+    if rust not in text:
+        faults.append(f"{page} does not state its minimum Rust, {rust}")
+    return faults
+
+
 with open(sys.argv[1]) as file:
     metadata = json.load(file)
 with open(sys.argv[2]) as file:
@@ -65,6 +85,7 @@ for page in sorted(name for name in packaged if name.endswith(".md")):
 for store in [*Path().glob("stores/*/README.md"), *Path().glob("crates/*/README.md")]:
     licences = [store.with_name(name) for name in ("LICENSE-APACHE", "LICENSE-MIT")]
     faults += [f"{path} is missing; link it to the file at the root" for path in licences if not path.is_file()]
+    faults += page_faults(store, metadata["packages"])
 present = packages[metadata["resolve"]["root"]]["version"]
 logged = re.findall(r"^## \[(.+?)\]", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
 if logged[0] != present:

@@ -5,6 +5,7 @@ use std::fmt;
 use std::iter;
 use std::time::Duration;
 
+use mainstay::telemetry::without_secrets;
 use tokio_postgres::error::SqlState;
 
 pub(crate) type BoxError = Box<dyn StdError + Send + Sync>;
@@ -194,10 +195,11 @@ impl From<sqlx_0_9::Error> for Error {
     }
 }
 
-/// Returns the text of an error and of its causes, in a form that PostgreSQL accepts.
+/// Returns the text of an error and of its causes, without secrets and in a form that PostgreSQL
+/// accepts.
 pub(crate) fn text(error: &(dyn StdError + 'static)) -> String {
     let causes = iter::successors(Some(error), |error| (*error).source());
     let texts: Vec<_> = causes.map(ToString::to_string).collect();
-    let text = texts.join(": ").replace('\0', "");
+    let text = without_secrets(texts.join(": ").replace('\0', ""));
     text.chars().take(1000).collect()
 }

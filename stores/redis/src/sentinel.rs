@@ -117,6 +117,7 @@ impl Watcher {
             let outcome = response.map(|report| last = Some(report));
             if let (Err(error), false) = (&outcome, was_failing) {
                 let sentinel = self.client.get_connection_info().addr();
+                let error = mainstay::telemetry::without_secrets(error);
                 tracing::warn!(target: "mainstay", %sentinel, %error, "a Sentinel does not return the primary");
                 // Its epoch stays, so that a Sentinel that lags cannot lead back to an old primary.
                 if let Some(report) = &mut last {

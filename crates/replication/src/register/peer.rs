@@ -172,7 +172,8 @@ impl Peer {
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
                 .join(": ");
-            tracing::warn!(target: "mainstay", layer = "register", name, replica, ?error, "a replica fails");
+            let error = mainstay::telemetry::without_secrets(format_args!("{error:?}"));
+            tracing::warn!(target: "mainstay", layer = "register", name, replica, %error, "a replica fails");
         }
     }
 }
