@@ -8,6 +8,7 @@
 
 use std::any::Any;
 use std::collections::{HashMap, VecDeque};
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ pub(crate) struct Batches {
     lanes: Mutex<HashMap<Option<Slot>, VecDeque<Write>>>,
     in_flight: Semaphore,
 }
+
+// A panic leaves no lane half changed.
+impl RefUnwindSafe for Batches {}
 
 struct Write {
     command: Cmd,

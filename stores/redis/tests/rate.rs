@@ -53,7 +53,7 @@ async fn released_limits_keep_their_use() {
     };
     let mut connection = connect(redis.server.address()).await;
     let sample = redis::Script::new(include_str!("formats/release-fa59e563.lua"));
-    sample.invoke_async::<()>(&mut connection).await.unwrap();
+    sample.invoke_async::<_, ()>(&mut connection).await.unwrap();
     let store = store(connection);
     let next = async || {
         charge(&store, [(5, 0), (9, 0)], Duration::ZERO)
@@ -281,12 +281,24 @@ fn lazy_connection_needs_an_address_and_a_runtime() {
     }
 }
 
-/// Compiles only if the bounds follow from those of the connection.
-fn _stores_are_as_send_as_their_connection<C: Send>(
-    store: RedisStore<C>,
-    lease: mainstay_redis::RedisLease<C>,
-) -> impl Send {
-    (store, lease)
+/// Compiles only if each trait follows from the same trait of the connection.
+#[test]
+fn stores_have_the_auto_traits_of_their_connection() {
+    macro_rules! check {
+        ($($bound:path),*) => {$({
+            const fn has<T: $bound>() {}
+            const fn follows<C: $bound>() {
+                has::<(RedisStore<C>, mainstay_redis::RedisLease<C>)>();
+            }
+            follows::<()>();
+        })*};
+    }
+    check!(
+        Send,
+        Sync,
+        std::panic::UnwindSafe,
+        std::panic::RefUnwindSafe
+    );
 }
 
 #[expect(

@@ -75,8 +75,8 @@ impl Link for Lent {
         Box::pin(async move {
             if let Some(before) = request.before {
                 let begin = format!("{before}; {WAS_OPEN}");
-                let begun = self.connection().execute(statement(&begin)).await?;
-                if begun.rows_affected() > 0 {
+                let result = self.connection().execute(statement(&begin)).await?;
+                if result.rows_affected() > 0 {
                     // The operation continues: a rollback would lose rows that were confirmed.
                     telemetry::found_transaction("is committed with this operation");
                 }

@@ -1,6 +1,5 @@
 //! The parts of the driver that are particular to `sqlx` 0.8.
 
-#[allow(clippy::duplicate_mod, reason = "compiled once for each version")]
 #[path = "sqlx.rs"]
 mod shared;
 

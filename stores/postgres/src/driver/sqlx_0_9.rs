@@ -1,6 +1,9 @@
 //! The parts of the driver that are particular to `sqlx` 0.9.
 
-#[allow(clippy::duplicate_mod, reason = "compiled once for each version")]
+#[cfg_attr(
+    feature = "sqlx",
+    expect(clippy::duplicate_mod, reason = "compiled once for each version")
+)]
 #[path = "sqlx.rs"]
 mod shared;
 

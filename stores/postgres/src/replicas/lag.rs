@@ -26,7 +26,7 @@ pub(super) struct Marks {
     max_lag: Duration,
     history: History,
     /// Oldest first. Each time is from before its query.
-    marks: VecDeque<(Instant, Progress)>,
+    recent: VecDeque<(Instant, Progress)>,
 }
 
 impl Marks {
@@ -34,7 +34,7 @@ impl Marks {
         Self {
             max_lag,
             history: History::default(),
-            marks: VecDeque::new(),
+            recent: VecDeque::new(),
         }
     }
 
@@ -42,13 +42,13 @@ impl Marks {
     pub(super) fn record(&mut self, primary: Status, asked: Instant) {
         let history = primary.position.history;
         if std::mem::replace(&mut self.history, history) != history {
-            self.marks.clear();
+            self.recent.clear();
         }
         if self.is_due(asked) {
-            if self.marks.len() == MARKS {
-                self.marks.pop_front();
+            if self.recent.len() == MARKS {
+                self.recent.pop_front();
             }
-            self.marks.push_back((asked, primary.progress));
+            self.recent.push_back((asked, primary.progress));
         }
     }
 
@@ -71,8 +71,10 @@ impl Marks {
     /// be compared.
     pub(super) fn lag(&self, replica: Status, now: Instant) -> Option<Duration> {
         let replayed = replica.progress.lsn;
-        let had = self.marks.partition_point(|(_, mark)| mark.lsn <= replayed);
-        let lacked = self.marks.get(had);
+        let had = self
+            .recent
+            .partition_point(|(_, mark)| mark.lsn <= replayed);
+        let lacked = self.recent.get(had);
         let lag = lacked.map_or(Duration::ZERO, |(at, _)| now.duration_since(*at));
         (replica.position.history == self.history).then_some(lag)
     }
@@ -85,8 +87,8 @@ impl Marks {
     /// Returns true if a replica is known to lag by at most the limit, or cannot be compared.
     pub(super) fn is_fresh(&self, replica: Status, now: Instant) -> bool {
         let is_old = |(at, _): &(Instant, _)| now.duration_since(*at) > self.max_lag;
-        let oldest = self.marks.get(self.marks.partition_point(is_old));
-        let least = oldest.or(self.marks.back());
+        let oldest = self.recent.get(self.recent.partition_point(is_old));
+        let least = oldest.or(self.recent.back());
         let Some((at, least)) = least.filter(|_| replica.position.history == self.history) else {
             return true;
         };
@@ -97,7 +99,7 @@ impl Marks {
     }
 
     fn age(&self, now: Instant) -> Option<Duration> {
-        self.marks.back().map(|(at, _)| now.duration_since(*at))
+        self.recent.back().map(|(at, _)| now.duration_since(*at))
     }
 }
 

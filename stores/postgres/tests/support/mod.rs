@@ -1,9 +1,9 @@
 //! Starts a PostgreSQL server for a test.
 
 #![allow(dead_code, reason = "each test uses a part of this")]
+#![allow(unreachable_pub, reason = "the tests of the core export the events")]
 
 #[path = "../../../../tests/support/events.rs"]
-#[allow(unreachable_pub, reason = "the core's tests export it")]
 pub(crate) mod events;
 
 use std::fs::{self, Permissions};
