@@ -96,7 +96,7 @@ impl<T: fmt::Debug> fmt::Debug for Defaulted<T> {
 
 #[cfg(feature = "serde")]
 impl<T: Copy> Defaulted<T> {
-    /// As [`is_unused`](Self::is_unused), for a setting whose default never changes.
+    /// As [`is_unused`](Self::is_unused), for a setting with a fixed default.
     pub(crate) const fn is_unset(&self) -> bool {
         !self.is_set()
     }
