@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use etcd_client::{Client, Event, EventType, WatchStream};
 use mainstay::coordination::{FencingToken, NodeId, Timing};
+use mainstay::telemetry::without_secrets;
 use mainstay::{ConfigError, Name};
 use tokio::time::{sleep, timeout};
 
@@ -115,7 +116,7 @@ impl Observer {
         if !mem::replace(&mut self.is_failing, true) {
             let causes = successors(error.source(), |&cause| cause.source());
             let detail = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
-            let name = &**self.lock.requests.name();
+            let (name, detail) = (&**self.lock.requests.name(), without_secrets(detail));
             tracing::warn!(target: "mainstay", name, detail, "the leader cannot be observed");
         }
     }
