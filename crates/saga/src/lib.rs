@@ -20,6 +20,8 @@ pub mod log;
 mod operator;
 #[cfg(test)]
 mod operator_tests;
+#[cfg(test)]
+mod participant_tests;
 mod policy;
 mod progress;
 mod runner;

@@ -92,8 +92,8 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
                 return Ok(retried);
             };
             after.clone_from(&last.id);
-            let retries = page.into_iter().map(|record| self.retry_record(record));
-            let accepted = try_join_all(retries).await?.into_iter().filter(|is| *is);
+            let writes = page.into_iter().map(|record| self.retry_record(record));
+            let accepted = try_join_all(writes).await?.into_iter().filter(|is| *is);
             retried = retried.saturating_add(accepted.count());
         }
     }

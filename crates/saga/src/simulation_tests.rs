@@ -13,6 +13,7 @@ use crate::SagaConfig;
 use crate::log::memory::Table;
 use crate::log::{Record, Status};
 use crate::operator_tests::{Action, Operator, act};
+use crate::participant_tests::Key;
 use crate::policy::{Attempt, Outcome, Policy, Write};
 use crate::progress::{Progress, State};
 
@@ -75,15 +76,7 @@ pub(crate) struct Disk {
     /// The log's clock continues from this time after a crash.
     pub(crate) time: Duration,
     actions: Counts,
-    keys: [[Key; STEPS.len()]; SAGAS.len()],
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Key {
-    effects: i32,
-    /// The response to the first run.
-    ran: Option<bool>,
-    is_undone: bool,
+    pub(crate) keys: [[Key; STEPS.len()]; SAGAS.len()],
 }
 
 #[derive(Default)]
@@ -167,35 +160,6 @@ impl Node {
             }
             _ => Body::Found(table.claim(1, LEASE, 1, now).pop()),
         }
-    }
-
-    fn participate(&mut self, request: &Body, random: u64) -> Body {
-        if let Body::Ask { saga, step, undo } = *request {
-            if undo {
-                self.participate(&Body::Undo { saga, step }, random);
-            }
-            let key = &mut self.disk.keys[saga][step];
-            // The last step must succeed, so its key stays open.
-            key.ran = key.ran.or((step < 3).then_some(false));
-            return Body::Effect(key.effects > 0);
-        }
-        let (Body::Run { saga, step } | Body::Undo { saga, step }) = *request else {
-            unreachable!("a participant gets only steps");
-        };
-        let key = &mut self.disk.keys[saga][step];
-        if matches!(request, Body::Undo { .. }) {
-            key.effects -= i32::from(key.ran == Some(true) && !key.is_undone);
-            key.is_undone = true;
-            return Body::Accepted(true);
-        }
-        if key.is_undone && self.mutant != Mutant::NoBarrier {
-            return Body::Accepted(false);
-        }
-        if key.ran.is_none() {
-            let is_applied = step == 3 || random % 10 > 0;
-            (key.ran, key.effects) = (Some(is_applied), key.effects + i32::from(is_applied));
-        }
-        Body::Accepted(key.ran == Some(true))
     }
 
     fn wake(&mut self, cx: &mut Context<'_, Self>) {

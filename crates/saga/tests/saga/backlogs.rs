@@ -24,11 +24,11 @@ fn gated(shop: &Shop, takes: Duration, config: SagaConfig, most: &Arc<AtomicU32>
             SeqCst,
         );
         async move {
-            let _running = running;
             if state.is_empty() {
                 return shop.call("gate", context, state).await;
             }
             sleep(takes).await;
+            drop(running);
             Err(StepError::from("down"))
         }
     };
@@ -36,10 +36,10 @@ fn gated(shop: &Shop, takes: Duration, config: SagaConfig, most: &Arc<AtomicU32>
         let called = undo.clone().call("open", context, state);
         async { called.await.map(drop) }
     };
-    let last = shop.clone();
-    let ship = move |context, state| last.clone().call("ship", context, state);
+    let carrier = shop.clone();
+    let deliver = move |context, state| carrier.clone().call("ship", context, state);
     let saga = Saga::new("checkout", 1).step("gate", gate, open);
-    Runner::new(saga.then("ship", ship), shop.log.clone(), config).unwrap()
+    Runner::new(saga.then("ship", deliver), shop.log.clone(), config).unwrap()
 }
 
 /// Returns the time until a saga has ended, without waiting for its outcome.

@@ -45,7 +45,8 @@ async fn traced_saga_has_only_the_fields_of_the_first_release() {
     let fields = |data: &[u8]| {
         let progress: serde_json::Value = serde_json::from_slice(data).unwrap();
         assert_eq!(progress["format"], 1);
-        Vec::from_iter(progress.as_object().unwrap().keys().cloned())
+        let names = progress.as_object().unwrap().keys();
+        names.cloned().collect::<Vec<_>>()
     };
     let sagas = Shop::default().idle(SagaConfig::default());
     let trace = mainstay::context::TraceContext::root(&mainstay::Rng::seeded(1));

@@ -78,9 +78,10 @@ async fn three_steps_write_four_times_and_read_no_other_sagas() {
     let (bank, day) = (Barrier::new(&database, "bank"), Duration::from_secs(86_400));
     assert_eq!(bank.unwrap().remove_older_than(day).await.unwrap(), 1);
 
-    // A connection reports its counts when it ends.
+    // A connection reports its counts when it ends. The log may have one beside the pool.
     process.abort();
     pool.close();
+    drop((sagas, log, database, pool));
     let others = "pg_stat_activity WHERE query = 'END' AND pid <> pg_backend_pid()";
     eventually(async || count(&admin, others).await == 0).await;
     let read = "SELECT ((SELECT sum(seq_tup_read) FROM pg_stat_user_tables)

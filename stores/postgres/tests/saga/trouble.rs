@@ -142,9 +142,9 @@ async fn start_waits_again_after_its_stalled_session_is_ended() {
     };
     let admin = postgres.pool().get().await.unwrap();
     let charges = Arc::new(AtomicU32::new(0));
-    let charged = Arc::clone(&charges);
+    let counter = Arc::clone(&charges);
     let saga = Saga::new("checkout", 1).then("charge", move |_, order| {
-        charged.fetch_add(1, SeqCst);
+        counter.fetch_add(1, SeqCst);
         async move { Ok(order) }
     });
     let log = PostgresLog::new(&database.time_limit(Duration::from_secs(30)));
