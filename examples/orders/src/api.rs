@@ -10,6 +10,7 @@ use mainstay::http::KeyHeader;
 use mainstay::idempotency::{Execution, IdempotencyConfig, IdempotencyLayer, Store};
 use mainstay::rate::{Rate, RateKey, RateLayer};
 use mainstay::stack::Stack;
+use mainstay_opentelemetry::WithOpenTelemetry as _;
 use mainstay_saga::{Ended, Error, Runner, log::SagaLog};
 use serde_json::{Value, json};
 use tower::BoxError;
@@ -31,7 +32,7 @@ pub(crate) fn router<L: SagaLog>(
     let rate = RateLayer::http("orders", Rate::per_second(20))?
         .key(|request: &Request| request.headers().get("x-customer").map(RateKey::of));
     let stack = Stack::server("orders").rate(rate).idempotency(once);
-    let stack = stack.registry(&clients.registry).build()?;
+    let stack = stack.registry(&clients.registry).opentelemetry().build()?;
     let json = [("content-type", "application/json")];
     let catalogue = async move || clients.catalogue.get().await.map(|items| (json, items));
     Ok(Router::new()

@@ -5,6 +5,7 @@ use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::fallback;
 use mainstay::stack::{CallError, ClientStack, Registry, SendWith, Stack};
+use mainstay_opentelemetry::WithOpenTelemetry as _;
 use reqwest::{Client, Method, Response};
 use tower::BoxError;
 
@@ -28,16 +29,18 @@ impl Clients {
         let stack = |name| Stack::client(name).registry(&registry);
         let cache = CacheLayer::http("catalogue", CacheConfig::default())?;
         let empty = fallback::value(axum::http::Response::new("[]"));
-        let catalogue = stack("catalogue").cache(cache).fallback(empty).build()?;
+        let catalogue = stack("catalogue").cache(cache).fallback(empty);
+        let catalogue = catalogue.opentelemetry().build()?;
         let endpoints: Result<Vec<_>, _> = payments.split(',').map(Endpoint::url).collect();
         let balancer = BalanceLayer::http("payments", endpoints?, BalanceConfig::default())?;
-        let payments = stack("payments").balance(balancer).build()?;
+        let payments = stack("payments").balance(balancer).opentelemetry();
+        let plain = |name| stack(name).opentelemetry().build();
         let remote = |url, stack| Remote(client.clone(), url, stack);
         Ok(Self {
             catalogue: remote(format!("{url}/catalogue"), catalogue.into()),
-            stock: remote(format!("{url}/stock"), stack("stock").build()?.into()),
-            payments: remote("http://payments/charges".to_owned(), payments.into()),
-            broker: remote(format!("{url}/messages"), stack("broker").build()?.into()),
+            stock: remote(format!("{url}/stock"), plain("stock")?.into()),
+            payments: remote("http://payments/charges".into(), payments.build()?.into()),
+            broker: remote(format!("{url}/messages"), plain("broker")?.into()),
             registry,
         })
     }

@@ -15,8 +15,11 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::status::{Check, Health};
 use mainstay_saga::log::SagaLog;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use opentelemetry::trace::TracerProvider as _;
+use opentelemetry_otlp::SpanExporter;
 use tokio::{net::TcpListener, time::sleep};
 use tower::BoxError;
+use tracing_subscriber::prelude::*;
 
 use checkout::Books;
 use clients::Clients;
@@ -27,7 +30,13 @@ const SETTINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks.toml");
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    tracing_subscriber::fmt().init();
+    let mut traces = opentelemetry_sdk::trace::SdkTracerProvider::builder();
+    if env::var("OTEL_EXPORTER_OTLP_ENDPOINT").is_ok() {
+        traces = traces.with_batch_exporter(SpanExporter::builder().with_http().build()?);
+    }
+    let traces = traces.build();
+    let spans = tracing_opentelemetry::layer().with_tracer(traces.tracer("orders"));
+    tracing_subscriber::fmt().finish().with(spans).init();
     let metrics = PrometheusBuilder::new().install_recorder()?; // before any layer is made
     let clients = match (env::var("SERVICES_URL"), env::var("PAYMENT_URLS")) {
         (Ok(services), Ok(payments)) => Clients::new(&services, &payments)?,
@@ -35,10 +44,12 @@ async fn main() -> Result<(), BoxError> {
         _ => return Err("set both SERVICES_URL and PAYMENT_URLS, or neither".into()),
     };
     let service = Service { metrics, clients };
-    match env::var("DATABASE_URL") {
+    let result = match env::var("DATABASE_URL") {
         Ok(url) => postgres::run(service, &url).await,
         Err(_) => demo::run(service).await,
-    }
+    };
+    drop(traces.shutdown()); // exports the last spans, unless the collector is down
+    result
 }
 
 struct Service {

@@ -8,6 +8,7 @@ mod in_memory;
 #[path = "../../src/demo/providers.rs"]
 mod providers;
 mod replica;
+mod trace;
 
 use std::time::Duration;
 
