@@ -22,8 +22,8 @@ use crate::kit::{
 
 const NAME: &str = "POST /orders/{id}";
 
-fn edge(handler: MethodRouter, boundary: Boundary, samples: bool) -> Router {
-    let sampler = move |_: &TraceContext, _: Option<&TraceContext>| samples;
+fn edge(handler: MethodRouter, boundary: Boundary, decision: bool) -> Router {
+    let sampler = move |_: &TraceContext, _: Option<&TraceContext>| decision;
     let stack = Stack::server("edge").map_trace(|it| it.boundary(boundary).sampler(sampler));
     let router = Router::new().route("/orders/{id}", handler);
     router.layer(stack.opentelemetry().build().unwrap())
