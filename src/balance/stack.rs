@@ -20,7 +20,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     where
         E: Innermost<BalanceLayer<N>> + FollowsUrls,
     {
-        self.part(layer.handle()).around_attempt(layer)
+        self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }
 }
 

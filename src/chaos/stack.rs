@@ -17,6 +17,6 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     where
         E: Innermost<ChaosLayer<N, P>>,
     {
-        self.part(layer.handle()).around_attempt(layer)
+        self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }
 }

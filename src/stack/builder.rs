@@ -27,7 +27,8 @@ pub struct StackBuilder<L> {
     added: Vec<Part>,
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
-    pub(super) has_call_layers: bool,
+    /// True if a layer of the user may add credentials, which a cache cannot see.
+    pub(super) has_own_layers: bool,
     pub(super) has_attempt_layers: bool,
     pub(super) sources: Sources,
     /// The first setting that was out of range.
@@ -48,7 +49,7 @@ impl<L> StackBuilder<L> {
             layers,
             parts,
             added: Vec::new(),
-            has_call_layers: false,
+            has_own_layers: false,
             has_attempt_layers: false,
             wrong: Ok(()),
             registry: None,
@@ -109,7 +110,7 @@ impl<L> StackBuilder<L> {
             parts: self.parts,
             added: self.added,
             deadline: self.deadline,
-            has_call_layers: self.has_call_layers,
+            has_own_layers: self.has_own_layers,
             has_attempt_layers: self.has_attempt_layers,
             sources: self.sources,
             wrong: self.wrong,
@@ -151,8 +152,7 @@ impl<L> StackBuilder<L> {
             self.parts.push(part);
         }
         self.parts.extend(deadline);
-        let has_own_layers = self.has_call_layers || self.has_attempt_layers;
-        for part in self.parts.iter().filter(|_| has_own_layers) {
+        for part in self.parts.iter().filter(|_| self.has_own_layers) {
             if let Part::Cache(cache) = part {
                 cache.set_has_inner_layers();
             }

@@ -8,7 +8,21 @@ use crate::error::ErrorLayer;
 #[cfg(feature = "idempotency")]
 use crate::{http::PostAndPatch, idempotency::IdempotencyKeyLayer};
 
+use super::StackBuilder;
 use super::client::{Client, ClientBuilder, Inner, Outer};
+
+impl<L> StackBuilder<L> {
+    /// Lets `add` put a layer of this crate into an open place. Such a layer makes no credential.
+    pub(crate) fn known_layer<M>(
+        self,
+        add: impl FnOnce(Self) -> StackBuilder<M>,
+    ) -> StackBuilder<M> {
+        let has_own_layers = self.has_own_layers;
+        let mut added = add(self);
+        added.has_own_layers = has_own_layers;
+        added
+    }
+}
 
 impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
     /// Adds a layer that sees each call once, outside of the deadline and the retries. This is the
@@ -31,7 +45,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
         mut self,
         layer: N,
     ) -> ClientBuilder<Outer<D, B, (A, N)>, R, M, K, C, Y, T, I> {
-        self.has_call_layers = true;
+        self.has_own_layers = true;
         self.map(|Client(((a, d, b), r, m, k, c, y, t, i))| {
             Client((((a, layer), d, b), r, m, k, c, y, t, i))
         })
@@ -50,11 +64,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ) -> ClientBuilder<Outer<D, B, (A, IdempotencyKeyLayer<PostAndPatch>)>, R, M, K, C, Y, T, I>
     {
         let keys = IdempotencyKeyLayer::http(self.name().clone());
-        // This layer makes no credential, so a cache need not know of it.
-        let has_call_layers = self.has_call_layers;
-        let mut with_keys = self.around_call(keys);
-        with_keys.has_call_layers = has_call_layers;
-        with_keys
+        self.known_layer(|it| it.around_call(keys))
     }
 }
 
@@ -85,6 +95,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     where
         E: Innermost<N>,
     {
+        self.has_own_layers = true;
         self.has_attempt_layers = true;
         self.map(|Client((o, r, m, k, c, y, t, (tr, d, e)))| {
             Client((o, r, m, k, c, y, t, (tr, d, e.below(layer))))

@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tower::ServiceExt;
 use tower::util::MapRequestLayer;
 
-use crate::clients::{client, stack_with};
+use crate::clients::stack_with;
 use crate::kit::HOUR;
 use crate::random_users::pick;
 use crate::site::{Page, TOO_LONG, site};
@@ -128,7 +128,9 @@ struct Answer {
 impl Caller {
     async fn new(way: Way, has_cache: bool, origin: &str) -> Self {
         let config = config().body_max(TOO_LONG as u64 - 1).enabled(has_cache);
-        let (cache, client, mut origin) = (http(config), client(None), origin.to_owned());
+        let (cache, mut origin) = (http(config), origin.to_owned());
+        // Each request has a timeout of its own, which overrides this one.
+        let client = Client::builder().no_proxy().timeout(MS).build().unwrap();
         let chain = ClientBuilder::new(client.clone());
         let through = match way {
             Way::Private => Through::Stack(stack_with(cache)),
@@ -150,7 +152,8 @@ impl Caller {
 
     fn request(&self, method: Method, path: &str, headers: &HeaderMap) -> RequestBuilder {
         let url = format!("{}{path}", self.origin);
-        self.client.request(method, url).headers(headers.clone())
+        let request = self.client.request(method, url);
+        request.headers(headers.clone()).timeout(HOUR)
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, String> {
@@ -167,7 +170,7 @@ impl Caller {
 
     /// Returns the answer and its `Cache-Status`.
     async fn read(&self, path: &str, headers: &HeaderMap) -> (Answer, Option<HeaderValue>) {
-        let request = self.request(Method::GET, path, headers).timeout(HOUR);
+        let request = self.request(Method::GET, path, headers);
         let response = self.send(request).await.unwrap();
         let (status, path) = (response.status(), response.url().path().to_owned());
         let header = |name| response.headers().get(name).cloned();

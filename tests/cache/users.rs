@@ -4,6 +4,7 @@ use axum::extract::OriginalUri;
 use futures::future::join_all;
 use http::Request;
 use mainstay::cache::CacheStatus;
+use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::context::Baggage;
 use mainstay::stack::Stack;
 use mainstay::{Deadline, Priority};
@@ -304,4 +305,17 @@ async fn inner_layer_may_have_made_a_credential_from_any_header() {
         }
         assert_eq!(web.fetches() == 1, with_layer, "{lines}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn inner_layer_of_this_crate_prevents_no_sharing() {
+    let web = Web::new(shared(), FRESH);
+    let chaos = ChaosLayer::new("origin", ChaosConfig::default()).unwrap();
+    let stack = Stack::client("origin").idempotency_keys().chaos(chaos);
+    let stack = stack.cache(shared()).build().unwrap();
+    let client = stack.service(web.origin.clone());
+    for user in ["cookie: ann", "cookie: bob"] {
+        client.clone().oneshot(request("/", user)).await.unwrap();
+    }
+    assert_eq!(web.fetches(), 1);
 }
