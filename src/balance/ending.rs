@@ -6,7 +6,8 @@ use crate::time::Instant;
 
 use super::capacity::Capacity;
 use super::member::{Member, Sample, State};
-use super::policy::{Policy, Ticket, is_down};
+use super::policy::{Policy, Ticket};
+use super::tier::Tier;
 
 /// A cancelled call is a failure if it took this multiple of its tier's latency, and this long.
 const HUNG_SLOWNESS: f64 = 10.0;
@@ -38,15 +39,61 @@ pub(super) enum Ending {
     Cancelled,
 }
 
-/// The meaning of a failure for the other calls in flight.
+impl Ending {
+    /// Returns the wait that the endpoint has requested, or zero.
+    pub(super) const fn wait(self) -> Duration {
+        match self {
+            Self::Failure(wait) | Self::Overload(wait) | Self::Limited(wait) => wait,
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+/// The meaning of an attempt for the ejection of its endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
-    /// They may still succeed.
+    Works,
+    Nothing,
+    /// A failure. The other calls in flight may still succeed.
     Quick,
-    /// Those of the tier may have hung since this instant too.
-    Hung(Instant),
-    /// The failure counts against its endpoint whatever their number, and not against its tier.
+    /// A failure. The calls in flight in its tier may have hung too.
+    Hung,
+    /// A failure that counts whatever the calls in flight do, and not against the tier.
     Own,
+}
+
+/// One row of the table.
+#[derive(Clone, Copy, Debug)]
+struct Effects {
+    sample: Sample,
+    evidence: Evidence,
+    /// True if the call shows how many calls the endpoint has room for.
+    shows_room: bool,
+    /// True if one caller may have caused the failure.
+    is_of_caller: bool,
+}
+
+/// Returns the effects of an ending. `slowness` is its duration as a multiple of the usual one.
+#[rustfmt::skip]
+fn effects(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Effects {
+    use {Ending as E, Evidence::{Hung, Nothing, Own, Quick, Works}, Sample as S};
+
+    let took = |times| slowness.is_none_or(|slowness| slowness >= times);
+    let has_hung = took(HUNG_SLOWNESS) && elapsed >= HUNG_AFTER;
+    let (sample, evidence, shows_room, is_of_caller) = match ending {
+        E::Success                        => (S::Served,        Works,   false, false),
+        E::ErrorResponse                  => (S::ErrorResponse, Works,   false, false),
+        E::Neutral                        => (S::Unserved,      Nothing, false, false),
+        E::Doubtful                       => (S::Failed,        Nothing, false, false),
+        E::Failure(_)                     => (S::Failed,        Quick,   false, false),
+        E::Overload(_)                    => (S::Failed,        Quick,   true,  false),
+        E::Limited(_)                     => (S::Failed,        Quick,   false, true),
+        E::TimedOut if took(CLEARLY_LATE) => (S::Failed,        Hung,    true,  false),
+        E::TimedOut if took(1.0)          => (S::Failed,        Quick,   true,  false),
+        E::Cancelled if has_hung          => (S::Failed,        Own,     true,  true),
+        E::TimedOut | E::Cancelled        => (S::Unfinished,    Nothing, false, false),
+    };
+    Effects { sample, evidence, shows_room, is_of_caller }
 }
 
 impl Policy {
@@ -57,86 +104,69 @@ impl Policy {
             Some(member) if is_it(member) => ticket.index,
             _ => self.members.iter().position(is_it)?,
         };
-        let moment = self.moment(now);
-        let member = self.members.get_mut(index)?;
-        let tier = self.tiers.get_mut(usize::from(member.listing.tier))?;
+        let (member, tier) = self.at(index)?;
         member.in_flight = member.in_flight.saturating_sub(1);
         tier.in_flight = tier.in_flight.saturating_sub(1);
-        if member.epoch != ticket.epoch {
-            return Some(index);
+        if member.epoch == ticket.epoch {
+            self.apply(index, ticket, ending, now)?;
         }
-        let elapsed = ticket.elapsed(now);
-        let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
-        let mut sample = judge(ending, slowness, elapsed);
-        // A call that has not succeeded shows only that the latency is at least this long.
-        let is_sample = |it: &f64| ending == Ending::Success || *it > member.means(moment).slowness;
-        sample.slowness = slowness.filter(is_sample);
-        member.sample(sample, moment);
-        let was_down = is_down(tier, &self.config);
-        let was_ejected = member.is_ejected();
-        let has_hung = sample.failed == Some(true);
-        let (wait, evidence) = match ending {
-            Ending::Success | Ending::ErrorResponse => {
-                tier.record_success(Some(elapsed).filter(|_| ending == Ending::Success), now);
-                member.record_success(ticket.ahead, elapsed, now);
-                if was_ejected {
-                    tier.calls_until_probe = 0;
-                }
-                if was_ejected || was_down {
-                    self.update(now);
-                }
-                return Some(index);
-            }
-            Ending::Failure(wait) => (wait, Evidence::Quick),
-            Ending::Overload(wait) => {
-                let latency = Duration::try_from_secs_f64(tier.latency).unwrap_or_default();
-                member.limit(Capacity::after_rejection(ticket.ahead, latency, now), now);
-                (wait, Evidence::Quick)
-            }
-            Ending::Limited(_) => {
-                // Calls without a key avoid the endpoint anyway, unless they must leave its tier.
-                let counts = match ticket.key {
-                    Some(key) => tier.limited_key.replace(key) != Some(key),
-                    None => member.listing.tier < self.last,
-                };
-                if !counts {
-                    return self.leave_undecided(index, now);
-                }
-                // The wait may apply only to this caller.
-                (Duration::ZERO, Evidence::Quick)
-            }
-            Ending::TimedOut if has_hung => {
-                member.limit(Capacity::after_hang(ticket.ahead, elapsed, now), now);
-                // One short deadline is no evidence against the other calls in flight.
-                if slowness.is_none_or(|it| it >= CLEARLY_LATE) {
-                    (Duration::ZERO, Evidence::Hung(ticket.began))
-                } else {
-                    (Duration::ZERO, Evidence::Quick)
-                }
-            }
-            Ending::Cancelled if has_hung => {
-                member.limit(Capacity::after_hang(ticket.ahead, elapsed, now), now);
-                // Calls that overlap count once, because one caller may have cancelled them all.
-                if member.cancelled_at > Some(ticket.began) && !was_ejected {
-                    return Some(index);
-                }
-                member.cancelled_at = Some(now);
-                (Duration::ZERO, Evidence::Own)
-            }
-            _ => return self.leave_undecided(index, now),
-        };
-        member.may_be_innocent = matches!(ending, Ending::Limited(_) | Ending::Cancelled);
-        self.fail(index, wait, evidence, now)
+        Some(index)
     }
 
-    /// Ends an attempt that is no evidence. If it was a probe, another one is due.
-    fn leave_undecided(&mut self, index: usize, now: Instant) -> Option<usize> {
+    fn at(&mut self, index: usize) -> Option<(&mut Member, &mut Tier)> {
         let member = self.members.get_mut(index)?;
-        if member.is_ejected() {
+        let tier = self.tiers.get_mut(usize::from(member.listing.tier))?;
+        Some((member, tier))
+    }
+
+    /// Carries out the row of an ending.
+    fn apply(&mut self, index: usize, ticket: Ticket, ending: Ending, now: Instant) -> Option<()> {
+        let (moment, elapsed) = (self.moment(now), ticket.elapsed(now));
+        let (last, eject_after) = (self.last, self.config.eject_after);
+        let (member, tier) = self.at(index)?;
+        let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
+        let effects = effects(ending, slowness, elapsed);
+        member.sample(effects.sample, slowness, moment);
+        if effects.shows_room {
+            let capacity = if matches!(ending, Ending::Overload(_)) {
+                let latency = Duration::try_from_secs_f64(tier.latency).unwrap_or_default();
+                Capacity::after_rejection(ticket.ahead, latency, now)
+            } else {
+                Capacity::after_hang(ticket.ahead, elapsed, now)
+            };
+            member.limit(capacity, now);
+        }
+        // The failures of one caller count once.
+        let is_repeated = effects.is_of_caller
+            && match (ending, ticket.key) {
+                (Ending::Cancelled, _) => member.cancels_again(ticket.began, now),
+                (_, Some(key)) => tier.limited_key.replace(key) == Some(key),
+                // Calls without a key avoid the endpoint anyway, unless they must leave its tier.
+                (_, None) => member.listing.tier >= last,
+            };
+        let was_ejected = member.is_ejected();
+        if effects.evidence == Evidence::Works {
+            let was_down = tier.is_down(eject_after);
+            tier.record_success(Some(elapsed).filter(|_| ending == Ending::Success), now);
+            member.record_success(ticket.ahead, elapsed, now);
+            if was_ejected {
+                tier.calls_until_probe = 0;
+            }
+            if was_ejected || was_down {
+                self.update(now);
+            }
+        } else if effects.evidence != Evidence::Nothing && !is_repeated {
+            member.may_be_innocent = effects.is_of_caller;
+            // A wait that may apply to one caller does not extend an ejection.
+            let wait = Some(ending.wait()).filter(|_| !effects.is_of_caller);
+            let wait = wait.unwrap_or_default();
+            self.fail(index, wait, effects.evidence, ticket.began, now);
+        } else if was_ejected {
+            // The probe has shown nothing, so another one is due.
             member.state = State::Ejected(now);
             self.update(now);
         }
-        Some(index)
+        Some(())
     }
 
     /// Corrects a success whose body has failed, or else has ended with an error status. Returns
@@ -157,7 +187,7 @@ impl Policy {
             if failed && member.fails_as_after(eject_after, moment) {
                 member.consecutive_failures = member.consecutive_failures.max(eject_after);
                 member.may_be_innocent = false;
-                return self.fail(index, Duration::ZERO, Evidence::Own, now);
+                return self.fail(index, Duration::ZERO, Evidence::Own, now, now);
             }
         }
         Some(index)
@@ -170,16 +200,15 @@ impl Policy {
         index: usize,
         wait: Duration,
         evidence: Evidence,
+        began: Instant,
         now: Instant,
     ) -> Option<usize> {
         let (config, member) = (&self.config, self.members.get_mut(index)?);
         let (number, may_be_innocent) = (member.listing.tier, member.may_be_innocent);
         let tier = self.tiers.get_mut(usize::from(number))?;
-        let was_down = is_down(tier, config);
-        match evidence {
-            Evidence::Quick => tier.record_failure(None),
-            Evidence::Hung(since) => tier.record_failure(Some(since)),
-            Evidence::Own => {}
+        let was_down = tier.is_down(config.eject_after);
+        if evidence != Evidence::Own {
+            tier.record_failure((evidence == Evidence::Hung).then_some(began));
         }
         member.consecutive_failures = member.consecutive_failures.saturating_add(1);
         let failures = member.consecutive_failures;
@@ -195,7 +224,7 @@ impl Policy {
             member.eject(config.max_ejection, wait, now);
             tier.space_probes(member.ejections);
         }
-        let is_down = is_down(tier, config);
+        let is_down = tier.is_down(config.eject_after);
         // One by one, a large tier would fail so many calls that the stack's circuit opens.
         let leaves = has_next && is_down && outweighs(tier.consecutive_failures, tier.in_flight);
         if leaves {
@@ -209,27 +238,5 @@ impl Policy {
             self.update(now);
         }
         Some(index)
-    }
-}
-
-/// Returns the sample of an attempt, without its slowness.
-fn judge(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Sample {
-    let took = |times| slowness.is_none_or(|slowness| slowness >= times);
-    let (failed, unserved) = match ending {
-        Ending::Success => (Some(false), Some(false)),
-        Ending::ErrorResponse => (Some(false), Some(true)),
-        Ending::Neutral => (None, Some(true)),
-        Ending::Failure(_) | Ending::Overload(_) | Ending::Limited(_) | Ending::Doubtful => {
-            (Some(true), None)
-        }
-        // A call with less than the usual time is no evidence.
-        Ending::TimedOut if took(1.0) => (Some(true), None),
-        Ending::Cancelled if took(HUNG_SLOWNESS) && elapsed >= HUNG_AFTER => (Some(true), None),
-        Ending::TimedOut | Ending::Cancelled => (None, None),
-    };
-    Sample {
-        slowness: None,
-        failed,
-        unserved,
     }
 }

@@ -85,12 +85,16 @@ impl Means {
     }
 }
 
-/// The values that one call adds to the [`Means`].
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Sample {
-    pub(super) slowness: Option<f64>,
-    pub(super) failed: Option<bool>,
-    pub(super) unserved: Option<bool>,
+/// The result that one call adds to the [`Means`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sample {
+    Served,
+    ErrorResponse,
+    /// The work was not done, and the call shows nothing about failures.
+    Unserved,
+    Failed,
+    /// Only the duration counts.
+    Unfinished,
 }
 
 #[derive(Debug)]
@@ -119,7 +123,7 @@ pub(super) struct Member {
     /// True if one caller may have caused its last failure.
     pub(super) may_be_innocent: bool,
     /// The end of the last cancelled call that has counted as a failure.
-    pub(super) cancelled_at: Option<Instant>,
+    cancelled_at: Option<Instant>,
     /// At the moment `updated`.
     means: Means,
     updated: Moment,
@@ -183,15 +187,24 @@ impl Member {
     }
 
     /// Adds the samples of one call to the means.
-    pub(super) fn sample(&mut self, sample: Sample, now: Moment) {
+    pub(super) fn sample(&mut self, sample: Sample, slowness: Option<f64>, now: Moment) {
+        let (failed, unserved) = match sample {
+            Sample::Served => (Some(0.0), Some(0.0)),
+            Sample::ErrorResponse => (Some(0.0), Some(1.0)),
+            Sample::Unserved => (None, Some(1.0)),
+            Sample::Failed => (Some(1.0), None),
+            Sample::Unfinished => (None, None),
+        };
         let moved = |mean: f64, sample: Option<f64>| {
             sample.map_or(mean, |sample| mean + SAMPLE_WEIGHT * (sample - mean))
         };
         let means = self.means(now);
+        // A call that has not succeeded shows only that the latency is at least this long.
+        let slowness = slowness.filter(|it| sample == Sample::Served || *it > means.slowness);
         self.means = Means {
-            slowness: moved(means.slowness, sample.slowness),
-            failed: moved(means.failed, sample.failed.map(f64::from)),
-            unserved: moved(means.unserved, sample.unserved.map(f64::from)),
+            slowness: moved(means.slowness, slowness),
+            failed: moved(means.failed, failed),
+            unserved: moved(means.unserved, unserved),
         };
         self.updated = now;
     }
@@ -210,6 +223,16 @@ impl Member {
     /// Returns true if the share of failures is as high as after this many consecutive ones.
     pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
         self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
+    }
+
+    /// Records a cancelled call. Returns true instead if it overlaps one that has counted, because
+    /// one caller may have cancelled both.
+    pub(super) fn cancels_again(&mut self, began: Instant, now: Instant) -> bool {
+        let overlaps = self.cancelled_at > Some(began) && !self.is_ejected();
+        if !overlaps {
+            self.cancelled_at = Some(now);
+        }
+        overlaps
     }
 
     /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of

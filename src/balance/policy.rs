@@ -139,7 +139,7 @@ impl Policy {
         }
         // Calls do not leave a tier for one that is down. Retries still reach it.
         let in_use = (0..).zip(&self.tiers).filter(|(_, tier)| tier.size > 0);
-        let last = in_use.max_by_key(|(_, tier)| !is_down(tier, &self.config));
+        let last = in_use.max_by_key(|(_, tier)| !tier.is_down(self.config.eject_after));
         self.last = last.map_or(0, |(number, _)| number);
         self.has_changed = true;
         self.restore_excess(now);
@@ -297,10 +297,6 @@ impl Policy {
         let next = tiers.find(|(number, tier)| *number > own && !tier.serving.is_empty());
         next.map(|(number, _)| number)
     }
-}
-
-pub(super) fn is_down(tier: &Tier, config: &BalanceConfig) -> bool {
-    tier.consecutive_failures >= config.eject_after.saturating_mul(2)
 }
 
 #[cfg(test)]

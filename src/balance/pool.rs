@@ -134,14 +134,8 @@ impl Shared {
             meter.count(end);
         }
         let keeps_failing = end == End::Error && state.policy.keeps_failing(index);
-        let next_tier = match ending {
-            Ending::Failure(wait) | Ending::Overload(wait) | Ending::Limited(wait)
-                if !wait.is_zero() =>
-            {
-                state.policy.tier_after(index)
-            }
-            _ => None,
-        };
+        let has_wait = !ending.wait().is_zero();
+        let next_tier = has_wait.then(|| state.policy.tier_after(index)).flatten();
         self.release(state);
         if keeps_failing {
             self.doubts.notify_one();

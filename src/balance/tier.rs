@@ -69,6 +69,10 @@ impl Tier {
         self.share = HEADROOM * sum(&available) / sum(&|_| 1.0).max(1.0);
     }
 
+    pub(super) const fn is_down(&self, eject_after: u32) -> bool {
+        self.consecutive_failures >= eject_after.saturating_mul(2)
+    }
+
     /// Returns true if one more ejection leaves at least half of the endpoints.
     pub(super) const fn can_spare_one(&self) -> bool {
         self.ejected < self.size / 2
