@@ -8,7 +8,8 @@ use metrics::{Key, Label, Metadata, Recorder};
 
 use crate::sync::Number;
 
-/// The gauges of all layers with the same type and name, in one recorder.
+/// The gauges of all layers with the same type and name, in one recorder. Each endpoint of a
+/// balancer has a group of its own, so that publishing a group costs the same for any list.
 type Group = HashMap<Key, Weak<Number>>;
 
 type Groups = HashMap<(Option<usize>, Vec<Label>), Group>;
@@ -19,9 +20,13 @@ fn groups() -> MutexGuard<'static, Option<Groups>> {
     GROUPS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The labels `layer` and `name`, which are the first ones.
+/// The labels `layer` and `name`, which are the first ones, and `endpoint`.
 fn group(recorder: Option<usize>, key: &Key) -> (Option<usize>, Vec<Label>) {
-    (recorder, key.labels().take(2).cloned().collect())
+    let endpoint = key.labels().filter(|label| label.key() == "endpoint");
+    (
+        recorder,
+        key.labels().take(2).chain(endpoint).cloned().collect(),
+    )
 }
 
 /// Returns the value of a series, which all gauges with this series share.
@@ -54,7 +59,7 @@ pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Number>) {
     }
 }
 
-/// Sets the gauges with the same type and name as `key`, some of which are rarely updated.
+/// Sets the gauges in the group of `key`, some of which are rarely updated.
 pub(super) fn publish(
     address: Option<usize>,
     key: &Key,
