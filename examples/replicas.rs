@@ -4,8 +4,11 @@
 //! ```text
 //! cargo run --example replicas
 //! cargo run --example replicas -- --nginx    # also sends the same calls through nginx
+//! cargo run --example replicas -- --haproxy 600    # POSTs and active checks, beside HAProxy
 //! ```
 
+#[path = "replicas/haproxy.rs"]
+mod haproxy;
 #[path = "replicas/nginx.rs"]
 mod nginx;
 #[path = "replicas/replica.rs"]
@@ -37,8 +40,9 @@ async fn main() -> Result<(), BoxError> {
     let has_nginx = match &arguments[..] {
         [] => false,
         [flag] if flag == "--nginx" => true,
+        [flag, seconds] if flag == "--haproxy" => return haproxy::compare(seconds.parse()?).await,
         [flag, port] if flag == "--replica" => return replica::serve(port.parse()?).await,
-        _ => return Err("usage: replicas [--nginx]".into()),
+        _ => return Err("usage: replicas [--nginx | --haproxy SECONDS]".into()),
     };
     let mut replicas = [Replica::start(0)?, Replica::start(0)?, Replica::start(0)?];
 

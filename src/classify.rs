@@ -230,6 +230,12 @@ pub trait Classify<Res, Err> {
     {
     }
 
+    /// Returns the HTTP status or the gRPC code of a response, for `failover_on` of a balancer.
+    /// Default: `None`.
+    fn response_status(&self, _response: &Res) -> Option<u16> {
+        None
+    }
+
     /// Returns true if a response reports an error even if it is a success of the service, as a 404
     /// does. A balancer does not take such a response for quick work. Default: false.
     fn is_error_response(&self, _response: &Res) -> bool {

@@ -3,12 +3,15 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Path;
-use axum::routing::{get, put};
+use axum::http::StatusCode;
+use axum::routing::{get, post, put};
+use mainstay::stack::Registry;
+use mainstay::status::{Check, Health};
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -31,7 +34,34 @@ pub(crate) async fn serve(port: u16) -> Result<(), BoxError> {
     };
     let set_delay = async move |Path(millis): Path<u64>| delay.store(millis, Ordering::Relaxed);
     let app = Router::new().route("/items/{id}", get(item));
-    Ok(axum::serve(listener, app.route("/delay/{millis}", put(set_delay))).await?)
+    let app = app
+        .route("/delay/{millis}", put(set_delay))
+        .merge(orders()?);
+    Ok(axum::serve(listener, app).await?)
+}
+
+/// Takes orders while its database works, and reports that in its readiness.
+fn orders() -> Result<Router, BoxError> {
+    static IS_BROKEN: AtomicBool = AtomicBool::new(false);
+    let database = async || {
+        if IS_BROKEN.load(Ordering::Relaxed) {
+            return Err("the database is down");
+        }
+        Ok(())
+    };
+    let check = Check::essential(database).period(Duration::from_secs(1))?;
+    let health = Health::new(&Registry::new()).check("database", check);
+    let order = async move || {
+        database()
+            .await
+            .map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+    };
+    let set_broken = async |Path(is_broken)| IS_BROKEN.store(is_broken, Ordering::Relaxed);
+    Ok(Router::new()
+        .merge(health.probes())
+        .route("/orders", post(order))
+        .route("/broken/{is_broken}", put(set_broken))
+        .route("/drain", put(async move || health.drain())))
 }
 
 /// The process of a replica. It is killed when this is dropped.
@@ -81,7 +111,11 @@ impl Replica {
     }
 
     pub(crate) async fn set_delay(&self, delay: Duration) -> Result<(), BoxError> {
-        let url = format!("{}/delay/{}", self.url(), delay.as_millis());
+        self.put(&format!("/delay/{}", delay.as_millis())).await
+    }
+
+    pub(crate) async fn put(&self, path: &str) -> Result<(), BoxError> {
+        let url = format!("{}{path}", self.url());
         let client = reqwest::Client::builder().no_proxy().build()?;
         client.put(url).send().await?.error_for_status()?;
         Ok(())

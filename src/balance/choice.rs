@@ -3,7 +3,7 @@
 use super::member::{Member, Moment};
 use crate::value::hash::{fraction, mix};
 
-/// An endpoint with a penalty above this factor is in trouble.
+/// An endpoint is in trouble if its penalty is this multiple of a healthy one's, or its rival's.
 const TROUBLE: f64 = 2.0;
 
 /// A smaller difference in the shares of error responses may be chance.
@@ -12,8 +12,8 @@ const TOLERATED_ERRORS: f64 = 0.15;
 /// The most rivals of the first draw. More than one are drawn only while all are in trouble.
 const RIVALS: usize = 4;
 
-/// An endpoint has room for this multiple of its share of the calls in flight, and for at least
-/// `LEAST_ROOM` calls. Without the minimum, a few calls would already displace keys.
+/// For keys, an endpoint has room for this multiple of its share of the calls in flight, and for
+/// at least `LEAST_ROOM` calls. Without the minimum, a few calls would already displace keys.
 const ROOM: f64 = 1.25;
 const LEAST_ROOM: f64 = 8.0;
 
@@ -66,12 +66,34 @@ struct Drawn<'a> {
     is_willing: bool,
 }
 
+impl Drawn<'_> {
+    /// Returns true if this endpoint takes the call from the one that has it.
+    fn beats(&self, holder: &Self) -> bool {
+        // A lighter endpoint is mostly idle, and would win too often. With the square, loads are
+        // left alone from equal ones to as far beyond the ratio of the weights.
+        let weight = |it: &Self| it.span.weight * it.member.ramp;
+        let mut handicap = (weight(holder) / weight(self)).max(1.0).powi(2);
+        if holder.penalty > TROUBLE * self.penalty {
+            handicap = 1.0;
+        }
+        self.cost(holder) * handicap < holder.cost(self)
+    }
+
+    /// Quick error responses keep an endpoint idle. If it has more of them than the other one, it
+    /// also bears that one's load: all of it, once half of its responses are such errors.
+    fn cost(&self, other: &Self) -> f64 {
+        let excess = Some(self.unserved - other.unserved).filter(|it| *it >= TOLERATED_ERRORS);
+        let borne = 2.0 * excess.unwrap_or(0.0) * f64::from(other.member.load());
+        (f64::from(self.member.load()) + 1.0 + borne) * self.penalty
+    }
+}
+
 impl Candidates {
-    /// Collects the endpoints that have a weight and pass the filter.
+    /// Collects the endpoints that are in use and pass the filter.
     pub(super) fn of(members: &[Member], filter: impl Fn(&Member) -> bool) -> Self {
         let mut all = Self::default();
         for (index, member) in members.iter().enumerate() {
-            if member.weight > 0 && filter(member) {
+            if member.is_in_use() && filter(member) {
                 let (start, weight) = (all.total, f64::from(member.weight));
                 all.spans.push(Span {
                     index,
@@ -92,7 +114,6 @@ impl Candidates {
     pub(super) fn better_of_two(
         &self,
         members: &[Member],
-        in_flight: u32,
         dice: &mut Dice,
         now: Moment,
     ) -> Option<usize> {
@@ -110,10 +131,13 @@ impl Candidates {
         };
         let mut best = draw(None)?;
         for _ in 0..RIVALS {
-            let Some(rival) = draw(Some(best.span)) else {
+            let Some(mut rival) = draw(Some(best.span)) else {
                 break;
             };
-            if self.is_better(&rival, &best, in_flight) {
+            if rival.is_willing && !best.is_willing {
+                std::mem::swap(&mut rival, &mut best);
+            }
+            if rival.beats(&best) {
                 best = rival;
             }
             if best.penalty <= TROUBLE {
@@ -137,33 +161,6 @@ impl Candidates {
         span.filter(|_| self.total > gap)
     }
 
-    fn is_better(&self, rival: &Drawn<'_>, best: &Drawn<'_>, in_flight: u32) -> bool {
-        let load = |drawn: &Drawn<'_>| f64::from(drawn.member.in_flight) + 1.0;
-        // Quick error responses keep an endpoint idle. If it has more of them than the other one,
-        // it also bears that one's load: all of it, once half of its responses are such errors.
-        let cost = |own: &Drawn<'_>, other: &Drawn<'_>| {
-            let excess = own.unserved - other.unserved;
-            let excess = if excess < TOLERATED_ERRORS {
-                0.0
-            } else {
-                excess
-            };
-            (load(own) + 2.0 * excess * f64::from(other.member.in_flight)) * own.penalty
-        };
-        let strain = |drawn: &Drawn<'_>| {
-            let room = room(drawn.span.weight / self.total, in_flight);
-            drawn.penalty * (load(drawn) / room).max(1.0)
-        };
-        match (rival.is_willing, best.is_willing) {
-            // A slow start never sends a call to an endpoint in trouble.
-            (true, false) if strain(rival) <= TROUBLE => true,
-            (false, true) if strain(best) <= TROUBLE => false,
-            _ if rival.member.weight == best.member.weight => cost(rival, best) < cost(best, rival),
-            // A canary is mostly idle. If that counted, it would get twice its share.
-            _ => strain(rival) * TROUBLE < strain(best),
-        }
-    }
-
     /// Returns the position of the first endpoint in the order of the key that works and has room.
     ///
     /// This is rendezvous hashing with weights: each endpoint's score depends only on itself.
@@ -174,9 +171,13 @@ impl Candidates {
         key: u64,
         now: Moment,
     ) -> Option<usize> {
+        let own = self.spans.iter().filter_map(|span| members.get(span.index));
+        let load = own
+            .map(Member::open_streams)
+            .fold(in_flight, u32::saturating_add);
         let scored = self.spans.iter().filter_map(|span| {
             let member = members.get(span.index)?;
-            let has_room = f64::from(member.in_flight) < room(span.weight / self.total, in_flight);
+            let has_room = f64::from(member.load()) < room(span.weight / self.total, load);
             let hash = mix(member.hash, key);
             let score = span.weight * member.ramp / -fraction(hash).ln();
             // The bits of positive numbers have the order of the numbers.

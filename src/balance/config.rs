@@ -1,6 +1,7 @@
 //! Settings of a balancer.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use crate::error::ConfigError;
@@ -24,6 +25,7 @@ pub struct BalanceConfig {
     pub(super) slow_start: Duration,
     #[cfg_attr(feature = "serde", serde(deserialize_with = "read_weights"))]
     pub(super) weights: BTreeMap<String, u32>,
+    pub(super) failover_on: Vec<u16>,
 }
 
 impl Default for BalanceConfig {
@@ -33,6 +35,7 @@ impl Default for BalanceConfig {
             max_ejection: Duration::from_secs(30),
             slow_start: Duration::from_secs(10),
             weights: BTreeMap::new(),
+            failover_on: Vec::new(),
         }
     }
 }
@@ -63,6 +66,15 @@ impl BalanceConfig {
         self
     }
 
+    /// Sets the statuses that [move a call](super#failover) to another provider, such as 402 or
+    /// 503. Default: none. Range: HTTP statuses from 400 to 599, and gRPC codes from 1 to 16.
+    ///
+    /// **A POST moves too.** List only statuses with which the endpoints have not run the request.
+    pub fn failover_on(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
+        self.failover_on = statuses.into_iter().collect();
+        self
+    }
+
     /// Checks the settings, as [`Balance::new`](super::Balance::new) does.
     ///
     /// # Errors
@@ -86,6 +98,11 @@ impl BalanceConfig {
                 "at most 1h",
             ));
         }
+        let is_wrong = |status: &&u16| !matches!(status, 1..=16 | 400..=599);
+        if let Some(status) = self.failover_on.iter().find(is_wrong) {
+            let allowed = "HTTP statuses from 400 to 599, or gRPC codes from 1 to 16";
+            return Err(ConfigError::new("failover_on", status, allowed));
+        }
         let mut weights = self.weights.iter();
         weights.try_for_each(|(name, weight)| check_weight("weights", name, *weight))
     }
@@ -98,11 +115,18 @@ impl BalanceConfig {
         let weight = self.weights.get(&*listing.name).or_else(spelled);
         *weight.unwrap_or(&listing.weight)
     }
-}
 
-/// Returns true if `name` is that of the endpoint, as it is or as the environment spells it.
-pub(super) fn is_name_of(name: &str, endpoint: &str) -> bool {
-    name == endpoint || name == spelling(endpoint)
+    /// Returns the weights whose name is none of these, as it is or as the environment spells it.
+    pub(super) fn unknown_weights<'a>(
+        &'a self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = (&'a String, &'a u32)> {
+        let forms = |name| [Cow::Borrowed(name), Cow::Owned(spelling(name))];
+        let names = names.filter(|_| !self.weights.is_empty());
+        let known: HashSet<_> = names.flat_map(forms).collect();
+        let weights = self.weights.iter();
+        weights.filter(move |(name, _)| !known.contains(name.as_str()))
+    }
 }
 
 /// Reads the weights. An error for a plain `u32` would name the range of that type.

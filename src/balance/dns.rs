@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
-use tokio::runtime::Handle;
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
@@ -19,6 +17,7 @@ use crate::telemetry::{event, warning};
 use crate::value::Rng;
 
 use super::pool::{Pool, Shared};
+use super::task::BoxFuture;
 use super::{Endpoint, Endpoints};
 
 /// The shortest time between two lookups.
@@ -27,7 +26,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for one lookup.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(30);
 
-type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 type Resolver = Arc<dyn Fn(String) -> BoxFuture<io::Result<Vec<SocketAddr>>> + Send + Sync>;
 type Connect<S> = Box<dyn FnMut(SocketAddr) -> Result<Endpoint<S>, BoxError> + Send>;
 
@@ -199,10 +197,8 @@ impl<S: Clone + Send + 'static> Endpoints<S> for Dns<S> {
             Arc::downgrade(pool),
             Arc::clone(&pool.shared),
         );
-        pool.refresher.task.get_or_init(|| {
-            Box::new(move || {
-                Box::pin(Arc::clone(&dns).run(Weak::clone(&weak), Arc::clone(&shared)))
-            })
+        pool.lookups.define(move || {
+            Box::pin(Arc::clone(&dns).run(Weak::clone(&weak), Arc::clone(&shared)))
         });
         Ok(())
     }
@@ -211,32 +207,5 @@ impl<S: Clone + Send + 'static> Endpoints<S> for Dns<S> {
 impl<S> fmt::Debug for Dns<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Dns").field(&self.name).finish()
-    }
-}
-
-/// The task of the lookups, if there is one. Dropping this ends it.
-#[derive(Default)]
-pub(super) struct Refresher {
-    task: OnceLock<Box<dyn Fn() -> BoxFuture<()> + Send + Sync>>,
-    running: Lock<Option<AbortHandle>>,
-}
-
-impl Refresher {
-    /// Starts the task unless it runs. A balancer can be made outside a runtime, or outlive one.
-    pub(super) fn start(&self) {
-        if let (Some(task), Ok(runtime)) = (self.task.get(), Handle::try_current()) {
-            let mut running = self.running.lock();
-            if running.as_ref().is_none_or(AbortHandle::is_finished) {
-                *running = Some(runtime.spawn(task()).abort_handle());
-            }
-        }
-    }
-}
-
-impl Drop for Refresher {
-    fn drop(&mut self) {
-        if let Some(task) = self.running.lock().take() {
-            task.abort();
-        }
     }
 }

@@ -9,12 +9,11 @@ use super::member::{Member, Sample, State};
 use super::policy::{Policy, Ticket};
 use super::tier::Tier;
 
-/// A cancelled call is a failure if it took this multiple of its tier's latency, and this long.
-const HUNG_SLOWNESS: f64 = 10.0;
-const HUNG_AFTER: Duration = Duration::from_millis(100);
-
-/// A call that hangs for this multiple of its tier's latency counts for the calls in flight too.
+/// A call has hung once it has taken this multiple of its tier's latency.
 const CLEARLY_LATE: f64 = 3.0;
+
+/// A call that is cancelled sooner has not hung, however quick the others are.
+const HUNG_AFTER: Duration = Duration::from_millis(100);
 
 /// One call can raise an endpoint's mean latency by at most a tenth of this multiple.
 const SLOWEST_SAMPLE: f64 = 20.0;
@@ -27,6 +26,8 @@ pub(super) enum Ending {
     ErrorResponse,
     /// Contains the wait that the endpoint has requested, or zero.
     Failure(Duration),
+    /// The same for a call that the endpoint did not run.
+    Refused(Duration),
     /// The same for a call that the endpoint had no room for.
     Overload(Duration),
     /// The same for a call beyond a quota, which may be that of one caller.
@@ -43,7 +44,10 @@ impl Ending {
     /// Returns the wait that the endpoint has requested, or zero.
     pub(super) const fn wait(self) -> Duration {
         match self {
-            Self::Failure(wait) | Self::Overload(wait) | Self::Limited(wait) => wait,
+            Self::Failure(wait)
+            | Self::Refused(wait)
+            | Self::Overload(wait)
+            | Self::Limited(wait) => wait,
             _ => Duration::ZERO,
         }
     }
@@ -79,13 +83,13 @@ fn effects(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Effects 
     use {Ending as E, Evidence::{Hung, Nothing, Own, Quick, Works}, Sample as S};
 
     let took = |times| slowness.is_none_or(|slowness| slowness >= times);
-    let has_hung = took(HUNG_SLOWNESS) && elapsed >= HUNG_AFTER;
+    let has_hung = took(CLEARLY_LATE) && elapsed >= HUNG_AFTER;
     let (sample, evidence, shows_room, is_of_caller) = match ending {
         E::Success                        => (S::Served,        Works,   false, false),
         E::ErrorResponse                  => (S::ErrorResponse, Works,   false, false),
         E::Neutral                        => (S::Unserved,      Nothing, false, false),
         E::Doubtful                       => (S::Failed,        Nothing, false, false),
-        E::Failure(_)                     => (S::Failed,        Quick,   false, false),
+        E::Failure(_) | E::Refused(_)     => (S::Failed,        Quick,   false, false),
         E::Overload(_)                    => (S::Failed,        Quick,   true,  false),
         E::Limited(_)                     => (S::Failed,        Quick,   false, true),
         E::TimedOut if took(CLEARLY_LATE) => (S::Failed,        Hung,    true,  false),
@@ -99,21 +103,17 @@ fn effects(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Effects 
 impl Policy {
     /// Records the end of an attempt. Returns the position of its endpoint, unless that is removed.
     pub(super) fn finish(&mut self, ticket: Ticket, ending: Ending, now: Instant) -> Option<usize> {
-        let is_it = |member: &Member| member.id == ticket.id;
-        let index = match self.members.get(ticket.index) {
-            Some(member) if is_it(member) => ticket.index,
-            _ => self.members.iter().position(is_it)?,
-        };
+        let index = self.find(ticket.id, ticket.index)?;
         let (member, tier) = self.at(index)?;
         member.in_flight = member.in_flight.saturating_sub(1);
         tier.in_flight = tier.in_flight.saturating_sub(1);
         if member.epoch == ticket.epoch {
-            self.apply(index, ticket, ending, now)?;
+            self.apply(index, ticket, ending, now);
         }
         Some(index)
     }
 
-    fn at(&mut self, index: usize) -> Option<(&mut Member, &mut Tier)> {
+    pub(super) fn at(&mut self, index: usize) -> Option<(&mut Member, &mut Tier)> {
         let member = self.members.get_mut(index)?;
         let tier = self.tiers.get_mut(usize::from(member.listing.tier))?;
         Some((member, tier))
@@ -126,7 +126,14 @@ impl Policy {
         let (member, tier) = self.at(index)?;
         let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
         let effects = effects(ending, slowness, elapsed);
-        member.sample(effects.sample, slowness, moment);
+        // Retries are a biased sample. An endpoint that loses the comparisons gets few other calls,
+        // and would be ejected for the requests that fail everywhere.
+        let is_biased = ticket.is_retry
+            && effects.evidence != Evidence::Works
+            && !matches!(ending, Ending::Refused(_));
+        if !is_biased {
+            member.sample(effects.sample, slowness, moment);
+        }
         if effects.shows_room {
             let capacity = if matches!(ending, Ending::Overload(_)) {
                 let latency = Duration::try_from_secs_f64(tier.latency).unwrap_or_default();
@@ -136,34 +143,55 @@ impl Policy {
             };
             member.limit(capacity, now);
         }
-        // The failures of one caller count once.
-        let is_repeated = effects.is_of_caller
-            && match (ending, ticket.key) {
-                (Ending::Cancelled, _) => member.cancels_again(ticket.began, now),
-                (_, Some(key)) => tier.limited_key.replace(key) == Some(key),
-                // Calls without a key avoid the endpoint anyway, unless they must leave its tier.
-                (_, None) => member.listing.tier >= last,
-            };
+        let counts = !is_biased && extends_run(member, tier, ticket, ending, last);
         let was_ejected = member.is_ejected();
-        if effects.evidence == Evidence::Works {
-            let was_down = tier.is_down(eject_after);
-            tier.record_success(Some(elapsed).filter(|_| ending == Ending::Success), now);
-            member.record_success(ticket.ahead, elapsed, now);
-            if was_ejected {
-                tier.calls_until_probe = 0;
+        match effects.evidence {
+            Evidence::Works => {
+                let was_down = tier.is_down(eject_after);
+                tier.record_success(Some(elapsed).filter(|_| ending == Ending::Success), now);
+                member.record_success(ticket, now);
+                if was_ejected {
+                    tier.calls_until_probe = 0;
+                }
+                if was_ejected || was_down {
+                    self.update(now);
+                }
             }
-            if was_ejected || was_down {
+            Evidence::Quick | Evidence::Hung | Evidence::Own if counts => {
+                member.may_be_innocent = effects.is_of_caller;
+                if ending == Ending::Cancelled {
+                    member.cancelled_at = Some(now);
+                }
+                // A wait that may apply to one caller does not extend an ejection.
+                let wait = Some(ending.wait()).filter(|_| !effects.is_of_caller);
+                let wait = wait.unwrap_or_default();
+                self.fail(index, wait, effects.evidence, ticket.began, now);
+            }
+            // The probe has shown nothing, so another one is due.
+            _ if was_ejected => {
+                member.state = State::Ejected(now);
                 self.update(now);
             }
-        } else if effects.evidence != Evidence::Nothing && !is_repeated {
-            member.may_be_innocent = effects.is_of_caller;
-            // A wait that may apply to one caller does not extend an ejection.
-            let wait = Some(ending.wait()).filter(|_| !effects.is_of_caller);
-            let wait = wait.unwrap_or_default();
-            self.fail(index, wait, effects.evidence, ticket.began, now);
-        } else if was_ejected {
-            // The probe has shown nothing, so another one is due.
-            member.state = State::Ejected(now);
+            _ if is_biased && effects.sample == Sample::Failed => {
+                self.excuse(ticket.suspect?, now);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Takes one failure of an endpoint back, because the request has failed in the last tier too.
+    #[cold]
+    fn excuse(&mut self, id: u32, now: Instant) -> Option<()> {
+        let eject_after = self.config.eject_after;
+        let (member, tier) = self.at(self.find(id, 0)?)?;
+        let was_down = tier.is_down(eject_after);
+        member.may_be_innocent = true;
+        if !member.is_ejected() {
+            member.consecutive_failures = member.consecutive_failures.saturating_sub(1);
+            tier.excuse();
+        }
+        if was_down != tier.is_down(eject_after) {
             self.update(now);
         }
         Some(())
@@ -178,7 +206,7 @@ impl Policy {
         failed: bool,
         now: Instant,
     ) -> Option<usize> {
-        let index = self.members.iter().position(|member| member.id == id)?;
+        let index = self.find(id, 0)?;
         let (moment, eject_after) = (self.moment(now), self.config.eject_after);
         let member = self.members.get_mut(index)?;
         if member.epoch == epoch {
@@ -207,6 +235,7 @@ impl Policy {
         let (number, may_be_innocent) = (member.listing.tier, member.may_be_innocent);
         let tier = self.tiers.get_mut(usize::from(number))?;
         let was_down = tier.is_down(config.eject_after);
+        tier.reach(self.calls, now);
         if evidence != Evidence::Own {
             tier.record_failure((evidence == Evidence::Hung).then_some(began));
         }
@@ -217,7 +246,7 @@ impl Policy {
         let has_next = number < self.last;
         member.is_failing |= failures >= config.eject_after
             && outweighs(failures, member.in_flight)
-            && (has_next || tier.is_outlier(failures));
+            && tier.is_outlier(failures, has_next);
         let ejects =
             member.is_ejected() || (member.is_failing && (has_next || tier.can_spare_one()));
         if ejects {
@@ -238,5 +267,20 @@ impl Policy {
             self.update(now);
         }
         Some(index)
+    }
+}
+
+/// Returns false for a failure that does not follow the others of its endpoint, or that repeats one
+/// of the same caller.
+fn extends_run(member: &Member, tier: &mut Tier, ticket: Ticket, ending: Ending, last: u8) -> bool {
+    match (ending, ticket.key) {
+        // Timeouts end late, and would look consecutive although successes began between them.
+        _ if member.last_served > Some(ticket.began) => false,
+        (Ending::Limited(_), Some(key)) => tier.limited_key.replace(key) != Some(key),
+        // Calls without a key avoid the endpoint anyway, unless they must leave its tier.
+        (Ending::Limited(_), None) => member.listing.tier < last,
+        // One caller may have cancelled all calls that overlap.
+        (Ending::Cancelled, _) => member.cancelled_at <= Some(ticket.began) || member.is_ejected(),
+        _ => true,
     }
 }

@@ -1,10 +1,10 @@
 //! The response future: chooses an endpoint, calls it once, and records the result.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use std::{fmt, mem};
 
 use pin_project::pin_project;
 use tower::Service;
@@ -16,9 +16,9 @@ use crate::telemetry::{End, Tally};
 use crate::time;
 use crate::value::Rng;
 
+use super::EndpointName;
 use super::ending::Ending;
-use super::policy::Ticket;
-use super::pool::Pool;
+use super::pool::{Picked, Pool};
 
 type ResponseOf<S, Req> = <S as Service<Req>>::Response;
 type ResultOf<S, Req> = Result<ResponseOf<S, Req>, <S as Service<Req>>::Error>;
@@ -34,25 +34,34 @@ pub trait Route<E, Req, K> {
         result: ResultOf<Self::Service, Req>,
     ) -> (ResultOf<Self::Service, Req>, Outcome);
 
-    /// Attaches the report to a success. Returns true instead if it is an error response.
-    fn follow(
-        classify: &K,
-        response: &mut ResponseOf<Self::Service, Req>,
-        report: BodyReport,
-    ) -> bool;
+    /// Attaches the notes to a response, and reads its head.
+    fn inspect(classify: &K, response: &mut ResponseOf<Self::Service, Req>, notes: Notes) -> Head;
 }
 
-/// Implements [`Route::follow`] for a classifier with any type of error.
-pub(super) fn follow<Res, Err>(
+/// The extensions of a response. Only a success gets the report.
+#[derive(Debug)]
+pub struct Notes(EndpointName, Option<BodyReport>);
+
+/// The facts about a response that its outcome lacks.
+#[derive(Debug)]
+pub struct Head {
+    is_error: bool,
+    status: Option<u16>,
+}
+
+/// Implements [`Route::inspect`] for a classifier with any type of error.
+pub(super) fn inspect<Res, Err>(
     classify: &impl Classify<Res, Err>,
     response: &mut Res,
-    report: BodyReport,
-) -> bool {
+    Notes(name, report): Notes,
+) -> Head {
     let is_error = classify.is_error_response(response);
-    if !is_error {
+    classify.note(response, name);
+    if let Some(report) = report.filter(|_| !is_error) {
         classify.note(response, report);
     }
-    is_error
+    let status = classify.response_status(response);
+    Head { is_error, status }
 }
 
 /// The response future of a balancer.
@@ -99,7 +108,7 @@ impl<E, Req, K, R: Route<E, Req, K>> ResponseFuture<E, Req, K, R> {
             deadline: Deadline::current().unwrap_or(Deadline::NEVER),
             call: Call {
                 tally: Tally::new(pool),
-                ticket: None,
+                picked: None,
             },
         }
     }
@@ -138,21 +147,29 @@ impl<E: Clone, Req, K, R: Route<E, Req, K>> Future for ResponseFuture<E, Req, K,
         };
         this.stage.set(Stage::Ended);
         let (mut result, outcome) = R::classify(this.classify, result);
-        let end = match (&result, outcome) {
+        let mut end = match (&result, outcome) {
             (Err(_), Outcome::Ignored) | (_, Outcome::Failure(_)) => End::Error,
             _ => End::Ok,
         };
         let mut ending = ending(outcome, result.is_ok());
-        if let (Ending::Success, Ok(response), Some(ticket)) =
-            (ending, &mut result, this.call.ticket)
-        {
-            let shared = Arc::clone(&this.call.tally.shared().shared);
-            let report = BodyReport::new(shared, (ticket.id, ticket.epoch));
-            if R::follow(this.classify, response, report) {
+        let mut listed = None;
+        if let (Ok(response), Some(picked)) = (&mut result, &mut this.call.picked) {
+            let (shared, ticket) = (&this.call.tally.shared().shared, picked.ticket);
+            let report = (ending == Ending::Success).then(|| {
+                let (listener, streams) = (Arc::clone(shared), mem::take(&mut picked.streams));
+                BodyReport::new(listener, (ticket.id, ticket.epoch), streams)
+            });
+            let head = R::inspect(this.classify, response, Notes(picked.name.clone(), report));
+            if ticket.may_move && shared.is_listed(head.status) {
+                (listed, end) = (head.status, End::Error);
+                if !matches!(ending, Ending::Overload(_) | Ending::Limited(_)) {
+                    ending = Ending::Failure(ending.wait());
+                }
+            } else if head.is_error && ending == Ending::Success {
                 ending = Ending::ErrorResponse;
             }
         }
-        this.call.end(ending, end);
+        this.call.end(ending, end, listed);
         Poll::Ready(result)
     }
 }
@@ -179,7 +196,9 @@ fn ending(outcome: Outcome, is_response: bool) -> Ending {
         Ending::Limited(wait)
     } else if failure.is_overload() {
         Ending::Overload(wait)
-    } else if failure.is_counted() || failure.was_executed() == Executed::No {
+    } else if failure.was_executed() == Executed::No {
+        Ending::Refused(wait)
+    } else if failure.is_counted() {
         Ending::Failure(wait)
     } else {
         Ending::Doubtful
@@ -189,7 +208,7 @@ fn ending(outcome: Outcome, is_response: bool) -> Ending {
 /// Reports an attempt once, however it ends.
 struct Call<E> {
     tally: Tally<Pool<E>>,
-    ticket: Option<Ticket>,
+    picked: Option<Picked>,
 }
 
 impl<E> Call<E> {
@@ -204,33 +223,37 @@ impl<E> Call<E> {
         E: Clone,
     {
         let pool = &*self.tally;
-        let mut endpoint = pool.pick(key, seed, &mut self.ticket);
+        let mut endpoint = pool.pick(key, seed, &mut self.picked);
         if endpoint.is_none() {
             let listed = listed.get_or_insert_with(|| {
                 time::runtime::needed_by("balance");
-                pool.refresher.start();
+                pool.lookups.start();
                 let shared = Arc::clone(&pool.shared);
                 Box::pin(async move { drop(shared.unlisted.acquire().await) })
             });
             ready!(listed.as_mut().poll(cx));
-            endpoint = pool.pick(key, seed, &mut self.ticket);
+            endpoint = pool.pick(key, seed, &mut self.picked);
         }
-        let (Some(endpoint), Some(ticket)) = (endpoint, self.ticket) else {
+        let (Some(endpoint), Some(picked)) = (endpoint, &self.picked) else {
             unreachable!("a list is never empty, and some endpoint of it is serving")
         };
-        Tried::change(|tried| tried.record(ticket.id, None));
+        Tried::change(|tried| tried.record(picked.ticket.id, None, None));
+        picked.name.record();
         Poll::Ready(endpoint)
     }
 
-    fn end(&mut self, ending: Ending, end: End) {
-        if let Some(ticket) = self.ticket.take() {
-            let next_tier = self.tally.shared().shared.finish(ticket, ending, end);
+    /// `listed` is the status of the response, if the settings list it.
+    fn end(&mut self, ending: Ending, end: End, listed: Option<u16>) {
+        if let Some(Picked { ticket, name, .. }) = self.picked.take() {
+            let shared = &self.tally.shared().shared;
+            let next_tier = shared.finish(ticket, ending, end, listed.is_some());
             // A call may be cancelled while another one is current.
             if matches!(end, End::Ok | End::Error) {
-                Tried::change(|tried| tried.record(ticket.id, next_tier));
+                Tried::change(|tried| tried.record(ticket.id, next_tier, listed));
+                name.record();
             }
             if end == End::Error {
-                self.tally.refresher.start();
+                self.tally.lookups.start();
             }
         }
         self.tally.end(end);
@@ -239,20 +262,20 @@ impl<E> Call<E> {
 
 impl<E> Drop for Call<E> {
     fn drop(&mut self) {
-        let Some(ticket) = self.ticket else {
+        let Some(Picked { ticket, .. }) = self.picked else {
             return;
         };
         // A timeout further out, such as that of a server, may have given this call little time.
         let is_own = |limit: Duration| ticket.elapsed(time::now()).saturating_mul(2) >= limit;
         if End::dropped() == End::Panicked {
             // An endpoint that panics has no load, and would attract calls.
-            self.end(Ending::Doubtful, End::Panicked);
+            self.end(Ending::Doubtful, End::Panicked, None);
         } else if is_superseded() {
-            self.end(Ending::Neutral, End::Cancelled);
+            self.end(Ending::Neutral, End::Cancelled, None);
         } else if expired_after().is_some_and(is_own) {
-            self.end(Ending::TimedOut, End::Error);
+            self.end(Ending::TimedOut, End::Error, None);
         } else {
-            self.end(Ending::Cancelled, End::Cancelled);
+            self.end(Ending::Cancelled, End::Cancelled, None);
         }
     }
 }

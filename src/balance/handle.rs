@@ -11,8 +11,8 @@ use crate::telemetry::{Calls, Scope};
 use crate::time::{self, Instant};
 
 use super::BalanceConfig;
-use super::config::is_name_of;
 use super::member::Member;
+use super::policy::Policy;
 use super::pool::{Pool, Shared};
 
 handle! {
@@ -31,6 +31,7 @@ impl BalanceHandle {
 
     /// Returns the current state of each endpoint, in the order of the list.
     pub fn snapshot(&self) -> Vec<EndpointSnapshot> {
+        self.shared.change(Policy::expire);
         let now = time::now();
         let state = self.shared.state.lock();
         let (policy, meters) = (&state.policy, &state.meters.each);
@@ -40,8 +41,9 @@ impl BalanceHandle {
                 name: Arc::clone(&member.listing.name),
                 tier: member.listing.tier,
                 weight: member.weight,
-                is_ejected: member.is_ejected(),
-                in_flight: member.in_flight,
+                is_ejected: member.is_ejected() || member.checked.is_out,
+                check_error: member.checked.failure.clone(),
+                in_flight: member.load(),
                 calls: meter.calls,
                 failures: meter.failures,
                 latency: slowness * policy.latency(member.listing.tier),
@@ -77,20 +79,22 @@ impl Steer for BalanceHandle {
     }
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
-        let is_idle = |member: &Member| member.in_flight == 0;
+        let is_idle = |member: &Member| member.load() == 0;
         self.shared.state.lock().policy.members.iter().all(is_idle)
     }
 
     fn is_degraded(&self) -> bool {
+        self.shared.change(Policy::expire);
         let members = &self.shared.state.lock().policy.members;
-        let is_missed = |member: &Member| member.is_ejected() && member.weight > 0;
+        let is_missed =
+            |it: &Member| (it.is_ejected() || it.checked.failure.is_some()) && it.weight > 0;
         members.is_empty() || members.iter().any(is_missed)
     }
 
     fn figures(&self, _: Instant) -> Option<Figures> {
         let endpoints = self.snapshot();
         let state = self.shared.state.lock();
-        let (problem, weights) = (state.problem.clone(), state.policy.config.weights.clone());
+        let (problem, config) = (state.problem.clone(), state.policy.config.clone());
         drop(state);
         let serving = endpoints.iter().filter(|it| !it.is_ejected).count();
         let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::row).collect();
@@ -101,9 +105,8 @@ impl Steer for BalanceHandle {
             .value("endpoints", rows)
             .value("lookup_error", problem);
         figures.details = endpoints.iter().map(ToString::to_string).collect();
-        let is_unknown = |name: &&String| !endpoints.iter().any(|it| is_name_of(name, &it.name));
-        let unknown = weights.keys().filter(is_unknown);
-        let unknown = unknown.map(|name| format!("{name:?} has a weight, but is not listed"));
+        let unknown = config.unknown_weights(endpoints.iter().map(EndpointSnapshot::name));
+        let unknown = unknown.map(|(name, _)| format!("{name:?} has a weight, but is not listed"));
         figures.details.extend(unknown);
         Some(figures)
     }
@@ -116,6 +119,7 @@ pub struct EndpointSnapshot {
     tier: u8,
     weight: u32,
     is_ejected: bool,
+    check_error: Option<Arc<str>>,
     in_flight: u32,
     calls: u64,
     failures: u64,
@@ -134,12 +138,17 @@ impl EndpointSnapshot {
         self.weight
     }
 
-    /// Returns true if the endpoint is ejected.
+    /// Returns true if the endpoint is ejected, by its calls or by its checks.
     pub const fn is_ejected(&self) -> bool {
         self.is_ejected
     }
 
-    /// Returns the number of attempts that wait for the head of their response.
+    /// Returns the reason if the endpoint fails its [active checks](super::ActiveCheck).
+    pub fn check_error(&self) -> Option<&str> {
+        self.check_error.as_deref()
+    }
+
+    /// Returns the number of attempts that wait for their response, or whose body is being read.
     pub const fn in_flight(&self) -> u32 {
         self.in_flight
     }
@@ -160,6 +169,7 @@ impl EndpointSnapshot {
             ("tier", u32::from(self.tier).into()),
             ("weight", self.weight.into()),
             ("ejected", self.is_ejected.into()),
+            ("check_error", self.check_error().map(str::to_owned).into()),
             ("in_flight", self.in_flight.into()),
             ("calls", self.calls.into()),
             ("failures", self.failures.into()),
@@ -181,6 +191,9 @@ impl fmt::Display for EndpointSnapshot {
         write!(f, "{} of {} failed", self.failures, self.calls)?;
         if self.calls > self.failures {
             write!(f, ", {:.0} ms", self.latency * 1000.0)?;
+        }
+        if let Some(error) = &self.check_error {
+            write!(f, "; check: {error}")?;
         }
         Ok(())
     }

@@ -9,13 +9,12 @@ use http::request::Parts;
 use tower::{Layer, Service};
 
 use crate::classify::{Classify, Outcome};
-use crate::context::BodyReport;
 use crate::error::ConfigError;
 use crate::value::Rng;
 
-use super::future::{Route, follow};
+use super::future::{Head, Notes, Route, inspect};
 use super::pool::Pool;
-use super::{BalanceHandle, BaseUrl, Endpoint, ResponseFuture, Via};
+use super::{ActiveCheck, BalanceHandle, BaseUrl, Endpoint, ResponseFuture, Via};
 use crate::value::hash::hash;
 
 type KeyRule = dyn Fn(&Parts) -> Option<u64> + Send + Sync;
@@ -63,6 +62,15 @@ impl<K> BalanceLayer<K> {
     ) -> Self {
         self.key = Some(Arc::new(move |head| Some(hash(key(head)?.as_ref()))));
         self
+    }
+
+    /// Starts to check each endpoint regularly, for all clones. Default: no checks.
+    ///
+    /// # Errors
+    /// If a setting of the check is out of range, or if the balancer already has a check.
+    pub fn active_check(self, check: ActiveCheck<BaseUrl>) -> Result<Self, ConfigError> {
+        check.start(&self.pool)?;
+        Ok(self)
     }
 
     /// Sets the random source that draws the endpoints.
@@ -161,7 +169,7 @@ where
         (result, outcome)
     }
 
-    fn follow(classify: &K, response: &mut S::Response, report: BodyReport) -> bool {
-        follow(classify, response, report)
+    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> Head {
+        inspect(classify, response, notes)
     }
 }

@@ -7,14 +7,15 @@ use crate::time::{self, Instant};
 use crate::value::hash::hash;
 
 use super::capacity::Capacity;
+use super::checked::Checked;
+use super::policy::Ticket;
 
 /// The weight of one result in the moving means of an endpoint.
 const SAMPLE_WEIGHT: f64 = 0.1;
 
 /// Without results, the means return to those of a healthy endpoint. That takes both this time and
-/// this number of calls for each endpoint, so that a client with few calls also has a memory.
+/// as many calls for each endpoint as the means span, so that a client with few calls has a memory.
 const MEMORY_SECONDS: f64 = 10.0;
-const MEMORY_CALLS: f64 = 10.0;
 
 /// An endpoint is not penalised for a latency up to this multiple of its tier's latency.
 const TOLERATED_LATENCY: f64 = 1.5;
@@ -26,8 +27,8 @@ const TOLERATED_FAILURES: f64 = 0.05;
 /// The share of its calls with which a slow start begins.
 const FIRST_RAMP: f64 = 0.1;
 
-/// Up to this share of failures, they are no sign of a full endpoint.
-const SPORADIC: f64 = 0.35;
+/// Up to this share of failures, they are no sign of trouble: some requests fail everywhere.
+pub(super) const SPORADIC: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
@@ -108,7 +109,11 @@ pub(super) struct Member {
     pub(super) state: State,
     /// The progress of the slow start, up to 1.
     pub(super) ramp: f64,
+    /// The calls that wait for the head of their response.
     pub(super) in_flight: u32,
+    /// Each body that is being read holds a clone.
+    pub(super) streams: Arc<()>,
+    pub(super) checked: Checked,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
     pub(super) wants_rest: bool,
@@ -123,7 +128,9 @@ pub(super) struct Member {
     /// True if one caller may have caused its last failure.
     pub(super) may_be_innocent: bool,
     /// The end of the last cancelled call that has counted as a failure.
-    cancelled_at: Option<Instant>,
+    pub(super) cancelled_at: Option<Instant>,
+    /// The latest start of a call that has succeeded.
+    pub(super) last_served: Option<Instant>,
     /// At the moment `updated`.
     means: Means,
     updated: Moment,
@@ -139,6 +146,8 @@ impl Member {
             state,
             ramp: 1.0,
             in_flight: 0,
+            streams: Arc::default(),
+            checked: Checked::default(),
             capacity: None,
             wants_rest: false,
             epoch: 0,
@@ -148,6 +157,7 @@ impl Member {
             is_failing: false,
             may_be_innocent: false,
             cancelled_at: None,
+            last_served: None,
             means: Means {
                 slowness: 1.0,
                 failed: 0.0,
@@ -155,6 +165,36 @@ impl Member {
             },
             updated: now,
         }
+    }
+
+    /// Forgets the results of all calls.
+    pub(super) fn forget(&mut self, state: State, now: Moment) {
+        *self = Self {
+            weight: self.weight,
+            in_flight: self.in_flight,
+            streams: Arc::clone(&self.streams),
+            checked: std::mem::take(&mut self.checked),
+            epoch: self.epoch,
+            ..Self::new(self.id, self.listing.clone(), state, now)
+        };
+    }
+
+    pub(super) const fn is_in_use(&self) -> bool {
+        self.weight > 0 && !self.checked.is_out
+    }
+
+    pub(super) fn open_streams(&self) -> u32 {
+        u32::try_from(Arc::strong_count(&self.streams).saturating_sub(1)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the calls that have not ended, with their bodies.
+    pub(super) fn load(&self) -> u32 {
+        self.in_flight.saturating_add(self.open_streams())
+    }
+
+    /// As [`probe_at`](Self::probe_at), but `None` while the probe waits for a check.
+    pub(super) fn next_probe(&self) -> Option<Instant> {
+        self.probe_at().filter(|_| !self.checked.is_awaited)
     }
 
     /// Returns when the next probe is due, or `None` if the endpoint is not ejected.
@@ -173,7 +213,7 @@ impl Member {
     fn age(&self, now: Moment) -> f64 {
         let seconds = now.at.saturating_duration_since(self.updated.at);
         let rounds = now.rounds - self.updated.rounds;
-        (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds / MEMORY_CALLS)
+        (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds * SAMPLE_WEIGHT)
     }
 
     /// Returns the means. Reading them does not change them.
@@ -225,28 +265,19 @@ impl Member {
         self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
     }
 
-    /// Records a cancelled call. Returns true instead if it overlaps one that has counted, because
-    /// one caller may have cancelled both.
-    pub(super) fn cancels_again(&mut self, began: Instant, now: Instant) -> bool {
-        let overlaps = self.cancelled_at > Some(began) && !self.is_ejected();
-        if !overlaps {
-            self.cancelled_at = Some(now);
-        }
-        overlaps
-    }
-
     /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of
     /// its last failure has passed, one call tries it.
     pub(super) fn is_skipped(&self, now: Moment) -> bool {
         self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.age(now) < 1.0)
     }
 
-    /// Ends a run of failures, and an ejection. `ahead` calls were in flight before this one.
-    pub(super) fn record_success(&mut self, ahead: u32, elapsed: Duration, now: Instant) {
+    /// Ends a run of failures, and an ejection.
+    pub(super) fn record_success(&mut self, ticket: Ticket, now: Instant) {
+        self.last_served = self.last_served.max(Some(ticket.began));
         self.consecutive_failures = 0;
         self.is_failing = false;
         if let Some(capacity) = &mut self.capacity {
-            capacity.record_success(ahead, elapsed);
+            capacity.record_success(ticket.ahead, ticket.elapsed(now));
         }
         if self.is_ejected() {
             self.restore(now);
@@ -282,6 +313,7 @@ impl Member {
         let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
+        self.checked.is_awaited = true;
         self.wants_rest = !requested.is_zero();
         self.epoch = self.epoch.wrapping_add(1);
     }

@@ -51,7 +51,10 @@ impl MeterList {
     pub(super) fn follow(&mut self, members: &[Member]) -> Vec<(&'static str, Arc<str>)> {
         let mut events = Vec::new();
         for (meter, member) in self.each.iter_mut().zip(members) {
-            let event = match (meter.is_ejected, member.is_ejected()) {
+            let event = match (
+                meter.is_ejected,
+                member.is_ejected() || member.checked.is_out,
+            ) {
                 (false, true) => {
                     meter.ejections.increment(1);
                     meter.ejected.increment(1.0);
@@ -63,7 +66,7 @@ impl MeterList {
                 }
                 _ => continue,
             };
-            meter.is_ejected = member.is_ejected();
+            meter.is_ejected = !meter.is_ejected;
             events.push((event, Arc::clone(&member.listing.name)));
         }
         events
@@ -98,6 +101,13 @@ impl Meter {
                 "1 while an endpoint is ejected.",
                 &[endpoint],
             ),
+        }
+    }
+
+    /// Keeps a recorder from deleting the gauge of an ejected endpoint as idle.
+    pub(super) fn keep_alive(&self) {
+        if self.is_ejected {
+            self.ejected.increment(0.0);
         }
     }
 

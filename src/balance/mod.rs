@@ -43,11 +43,12 @@
 //!
 //! - Latency and failures are moving means of about ten calls. Without calls they fade to a third
 //!   in 10 s, or in ten calls for each endpoint if that takes longer. Under 5 % of failures count
-//!   as none. A call is in flight until the head of its response.
+//!   as none. A call is in flight until its body ends, if the stack follows the body.
 //! - An error response that is no failure, such as a 404, a redirect or `UNIMPLEMENTED`, does not
 //!   count as quick work. An endpoint with many of them gets at most about its share.
 //! - If both endpoints are in trouble, the call draws up to three more.
-//! - Endpoints of different weights keep their shares, unless one is twice as bad as the other.
+//! - A lighter endpoint takes a call only if its cost is lower by the square of the ratio of the
+//!   weights, or if the other one is twice as bad. It never keeps a call at a higher cost.
 //! - If over a third of an endpoint's calls fail, its timeouts and overload responses show how many
 //!   calls it has room for. If the best endpoint of the last tier is full, the call goes to any
 //!   untried one, even an ejected one. Failing that call is better than a queue that makes all
@@ -62,14 +63,18 @@
 //!
 //! - Failures include a timeout and an error of `poll_ready`. The loser of a hedge is only slow.
 //! - A body that breaks or stalls is a failure too, and so is a failure in gRPC trailers. The
-//!   stack's `body_timeout` reports it, or the breaker of `tonic_client`, unless that part is off.
-//! - A call that is cancelled after 100 ms and ten times the usual latency is a failure. Such calls
-//!   count once while they overlap.
+//!   stack's `body_timeout` follows the body, or the breaker of `tonic_client`, unless that is off.
+//! - The failure of a retry or a hedge is no evidence, unless the request did not run. If it is in
+//!   the last tier, the first failure of that call in an earlier tier is taken back too.
+//! - A failure does not count if a call that began later has succeeded.
+//! - A call that is cancelled after 100 ms and three times the usual latency is a failure. Such
+//!   calls count once while they overlap.
 //! - A 429 may be the quota of one caller. Consecutive ones with the same key count once. Without a
 //!   key they eject only if there is a next tier.
 //! - Quick failures must outnumber the endpoint's calls in flight, because those may succeed.
-//! - At most half of the last tier is ejected, so a single endpoint never is. If the whole tier
-//!   fails often, an ejection there needs more failures.
+//! - At most half of the last tier is ejected, so a single endpoint never is.
+//! - If the whole tier fails often, an ejection needs more failures. That does not apply if over
+//!   a third of its calls fail, and a next tier has not failed them too.
 //! - At most one call in 4 is a probe, and one in 32 after three failed probes.
 //! - A new or returned endpoint starts slowly, unless 429s or cancelled calls have ejected it.
 //!
@@ -82,6 +87,22 @@
 //! - A call moves to the next tier after it has tried two endpoints of one, or all of them.
 //! - It also moves after a `Retry-After`. The retry then waits only for its own back-off.
 //! - While the last tier is down, only retries go there.
+//! - A tier is as new once no first attempt has reached it for `max_ejection` and 32 calls. Without
+//!   any calls that takes 30 min, or `max_ejection` if that is longer.
+//!
+//! # Failover
+//! A status in [`failover_on`](BalanceConfig::failover_on) is a failure of its endpoint. The retry
+//! sends the call to the next tier, or else to an untried endpoint of the same tier.
+//!
+//! - **The request counts as not run, so a POST moves too.** That does not apply after a redirect.
+//! - The call needs an attempt and the budget, but obeys no `Retry-After` of that response.
+//! - If no endpoint is left, the stack treats the response as it would without the setting.
+//! - Balancer and stack need classifiers that read the status, such as their defaults. A closure
+//!   does not, and must return the failure itself.
+//!
+//! # Active checks
+//! With an [`ActiveCheck`], an endpoint that drains leaves before a call fails, and a dead one gets
+//! no probes. There are ready checks for an HTTP path and for `grpc.health.v1`.
 //!
 //! # Sticky keys
 //! With `by_key`, each key has its own order of the endpoints (rendezvous hashing). A call takes
@@ -102,6 +123,7 @@
 //! | [`max_ejection`](BalanceConfig::max_ejection) | 30 s | 1 s to 1 h |
 //! | [`slow_start`](BalanceConfig::slow_start) | 10 s | up to 1 h |
 //! | [`weights`](BalanceConfig::weight) | those of the endpoints | up to 1,000,000 |
+//! | [`failover_on`](BalanceConfig::failover_on) | none | 400 to 599, and 1 to 16 for gRPC |
 //!
 //! A balancer rejects no calls, and has no off switch.
 //!
@@ -111,20 +133,23 @@
 //! | `mainstay_calls_total` | as for every layer, with `layer="balance"` |
 //! | `mainstay_endpoint_calls_total` | attempts, by `endpoint` and `outcome`: `ok`, `error`, `cancelled`; by their head |
 //! | `mainstay_endpoint_ejections_total` | times that a serving `endpoint` was ejected |
-//! | `mainstay_endpoint_ejected` | 1 while the `endpoint` is ejected |
+//! | `mainstay_endpoint_ejected` | 1 while the `endpoint` is ejected, by its calls or its checks |
 //!
 //! The first 256 names of a balancer are labels. Later ones share the label `other`. The events are
-//! `endpoint ejected`, `endpoint returned`, `lookup failed` and `lookup works again`.
+//! `endpoint ejected`, `endpoint returned`, `all checks fail`, `lookup failed` and
+//! `lookup works again`. [`EndpointName`] is the endpoint that a response or an error came from.
 //!
 //! # In a stack
 //! It is innermost, and must run in the task of the retry and the timeout. Put a `Buffer` inside
 //! the endpoints, and not above the balancer. The stack's `classify` does not reach the balancer.
 //!
 //! A closure as the balancer's classifier sees only heads, and should return `Outcome::Ignored` for
-//! an error response that is no failure. A type of your own can implement `note` and
-//! `is_error_response` of [`Classify`](crate::Classify) instead.
+//! an error response that is no failure. A type of your own can implement the other methods of
+//! [`Classify`](crate::Classify) instead.
 
 mod capacity;
+mod check;
+mod checked;
 mod choice;
 mod config;
 mod dns;
@@ -136,6 +161,7 @@ mod handle;
 mod layer;
 mod member;
 mod meters;
+mod name;
 mod policy;
 mod pool;
 #[cfg(feature = "http")]
@@ -143,10 +169,12 @@ mod presets;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;
+mod task;
 mod tier;
 #[cfg(feature = "http")]
 mod url;
 
+pub use check::ActiveCheck;
 pub use config::BalanceConfig;
 pub use dns::Dns;
 pub use endpoint::{Endpoint, Endpoints};
@@ -154,6 +182,7 @@ pub use future::ResponseFuture;
 pub use handle::{BalanceHandle, EndpointSnapshot};
 #[cfg(feature = "http")]
 pub use layer::{BalanceLayer, BalanceUrls};
+pub use name::EndpointName;
 pub use service::{Balance, NoKey};
 #[cfg(feature = "http")]
 pub use url::{BaseUrl, Via};

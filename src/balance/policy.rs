@@ -7,6 +7,8 @@
 //! - I4: a call avoids the endpoints that it has tried while another one is serving.
 //! - I5: the result of a call from before an ejection changes only the load.
 //! - I6: a first attempt without a key reads a fixed number of endpoints while none changes state.
+//! - I7: a verdict that no call can correct expires.
+//! - I8: an endpoint that fails its checks gets no call while another one passes them.
 //!
 //! I3 and I6 yield in overload: if the best endpoint of the last tier is full, any one is drawn.
 
@@ -46,6 +48,12 @@ pub(super) struct Ticket {
     /// The calls that were in flight there before this one.
     pub(super) ahead: u32,
     pub(super) began: Instant,
+    /// True for a retry or a hedge.
+    pub(super) is_retry: bool,
+    /// The first endpoint of a call that now reaches the last tier.
+    pub(super) suspect: Option<u32>,
+    /// True if the settings list statuses that move a call.
+    pub(super) may_move: bool,
 }
 
 impl Ticket {
@@ -62,12 +70,18 @@ pub(super) struct Policy {
     pub(super) tiers: Vec<Tier>,
     /// The tier that takes all calls that reach it: the last one that is not down.
     pub(super) last: u8,
+    /// The attempts so far, and the same for each endpoint.
+    pub(super) calls: u64,
     rounds: f64,
     latest_id: u32,
     /// The next step of a slow start.
     step_at: Option<Instant>,
     /// True if an endpoint may have been ejected or restored. The reader resets it.
     pub(super) has_changed: bool,
+    /// True while active checks run.
+    pub(super) is_checked: bool,
+    /// True while all endpoints fail them.
+    pub(super) ignores_checks: bool,
 }
 
 impl Policy {
@@ -77,10 +91,13 @@ impl Policy {
             members: Vec::new(),
             tiers: Vec::new(),
             last: 0,
+            calls: 0,
             rounds: 0.0,
             latest_id: Tried::first_id(),
             step_at: None,
             has_changed: false,
+            is_checked: false,
+            ignores_checks: false,
         }
     }
 
@@ -88,6 +105,14 @@ impl Policy {
         Moment {
             at,
             rounds: self.rounds,
+        }
+    }
+
+    /// Returns the position of an endpoint, which is probably `hint`.
+    pub(super) fn find(&self, id: u32, hint: usize) -> Option<usize> {
+        match self.members.get(hint) {
+            Some(member) if member.id == id => Some(hint),
+            _ => self.members.iter().position(|member| member.id == id),
         }
     }
 
@@ -99,6 +124,7 @@ impl Policy {
 
     pub(super) fn reconfigure(&mut self, config: BalanceConfig, now: Instant) {
         self.config = config;
+        self.weigh();
         self.update(now);
     }
 
@@ -121,15 +147,45 @@ impl Policy {
         let highest = self.members.iter().map(|member| member.listing.tier).max();
         let tiers = usize::from(highest.unwrap_or(0)).saturating_add(1);
         self.tiers.resize_with(tiers, Tier::default);
+        self.weigh();
         self.update(now);
     }
 
-    /// Derives the weights and the tiers from the settings and from the states of the endpoints.
-    pub(super) fn update(&mut self, now: Instant) {
-        let weight = |member: &Member| self.config.weight_of(&member.listing);
-        let has_weights = self.members.iter().any(|member| weight(member) > 0);
+    fn weigh(&mut self) {
         for member in &mut self.members {
-            member.weight = if has_weights { weight(member) } else { 1 };
+            member.weight = self.config.weight_of(&member.listing);
+        }
+        if self.members.iter().all(|member| member.weight == 0) {
+            for member in &mut self.members {
+                member.weight = 1;
+            }
+        }
+    }
+
+    /// Keeps I7: a tier that calls no longer reach becomes as new.
+    pub(super) fn expire(&mut self, now: Instant) {
+        let (moment, mut has_expired) = (self.moment(now), false);
+        for (number, tier) in (0..).zip(&mut self.tiers) {
+            if tier.is_stale(self.config.max_ejection, self.calls, now) {
+                *tier = Tier::default();
+                tier.reach(self.calls, now);
+                let is_own = |member: &&mut Member| member.listing.tier == number;
+                for member in self.members.iter_mut().filter(is_own) {
+                    let state = Some(member.state).filter(|_| !member.is_ejected());
+                    member.forget(state.unwrap_or(State::Serving), moment);
+                }
+                has_expired = true;
+            }
+        }
+        if has_expired {
+            self.update(now);
+        }
+    }
+
+    /// Derives the tiers from the states of the endpoints.
+    pub(super) fn update(&mut self, now: Instant) {
+        self.apply_checks();
+        for member in &mut self.members {
             member.advance(self.config.slow_start, now);
         }
         let is_starting = self.members.iter().any(|member| member.ramp < 1.0);
@@ -150,7 +206,7 @@ impl Policy {
         let mut has_restored = false;
         for (number, tier) in (0..).zip(&self.tiers).skip(self.last.into()) {
             let is_out = |member: &&mut Member| {
-                member.listing.tier == number && member.weight > 0 && member.is_ejected()
+                member.listing.tier == number && member.is_in_use() && member.is_ejected()
             };
             let mut ejected: Vec<_> = self.members.iter_mut().filter(is_out).collect();
             ejected.sort_by_key(|member| member.probe_at());
@@ -166,17 +222,23 @@ impl Policy {
 
     /// Chooses the endpoint of an attempt. Returns `None` if there are no endpoints yet.
     pub(super) fn pick(&mut self, wanted: &Wanted, now: Instant) -> Option<Ticket> {
+        self.expire(now);
         if self.step_at.is_some_and(|step| step <= now) {
             self.update(now);
         }
         // A key also decides on the tier, so that its calls stay together.
         let mut dice = Dice::new(wanted.key.unwrap_or(wanted.seed));
         let is_tried = |member: &Member| wanted.tried.contains(member.id);
-        let index = if !wanted.tried.is_empty() && self.members.iter().any(is_tried) {
+        let is_retry = !wanted.tried.is_empty() && self.members.iter().any(is_tried);
+        let index = if is_retry {
             self.pick_another(wanted, &mut dice, now)?
         } else {
             self.pick_first(wanted, &mut dice, now)?
         };
+        let number = self.members.get(index)?.listing.tier;
+        let is_near = |member: &Member| member.listing.tier == number && is_tried(member);
+        let arrives = is_retry && number >= self.last && !self.members.iter().any(is_near);
+        self.calls = self.calls.saturating_add(1);
         self.rounds += 1.0 / f64::from(u32::try_from(self.members.len()).ok()?);
         let member = self.members.get_mut(index)?;
         let tier = self.tiers.get_mut(usize::from(member.listing.tier))?;
@@ -189,6 +251,9 @@ impl Policy {
             key: wanted.key,
             ahead: member.in_flight.saturating_sub(1),
             began: now,
+            is_retry,
+            suspect: wanted.tried.first().filter(|_| arrives),
+            may_move: !self.config.failover_on.is_empty(),
         };
         if member.probe_at().is_some_and(|at| at <= now) {
             // A probe that never ends delays the next one only for this long.
@@ -203,6 +268,7 @@ impl Policy {
     fn pick_first(&mut self, wanted: &Wanted, dice: &mut Dice, now: Instant) -> Option<usize> {
         for number in 0..=self.last {
             let tier = self.tiers.get_mut(usize::from(number))?;
+            tier.reach(self.calls, now);
             tier.calls_until_probe = tier.calls_until_probe.saturating_sub(1);
             let due = tier.probe_at.filter(|_| tier.calls_until_probe == 0);
             let stays = number == self.last || dice.chance(tier.share);
@@ -221,13 +287,13 @@ impl Policy {
     /// Returns the ejected endpoint that this call probes. The first probe of the tier is `due`.
     fn probe(&self, tier: u8, key: Option<u64>, due: Instant, now: Instant) -> Option<usize> {
         let overdue = now.checked_duration_since(due)?;
-        let is_own = |member: &Member| member.listing.tier == tier && member.weight > 0;
+        let is_own = |member: &Member| member.listing.tier == tier && member.is_in_use();
         // A key probes only its own endpoint, unless no such key comes.
         let Some(key) = key.filter(|_| overdue < self.config.max_ejection) else {
-            let is_first = |member| is_own(member) && member.probe_at() == Some(due);
+            let is_first = |member| is_own(member) && member.next_probe() == Some(due);
             return self.members.iter().position(is_first);
         };
-        let is_open = |member: &Member| member.probe_at().is_none_or(|at| at <= now);
+        let is_open = |it: &Member| !it.is_ejected() || it.next_probe().is_some_and(|at| at <= now);
         let open = Candidates::of(&self.members, |member| is_own(member) && is_open(member));
         let index = open.first_with_room(&self.members, u32::MAX, key, self.moment(now))?;
         self.members.get(index)?.is_ejected().then_some(index)
@@ -241,7 +307,7 @@ impl Policy {
         for (number, tier) in (0..).zip(&self.tiers) {
             let is_own = |member: &Member| member.listing.tier == number;
             let tried = self.members.iter().filter(|it| is_own(it) && is_tried(it));
-            let stays = tried.count() < 2 && (number >= self.last || dice.chance(tier.share));
+            let stays = tried.count() < 2;
             let fresh = Candidates::of(&self.members, |member| {
                 is_own(member) && !member.is_ejected() && !is_tried(member)
             });
@@ -271,14 +337,15 @@ impl Policy {
         let in_flight = self.tiers.get(usize::from(number))?.in_flight;
         let best = match wanted.key {
             Some(key) => among.first_with_room(&self.members, in_flight, key, self.moment(now)),
-            None => among.better_of_two(&self.members, in_flight, dice, self.moment(now)),
+            None => among.better_of_two(&self.members, dice, self.moment(now)),
         }?;
         if number < self.last || !self.members.get(best)?.is_full(now) {
             return Some(best);
         }
         // If the good endpoints still got all calls, their queues would make every call late.
         let untried = Candidates::of(&self.members, |it| {
-            it.listing.tier == number && !it.wants_rest && !wanted.tried.contains(it.id)
+            let is_spared = it.wants_rest || it.checked.is_awaited;
+            it.listing.tier == number && !is_spared && !wanted.tried.contains(it.id)
         });
         untried.any(dice).or(Some(best))
     }
@@ -293,9 +360,25 @@ impl Policy {
     /// Returns the next tier after that of an endpoint that has a serving endpoint.
     pub(super) fn tier_after(&self, index: usize) -> Option<u8> {
         let own = self.members.get(index)?.listing.tier;
-        let mut tiers = (0..=self.last).zip(&self.tiers);
+        let mut tiers = (0..).zip(&self.tiers);
         let next = tiers.find(|(number, tier)| *number > own && !tier.serving.is_empty());
         next.map(|(number, _)| number)
+    }
+
+    /// Returns the tier to which a call moves from an endpoint: the next one with a serving
+    /// endpoint that the call has not tried, or else its own if that has one.
+    pub(super) fn failover(&self, index: usize, tried: Tried) -> Option<u8> {
+        let own = self.members.get(index)?;
+        let is_fresh = |it: &&Member| {
+            it.is_in_use() && !it.is_ejected() && it.id != own.id && !tried.contains(it.id)
+        };
+        let tiers = self
+            .members
+            .iter()
+            .filter(is_fresh)
+            .map(|it| it.listing.tier);
+        let onward = tiers.filter(|tier| *tier >= own.listing.tier);
+        onward.min_by_key(|tier| (*tier == own.listing.tier, *tier))
     }
 }
 

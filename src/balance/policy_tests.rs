@@ -1,6 +1,7 @@
 //! Checks the invariants of the policy in random histories.
 
 use super::*;
+use crate::balance::checked::Finding;
 use crate::balance::ending::Ending;
 use crate::value::Rng;
 
@@ -34,23 +35,30 @@ impl History {
     fn pick(&mut self) {
         let mut tried = Tried::default();
         for ticket in self.running.iter().take(self.below(3) as usize) {
-            tried.record(ticket.id, None);
+            tried.record(ticket.id, None, None);
             tried.leave();
         }
         let (key, seed) = (
             (self.below(3) == 0).then(|| self.rng.bits()),
             self.rng.bits(),
         );
+        self.policy.expire(self.now);
         let members = &self.policy.members;
         let before: Vec<_> = members.iter().map(Member::probe_at).collect();
         let is_overloaded = members.iter().any(|it| it.is_full(self.now));
         let is_retry = members.iter().any(|it| tried.contains(it.id));
-        let is_fresh = |it: &Member| it.weight > 0 && !it.is_ejected() && !tried.contains(it.id);
+        let is_fresh = |it: &Member| it.is_in_use() && !it.is_ejected() && !tried.contains(it.id);
         let has_fresh = members.iter().any(is_fresh);
 
         let ticket = self.policy.pick(&Wanted { key, tried, seed }, self.now);
         let ticket = ticket.expect("I1");
-        assert!(self.policy.members[ticket.index].weight > 0);
+        let passes = |it: &Member| it.weight > 0 && it.checked.failure.is_none();
+        let (member, mut all) = (
+            &self.policy.members[ticket.index],
+            self.policy.members.iter(),
+        );
+        assert!(member.weight > 0);
+        assert!(passes(member) || !all.any(passes), "I8");
         let is_allowed = |due| is_overloaded || (!is_retry && due <= self.now);
         assert!(before[ticket.index].is_none_or(is_allowed), "I3");
         assert!(!(has_fresh && tried.contains(ticket.id)), "I4");
@@ -75,6 +83,7 @@ impl History {
             4 if is_broken => Ending::Overload(self.below(2) * 5000 * MS),
             5 if is_broken => Ending::Limited(Duration::ZERO),
             6 => Ending::ErrorResponse,
+            7 if is_broken => Ending::Refused(Duration::ZERO),
             _ if is_broken => Ending::Failure(Duration::ZERO),
             _ => Ending::Success,
         };
@@ -84,8 +93,18 @@ impl History {
         }
     }
 
+    fn record_check(&mut self) {
+        let index = self.below(12) as usize;
+        let finding = match self.below(8) {
+            0 => Finding::NotReady,
+            1 => Finding::Error("down".into()),
+            _ => Finding::Ready,
+        };
+        self.policy.record_check(index, finding, 2, self.now);
+    }
+
     fn check(&self) {
-        let weighted = || self.policy.members.iter().filter(|it| it.weight > 0);
+        let weighted = || self.policy.members.iter().filter(|it| it.is_in_use());
         let last = weighted().map(|it| it.listing.tier).max().unwrap();
         let tier = || weighted().filter(|it| it.listing.tier == last);
         assert!(
@@ -128,11 +147,13 @@ fn invariants_hold_in_random_histories() {
             broken: 0,
         };
         history.replace();
+        history.policy.set_checked(seed % 4 > 1, history.now);
         for _ in 0..2000 {
             match history.below(200) {
                 0 => history.replace(),
                 1 => history.broken = history.below(8),
                 2..20 => history.now += history.below(2000) * MS,
+                190.. => history.record_check(),
                 20..120 if !history.running.is_empty() => history.finish(),
                 _ => history.pick(),
             }
@@ -144,6 +165,10 @@ fn invariants_hold_in_random_histories() {
             .iter()
             .map(|it| it.epoch)
             .sum::<u32>();
+        history.pick();
+        history.policy.expire(history.now + 1_800_000 * MS);
+        let has_verdict = |it: &Member| it.is_ejected() || it.consecutive_failures > 0;
+        assert!(!history.policy.members.iter().any(has_verdict), "I7");
     }
     assert!(ejections > 100, "{ejections}");
 }

@@ -1,31 +1,38 @@
 //! The state that all clones of a balancer share.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::{Notify, Semaphore};
 
 use crate::context::{BodyListener, Tried};
 use crate::error::ConfigError;
 use crate::sync::{Lock, MutexGuard, Settings};
-use crate::telemetry::{Calls, End, Metered, Scope, event};
-use crate::time;
+use crate::telemetry::{Calls, End, Metered, Scope, event, warning};
+use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::config::is_name_of;
-use super::dns::Refresher;
 use super::ending::Ending;
 use super::endpoint::split;
 use super::meters::MeterList;
 use super::policy::{Policy, Ticket, Wanted};
-use super::{BalanceConfig, Endpoint, Endpoints};
+use super::task::Task;
+use super::{BalanceConfig, Endpoint, EndpointName, Endpoints};
 
 /// The endpoints of a balancer. `E` is the service or the URL of one.
 pub struct Pool<E> {
     pub(super) shared: Arc<Shared>,
     /// In the order of the policy's list. Read and replaced only under the lock of the state.
     services: Settings<Vec<Lock<E>>>,
-    pub(super) refresher: Refresher,
+    pub(super) lookups: Task,
+    pub(super) checks: Task,
+}
+
+/// An attempt with its endpoint.
+pub(super) struct Picked {
+    pub(super) ticket: Ticket,
+    pub(super) name: EndpointName,
+    pub(super) streams: Weak<()>,
 }
 
 /// The part that a handle has too. It keeps no connection open.
@@ -47,6 +54,7 @@ pub(super) struct State {
     pub(super) is_dynamic: bool,
     /// The error of the last lookup.
     pub(super) problem: Option<String>,
+    has_warned_of_classifier: bool,
 }
 
 impl<E> Pool<E> {
@@ -61,6 +69,7 @@ impl<E> Pool<E> {
             meters: MeterList::default(),
             is_dynamic: false,
             problem: None,
+            has_warned_of_classifier: false,
         };
         let pool = Arc::new(Self {
             shared: Arc::new(Shared {
@@ -70,12 +79,13 @@ impl<E> Pool<E> {
                 doubts: Notify::new(),
             }),
             services: Settings::new(Vec::new()),
-            refresher: Refresher::default(),
+            lookups: Task::default(),
+            checks: Task::default(),
         });
         endpoints.fill(&pool)?;
         pool.shared.check(&config)?;
         pool.shared.apply(config);
-        pool.refresher.start();
+        pool.lookups.start();
         Ok(pool)
     }
 
@@ -111,22 +121,68 @@ impl<E> Pool<E> {
     /// Chooses an endpoint, and returns a clone of it. Returns `None` before the first list.
     ///
     /// The ticket is stored first, so that it is returned even if `clone` panics.
-    pub(super) fn pick(&self, key: Option<u64>, seed: u64, ticket: &mut Option<Ticket>) -> Option<E>
+    pub(super) fn pick(&self, key: Option<u64>, seed: u64, picked: &mut Option<Picked>) -> Option<E>
     where
         E: Clone,
     {
         let (tried, now) = (Tried::current().unwrap_or_default(), time::now());
         let mut state = self.shared.state.lock();
-        *ticket = state.policy.pick(&Wanted { key, tried, seed }, now);
-        let services = self.services.get();
+        let ticket = state.policy.pick(&Wanted { key, tried, seed }, now)?;
+        let member = state.policy.members.get(ticket.index)?;
+        *picked = Some(Picked {
+            ticket,
+            name: EndpointName(Arc::clone(&member.listing.name)),
+            streams: Arc::downgrade(&member.streams),
+        });
+        let (services, is_checked) = (self.services.get(), state.policy.is_checked);
         self.shared.release(state);
-        Some(services.get(ticket.as_ref()?.index)?.lock().clone())
+        if !is_checked && self.checks.is_defined() {
+            self.checks.start();
+        }
+        Some(services.get(ticket.index)?.lock().clone())
+    }
+
+    /// Returns the id and a clone of each endpoint, in the order of the list.
+    pub(super) fn endpoints(&self) -> Vec<(u32, E)>
+    where
+        E: Clone,
+    {
+        let state = self.shared.state.lock();
+        let ids: Vec<_> = state.policy.members.iter().map(|it| it.id).collect();
+        let services = self.services.get();
+        drop(state);
+        let clones = services.iter().map(|service| service.lock().clone());
+        ids.into_iter().zip(clones).collect()
     }
 }
 
 impl Shared {
-    /// Records the end of an attempt. Returns the next tier if the endpoint has requested a wait.
-    pub(super) fn finish(&self, ticket: Ticket, ending: Ending, end: End) -> Option<u8> {
+    /// Returns true if a response with this status moves its call. `None` is an unknown status.
+    pub(super) fn is_listed(&self, status: Option<u16>) -> bool {
+        let mut state = self.state.lock();
+        if let Some(status) = status {
+            return state.policy.config.failover_on.contains(&status);
+        }
+        if !std::mem::replace(&mut state.has_warned_of_classifier, true) {
+            drop(state);
+            warning(
+                self.calls.scope(),
+                "failover_on has no effect",
+                format_args!("the classifier reads no status; use `http` or `grpc`"),
+            );
+        }
+        false
+    }
+
+    /// Records the end of an attempt. Returns the tier to which the call can move, if the endpoint
+    /// has requested a wait or has sent a listed status.
+    pub(super) fn finish(
+        &self,
+        ticket: Ticket,
+        ending: Ending,
+        end: End,
+        is_listed: bool,
+    ) -> Option<u8> {
         let now = time::now();
         let mut state = self.state.lock();
         let index = state.policy.finish(ticket, ending, now)?;
@@ -134,8 +190,14 @@ impl Shared {
             meter.count(end);
         }
         let keeps_failing = end == End::Error && state.policy.keeps_failing(index);
-        let has_wait = !ending.wait().is_zero();
-        let next_tier = has_wait.then(|| state.policy.tier_after(index)).flatten();
+        let next_tier = if is_listed {
+            state
+                .policy
+                .failover(index, Tried::current().unwrap_or_default())
+        } else {
+            let has_wait = !ending.wait().is_zero();
+            has_wait.then(|| state.policy.tier_after(index)).flatten()
+        };
         self.release(state);
         if keeps_failing {
             self.doubts.notify_one();
@@ -151,8 +213,9 @@ impl Shared {
             return Ok(());
         }
         let listings = || state.policy.members.iter().map(|member| &member.listing);
-        let is_unknown = |name| !listings().any(|listing| is_name_of(name, &listing.name));
-        let unknown = config.weights.iter().find(|(name, _)| is_unknown(name));
+        let unknown = config
+            .unknown_weights(listings().map(|it| &*it.name))
+            .next();
         if let Some((name, weight)) = unknown.filter(|_| !state.is_dynamic) {
             let allowed = "for the name of an endpoint, as the status page lists it";
             let value = format!("{weight} for {name:?}");
@@ -166,14 +229,18 @@ impl Shared {
     }
 
     pub(super) fn apply(&self, config: BalanceConfig) {
+        self.change(|policy, now| policy.reconfigure(config, now));
+    }
+
+    pub(super) fn change(&self, change: impl FnOnce(&mut Policy, Instant)) {
         let now = time::now();
         let mut state = self.state.lock();
-        state.policy.reconfigure(config, now);
+        change(&mut state.policy, now);
         self.release(state);
     }
 
     /// Releases the lock, and reports the endpoints that were ejected or have returned.
-    fn release(&self, mut guard: MutexGuard<'_, State>) {
+    pub(super) fn release(&self, mut guard: MutexGuard<'_, State>) {
         let state = &mut *guard;
         if std::mem::take(&mut state.policy.has_changed) {
             let events = state.meters.follow(&state.policy.members);

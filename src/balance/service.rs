@@ -7,13 +7,12 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::classify::{ByError, Classify, Outcome};
-use crate::context::BodyReport;
 use crate::error::{ConfigError, Error};
 use crate::value::{Name, Rng};
 
-use super::future::{Route, follow};
+use super::future::{Head, Notes, Route, inspect};
 use super::pool::Pool;
-use super::{BalanceConfig, BalanceHandle, Endpoint, Endpoints, ResponseFuture};
+use super::{ActiveCheck, BalanceConfig, BalanceHandle, Endpoint, Endpoints, ResponseFuture};
 use crate::value::hash::hash;
 
 /// Sends each call to one of several services. It is the innermost service of a stack.
@@ -73,6 +72,18 @@ impl<S, K, F> Balance<S, K, F> {
             key,
             rng: self.rng,
         }
+    }
+
+    /// Starts to check each endpoint regularly, for all clones. Default: no checks.
+    ///
+    /// # Errors
+    /// If a setting of the check is out of range, or if the balancer already has a check.
+    pub fn active_check(self, check: ActiveCheck<S>) -> Result<Self, ConfigError>
+    where
+        S: Clone + Send + 'static,
+    {
+        check.start(&self.pool)?;
+        Ok(self)
     }
 
     /// Sets the random source that draws the endpoints.
@@ -165,8 +176,8 @@ where
         (wrapped.map_err(unwrap), outcome)
     }
 
-    fn follow(classify: &K, response: &mut S::Response, report: BodyReport) -> bool {
-        follow(classify, response, report)
+    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> Head {
+        inspect(classify, response, notes)
     }
 }
 

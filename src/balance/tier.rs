@@ -1,11 +1,12 @@
 //! The state that the endpoints of one tier share.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::time::Instant;
 
 use super::choice::Candidates;
-use super::member::{Member, State};
+use super::member::{Member, SPORADIC, State};
 
 /// The weight of one result in the moving means of a tier.
 const SAMPLE_WEIGHT: f64 = 0.01;
@@ -17,14 +18,17 @@ const HEADROOM: f64 = 1.4;
 /// Consecutive failures are bad luck if they are more probable than this.
 const BAD_LUCK: f64 = 0.0001;
 
-/// A tier has one probe in this number of calls. Each failed probe doubles it, three times.
-const CALLS_PER_PROBE: u32 = 4;
+/// A tier has one probe in this number of calls. Each failed probe doubles it, up to the second.
+const CALLS_PER_PROBE: RangeInclusive<u32> = 4..=32;
+
+/// The longest time that a verdict lasts if the balancer gets no calls.
+const LONGEST_IDLE: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Debug, Default)]
 pub(super) struct Tier {
     /// The endpoints that are not ejected.
     pub(super) serving: Candidates,
-    /// The number of endpoints with a weight, and of the ejected ones among them.
+    /// The number of endpoints in use, and of the ejected ones among them.
     pub(super) size: u32,
     pub(super) ejected: u32,
     /// The share of the calls that stay in this tier, if there is a next one.
@@ -38,9 +42,13 @@ pub(super) struct Tier {
     pub(super) latency: f64,
     /// The key of the last call that was beyond a quota.
     pub(super) limited_key: Option<u64>,
+    /// The time and the number of the last call that could change the verdicts on this tier.
+    reached: Option<(Instant, u64)>,
     successes: f64,
     last_success: Option<Instant>,
     failure_share: f64,
+    /// The part of that share whose requests have failed in the last tier too.
+    excused_share: f64,
 }
 
 impl Tier {
@@ -50,13 +58,14 @@ impl Tier {
         self.serving = Candidates::of(members, |member| is_own(member) && !member.is_ejected());
         let own = || members.iter().filter(|member| is_own(member));
         self.in_flight = own().fold(0, |sum, member| sum.saturating_add(member.in_flight));
-        let weighted = || own().filter(|member| member.weight > 0);
+        let weighted = || own().filter(|member| member.is_in_use());
         self.size = weighted().map(|_| 1).sum();
         self.ejected = weighted()
             .map(|member| u32::from(member.is_ejected()))
             .sum();
-        self.probe_at = weighted().filter_map(Member::probe_at).min();
+        self.probe_at = weighted().filter_map(Member::next_probe).min();
         let available = |member: &Member| match member.state {
+            _ if member.checked.is_out => 0.0,
             State::Ejected(_) => 0.0,
             State::Returned(_) => member.ramp,
             // More endpoints are no reason to leave the tier.
@@ -78,16 +87,30 @@ impl Tier {
         self.ejected < self.size / 2
     }
 
-    /// Returns true if the failures of the whole tier do not explain those of one endpoint.
-    pub(super) fn is_outlier(&self, consecutive_failures: u32) -> bool {
+    /// Returns true if the failures of the whole tier do not explain those of one endpoint. A tier
+    /// is left anyway if it fails many calls that a next tier may serve.
+    pub(super) fn is_outlier(&self, consecutive_failures: u32, has_next: bool) -> bool {
         self.failure_share.powf(consecutive_failures.into()) < BAD_LUCK
+            || (has_next && self.failure_share - self.excused_share > SPORADIC)
     }
 
     /// Spaces the probes. If calls are rare, each would otherwise probe a dead endpoint.
     pub(super) fn space_probes(&mut self, ejections: u32) {
-        let doubled = CALLS_PER_PROBE << ejections.saturating_sub(1).min(3);
-        let by_chance = self.size.checked_div(self.ejected).unwrap_or(0);
-        self.calls_until_probe = doubled.max(by_chance);
+        let (fewest, most) = CALLS_PER_PROBE.into_inner();
+        let doubled = fewest.saturating_mul(2_u32.saturating_pow(ejections.saturating_sub(1)));
+        self.calls_until_probe = doubled.min(most);
+    }
+
+    pub(super) const fn reach(&mut self, call: u64, now: Instant) {
+        self.reached = Some((now, call));
+    }
+
+    /// Returns true if no call has reached the tier for as long as two probes can be apart.
+    pub(super) fn is_stale(&mut self, max_ejection: Duration, call: u64, now: Instant) -> bool {
+        let (at, number) = *self.reached.get_or_insert((now, call));
+        let idle = now.saturating_duration_since(at);
+        let was_passed_by = call.saturating_sub(number) > (*CALLS_PER_PROBE.end()).into();
+        idle >= max_ejection && (was_passed_by || idle >= LONGEST_IDLE)
     }
 
     /// Returns a duration as a multiple of the tier's latency.
@@ -103,7 +126,7 @@ impl Tier {
             let weight = SAMPLE_WEIGHT.max(1.0 / self.successes);
             self.latency += weight * (elapsed.as_secs_f64() - self.latency);
         }
-        self.failure_share -= SAMPLE_WEIGHT * self.failure_share;
+        self.sample(0.0);
         self.consecutive_failures = 0;
     }
 
@@ -113,7 +136,18 @@ impl Tier {
         if hung_since.is_some() && self.last_success < hung_since {
             self.consecutive_failures = self.consecutive_failures.max(self.in_flight);
         }
-        self.failure_share += SAMPLE_WEIGHT * (1.0 - self.failure_share);
+        self.sample(1.0);
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+    }
+
+    /// Takes one failure back.
+    pub(super) fn excuse(&mut self) {
+        self.excused_share = (self.excused_share + SAMPLE_WEIGHT).min(self.failure_share);
+        self.consecutive_failures = self.consecutive_failures.saturating_sub(1);
+    }
+
+    fn sample(&mut self, failed: f64) {
+        self.failure_share += SAMPLE_WEIGHT * (failed - self.failure_share);
+        self.excused_share -= SAMPLE_WEIGHT * self.excused_share;
     }
 }

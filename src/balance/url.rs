@@ -1,6 +1,7 @@
 //! Endpoints that are URLs.
 
 use std::borrow::Cow;
+use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -22,6 +23,17 @@ struct Base {
     authority: Authority,
     /// Without a slash at its end.
     prefix: String,
+}
+
+/// Prints the URL without a slash at its end.
+impl fmt::Display for BaseUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}://{}{}",
+            self.0.scheme, self.0.authority, self.0.prefix
+        )
+    }
 }
 
 impl Endpoint<BaseUrl> {

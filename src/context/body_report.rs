@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The receiver of a [`BodyReport`].
 pub(crate) trait BodyListener: Send + Sync {
@@ -15,12 +15,30 @@ pub(crate) trait BodyListener: Send + Sync {
 pub struct BodyReport {
     listener: AssertUnwindSafe<Arc<dyn BodyListener>>,
     attempt: (u32, u32),
+    /// The balancer counts the strong references as the open streams of the endpoint.
+    streams: Weak<()>,
+    held: Option<Arc<()>>,
 }
 
 impl BodyReport {
-    pub(crate) fn new(listener: Arc<dyn BodyListener>, attempt: (u32, u32)) -> Self {
-        let listener = AssertUnwindSafe(listener);
-        Self { listener, attempt }
+    pub(crate) fn new(
+        listener: Arc<dyn BodyListener>,
+        attempt: (u32, u32),
+        streams: Weak<()>,
+    ) -> Self {
+        Self {
+            listener: AssertUnwindSafe(listener),
+            attempt,
+            streams,
+            held: None,
+        }
+    }
+
+    /// Counts the body as load until this is dropped. A report that stays in a response is no load,
+    /// because a head may be kept for ever.
+    pub(crate) fn followed(mut self) -> Self {
+        self.held = self.streams.upgrade();
+        self
     }
 
     /// Reports that the body has failed.
@@ -36,7 +54,11 @@ impl BodyReport {
 
 impl Clone for BodyReport {
     fn clone(&self) -> Self {
-        Self::new(Arc::clone(&self.listener), self.attempt)
+        Self::new(
+            Arc::clone(&self.listener),
+            self.attempt,
+            Weak::clone(&self.streams),
+        )
     }
 }
 

@@ -4,6 +4,8 @@ use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 use std::marker::PhantomData;
 
+use crate::classify::{Failure, Outcome};
+use crate::error::Executed;
 use crate::sync::Toggle;
 
 /// On from the first balancer of the process. Until then, retries and hedges skip all of this.
@@ -24,6 +26,8 @@ pub(crate) struct Tried {
     first_tier: u8,
     /// True if the wait that `latest` has requested does not apply to the next attempt.
     skips_wait: bool,
+    /// The status with which `latest` has moved the call to another endpoint, or zero.
+    moved_by: u16,
 }
 
 impl Tried {
@@ -65,15 +69,39 @@ impl Tried {
         self.avoided.contains(&id)
     }
 
+    /// Returns the earliest endpoint that the call has left.
+    pub(crate) fn first(&self) -> Option<u32> {
+        self.avoided.into_iter().rfind(|id| *id != 0)
+    }
+
     pub(crate) const fn first_tier(&self) -> u8 {
         self.first_tier
     }
 
-    /// Records the endpoint of an attempt. If it requests a wait, the call can go to `next_tier`.
-    pub(crate) fn record(&mut self, id: u32, next_tier: Option<u8>) {
+    /// Records the endpoint of an attempt. After a wait or a `listed` status, the call can go to
+    /// `next_tier`.
+    pub(crate) fn record(&mut self, id: u32, next_tier: Option<u8>, listed: Option<u16>) {
+        self.moved_by = next_tier.and(listed).unwrap_or(0);
         self.latest = id;
         self.skips_wait = next_tier.is_some();
         self.first_tier = self.first_tier.max(next_tier.unwrap_or(0));
+    }
+
+    /// Returns a failure instead of `outcome` if a balancer moves the call. The `status` must be
+    /// the one that the balancer saw: otherwise the attempt has done more than that one call.
+    #[inline]
+    pub(crate) fn overrule(
+        &mut self,
+        outcome: Outcome,
+        status: impl FnOnce() -> Option<u16>,
+    ) -> Outcome {
+        match std::mem::take(&mut self.moved_by) {
+            moved_by @ 1.. if status() == Some(moved_by) => {
+                let failure = Failure::transient().with_executed(Executed::No);
+                Outcome::Failure(failure.with_code(moved_by))
+            }
+            _ => outcome,
+        }
     }
 
     /// Makes further attempts avoid the latest endpoint.

@@ -231,6 +231,11 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByCode {
     fn read_client_error<'e>(&self, error: &'e E) -> Option<&'e (dyn std::error::Error + 'static)> {
         transport::stack::service_error(error)
     }
+
+    fn response_status(&self, response: &http::Response<B>) -> Option<u16> {
+        let code = Code::of_metadata(response.headers());
+        Some(code.map_or(response.status().as_u16(), |code| code.number().into()))
+    }
 }
 
 #[cfg(test)]

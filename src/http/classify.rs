@@ -76,6 +76,10 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
         response.extensions_mut().insert(note);
     }
 
+    fn response_status(&self, response: &http::Response<B>) -> Option<u16> {
+        Some(own_status(response.status(), response.extensions()))
+    }
+
     fn is_error_response(&self, response: &http::Response<B>) -> bool {
         response.status().as_u16() >= 300
     }
@@ -104,6 +108,10 @@ impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
         response.extensions_mut().insert(note);
     }
 
+    fn response_status(&self, response: &reqwest::Response) -> Option<u16> {
+        Some(own_status(response.status(), response.extensions()))
+    }
+
     fn is_error_response(&self, response: &reqwest::Response) -> bool {
         response.status().as_u16() >= 300
     }
@@ -129,6 +137,14 @@ fn of_response<B>(response: &http::Response<B>) -> Outcome {
 /// run, whatever the status is.
 #[derive(Clone, Copy)]
 pub(crate) struct Redirected;
+
+/// Returns the status of the caller's own request. After a redirect, that request may have run.
+fn own_status(status: http::StatusCode, extensions: &http::Extensions) -> u16 {
+    let redirect = extensions
+        .get::<Redirected>()
+        .map(|_| http::StatusCode::SEE_OTHER);
+    redirect.unwrap_or(status).as_u16()
+}
 
 fn of_status(status: u16, advice: Advice) -> Outcome {
     let uncounted = Failure::transient().with_counted(false);

@@ -134,7 +134,7 @@ impl<B: Body, J: JudgeEnd> SettledBody<B, J> {
         let head_suffices = J::HEAD_SUFFICES;
         let mut call = Call {
             unsettled,
-            report,
+            report: report.map(BodyReport::followed),
             head_suffices,
         };
         if inner.is_end_stream() {

@@ -157,6 +157,8 @@ where
                 StageProjection::Attempt(attempt) => {
                     let mut result = ready!(retrier.poll_attempt(attempt, cx));
                     let outcome = retrier.classify.classify(result.as_ref());
+                    let status = || retrier.classify.response_status(result.as_ref().ok()?);
+                    let outcome = retrier.tried.overrule(outcome, status);
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
                         retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(

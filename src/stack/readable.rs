@@ -72,6 +72,10 @@ where
         self.0.note(response, note);
     }
 
+    fn response_status(&self, response: &Res) -> Option<u16> {
+        self.0.response_status(response)
+    }
+
     fn is_error_response(&self, response: &Res) -> bool {
         self.0.is_error_response(response)
     }

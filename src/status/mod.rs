@@ -49,6 +49,8 @@ mod chart;
 mod check;
 mod counts;
 mod events;
+#[cfg(feature = "tonic-health")]
+mod grpc;
 mod health;
 mod history;
 mod identity;

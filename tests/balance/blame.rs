@@ -2,9 +2,14 @@
 
 use futures::future::join_all;
 use http::Request;
+use mainstay::balance::Endpoint;
 use tokio::time::{sleep, timeout};
+use tower::service_fn;
 
-use crate::kit::{Act, Fleet, WORKS, boxed, ejected, get, in_turn, paced};
+use crate::kit::{
+    Act, Fleet, Replica, WORKS, boxed, ejected, get, in_turn, paced, pool, respond, stack,
+};
+use crate::situation::Dice;
 use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
@@ -72,4 +77,43 @@ async fn tier_whose_calls_are_cancelled_for_long_is_left() {
         sleep(10 * MS).await;
     }
     assert_eq!(ejected(&pool.handle()), [0, 1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_fail_everywhere_cause_no_failover() {
+    for (near, share, attempts, act) in [
+        (2, 0.05, 3, Act::Status(500)),
+        (2, 0.1, 3, Act::Rests(5)),
+        (3, 0.1, 3, Act::Hangs),
+        (1, 0.3, 3, Act::Status(500)),
+        (2, 0.25, 1, Act::Status(500)),
+    ] {
+        let mut dice = Dice(1);
+        let is_broken: Vec<_> = (0..2000).map(|_| dice.chance(share)).collect();
+        let endpoints = (0..=near).map(|number| {
+            let is_broken = is_broken.clone();
+            let service = service_fn(move |request: Request<String>| {
+                let key: usize = request.body().parse().unwrap();
+                respond(number, if is_broken[key] { act } else { WORKS })
+            });
+            Endpoint::new(number.to_string(), Replica::new(service)).tier((number == near).into())
+        });
+        let results = paced(&stack(&pool(endpoints), attempts), 2000, 50).await;
+        let far = results.iter().filter(|it| **it == Some(near)).count();
+        let first = results.iter().position(|it| *it == Some(near));
+        assert!(
+            far < 30,
+            "{far} from call {first:?} with {share} and {act:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_of_requests_that_fail_in_all_tiers_ejects_nothing() {
+    let fleet = Fleet::new([Act::Status(500); 3]);
+    let pool = fleet.tiers(2);
+    for key in 0..30 {
+        get(&stack(&pool, 3), key).await;
+        assert_eq!(ejected(&pool.handle()), [0; 0]);
+    }
 }

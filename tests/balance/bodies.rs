@@ -16,7 +16,7 @@ use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
-use crate::kit::ejected;
+use crate::kit::{ejected, in_flight};
 use crate::support::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,6 +27,8 @@ enum End {
     Head(u16),
     Cut,
     Stalls,
+    /// The head is quick, and the body takes this many milliseconds.
+    Streams(u32),
 }
 
 type Replica = BoxCloneSyncService<Request<Body>, Response<Body>, io::Error>;
@@ -42,6 +44,13 @@ async fn respond(end: End) -> io::Result<Response<Body>> {
         match end {
             End::Cut => Err(io::Error::other("cut")),
             End::Stalls => std::future::pending().await,
+            End::Streams(millis) => {
+                sleep(millis * MS).await;
+                Ok(Frame::trailers(HeaderMap::from_iter([(
+                    "grpc-status".parse().unwrap(),
+                    0.into(),
+                )])))
+            }
             End::Trailers(status) | End::Head(status) => {
                 let status = ("grpc-status".parse().unwrap(), status.into());
                 Ok(Frame::<Bytes>::trailers(HeaderMap::from_iter([status])))
@@ -52,9 +61,12 @@ async fn respond(end: End) -> io::Result<Response<Body>> {
     Ok(head.body(body).unwrap())
 }
 
+fn one(name: &str, end: End) -> Endpoint<Replica> {
+    Endpoint::new(name, Replica::new(service_fn(move |_| respond(end))))
+}
+
 /// Returns an endpoint with this end, and two that work in the given tier.
 fn endpoints(end: End, tier: u8) -> [Endpoint<Replica>; 3] {
-    let one = |name, end| Endpoint::new(name, Replica::new(service_fn(move |_| respond(end))));
     let works = |name| one(name, End::Trailers(0)).tier(tier);
     [one("a", end), works("b"), works("c")]
 }
@@ -143,4 +155,37 @@ async fn stalled_body_is_a_failure_unless_the_deadline_ends_it() {
     let bad = &read_all(false, endpoints(End::Stalls, 1)).await.snapshot()[0];
     assert!((9..40).contains(&bad.calls()), "{bad}");
     assert_eq!(bad.failures(), bad.calls() - 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn replica_that_streams_slowly_gets_fewer_streams() {
+    for is_grpc in [false, true] {
+        let all = [("a", 500), ("b", 50), ("c", 50)].map(|(name, it)| one(name, End::Streams(it)));
+        let handle = read_all(is_grpc, all).await;
+        assert!(handle.snapshot()[0].calls() < 45, "{:?}", handle.snapshot());
+        assert_eq!(in_flight(&handle), [0; 3]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_is_load_until_it_ends_and_a_kept_head_is_not() {
+    let endpoints = [one("a", End::Streams(50))];
+    let pool = Balance::http("stock", endpoints, BalanceConfig::default()).unwrap();
+    let (handle, request) = (pool.handle(), || Request::new(String::new()));
+    let pool = pool.map_request(|it: Request<String>| it.map(Body::new));
+    let _head = pool
+        .clone()
+        .oneshot(request())
+        .await
+        .unwrap()
+        .into_parts()
+        .0;
+    let client = Stack::client("stock").build().unwrap().service(pool);
+    let mut read = client.clone().oneshot(request()).await.unwrap();
+    let dropped = client.oneshot(request()).await.unwrap();
+    assert_eq!(in_flight(&handle), [2]);
+    drop(dropped);
+    assert_eq!(in_flight(&handle), [1]);
+    read.frame().await;
+    assert_eq!(in_flight(&handle), [0]);
 }

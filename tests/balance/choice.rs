@@ -110,6 +110,21 @@ async fn slow_canary_loses_its_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hung_canary_takes_no_more_workers_than_a_replica() {
+    for weight in [1, 10, 50, 99, 100] {
+        let fleet = Fleet::new([WORKS; 3]);
+        let canary = fleet.endpoint(2).weight(weight);
+        let pool = pool(fleet.first(2).into_iter().chain([canary]));
+        let client = boxed(pool.clone());
+        fleet.set([2], Act::Hangs);
+        let workers = futures::future::join_all((0..12).map(|_| in_turn(&client, u32::MAX)));
+        let _ = tokio::time::timeout(2 * SECOND, workers).await;
+        let hung = fleet.counts()[2];
+        assert!((1..=7).contains(&hung), "{hung} with a weight of {weight}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn retries_go_to_different_endpoints() {
     for _ in 0..20 {
         let fleet = Fleet::new([Act::Refuses; 5]);

@@ -9,7 +9,8 @@ use mainstay::Rng;
 use mainstay::balance::{Balance, BalanceConfig, BalanceHandle, Endpoint};
 use mainstay::http::ByStatus;
 use mainstay::retry::RetryConfig;
-use mainstay::stack::Stack;
+use mainstay::stack::{Registry, Stack};
+use mainstay::status::Health;
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt, service_fn};
@@ -66,14 +67,17 @@ impl Fleet {
         counts
     }
 
-    pub(crate) fn endpoint(&self, number: usize) -> Endpoint<Replica> {
+    pub(crate) fn service(&self, number: usize) -> Replica {
         let fleet = self.clone();
-        let service = service_fn(move |_| {
+        Replica::new(service_fn(move |_| {
             let (acts, log) = &mut *fleet.0.lock().unwrap();
             log.push(number);
             respond(number, acts[number])
-        });
-        Endpoint::new(format!("e{number}"), Replica::new(service))
+        }))
+    }
+
+    pub(crate) fn endpoint(&self, number: usize) -> Endpoint<Replica> {
+        Endpoint::new(format!("e{number}"), self.service(number))
     }
 
     pub(crate) fn first(&self, count: usize) -> Vec<Endpoint<Replica>> {
@@ -91,7 +95,7 @@ impl Fleet {
     }
 }
 
-async fn respond(number: usize, act: Act) -> io::Result<Response<usize>> {
+pub(crate) async fn respond(number: usize, act: Act) -> io::Result<Response<usize>> {
     match act {
         Act::Takes(Duration::ZERO) => {}
         Act::Takes(time) => sleep(time).await,
@@ -179,6 +183,19 @@ pub(crate) fn ejected(handle: &BalanceHandle) -> Vec<usize> {
     let all = handle.snapshot().into_iter().enumerate();
     all.filter_map(|(at, it)| it.is_ejected().then_some(at))
         .collect()
+}
+
+/// Returns true if the status page marks the balancer.
+pub(crate) async fn is_degraded(handle: &BalanceHandle) -> bool {
+    let registry = Registry::new();
+    let stack = Stack::client("stock").part(handle.clone());
+    let _stack = stack.registry(&registry).build().unwrap();
+    let request = Request::get("/state.json").body(String::new()).unwrap();
+    let response = Health::new(&registry).router::<()>().oneshot(request).await;
+    let body = axum::body::to_bytes(response.unwrap().into_body(), usize::MAX).await;
+    let state: serde_json::Value = serde_json::from_slice(&body.unwrap()).unwrap();
+    let mut parts = state["stacks"][0]["parts"].as_array().unwrap().iter();
+    parts.find(|part| part["kind"] == "balance").unwrap()["degraded"] == true
 }
 
 pub(crate) fn in_flight(handle: &BalanceHandle) -> Vec<u32> {

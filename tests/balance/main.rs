@@ -2,11 +2,14 @@
 
 mod blame;
 mod bodies;
+mod checks;
 mod choice;
 mod clients;
 mod cost;
 mod dns;
 mod ejection;
+mod failover;
+mod history;
 mod keys;
 mod kit;
 mod lab;

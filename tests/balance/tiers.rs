@@ -9,7 +9,7 @@ use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::budget::Unlimited;
 use mainstay::quota::QuotaLayer;
 use mainstay::stack::Stack;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::kit::{Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack};
@@ -188,4 +188,48 @@ async fn calls_beyond_the_quota_of_a_provider_go_to_the_next() {
     let client = stack(&Replica::new(pool.map_err(io::Error::other)), 3);
     assert_eq!(failed(&paced(&client, 1000, 20).await), 0);
     assert!((1..=5).contains(&fleet.counts()[0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_provider_that_was_down_once_helps_again() {
+    for healthy_seconds in [0, 60] {
+        let fleet = Fleet::new([Act::Refuses; 3]);
+        let pool = fleet.tiers(1);
+        paced(&boxed(pool.clone()), 60, 1000).await;
+        fleet.set([0], WORKS);
+        paced(&boxed(pool.clone()), 15, 1000).await;
+        fleet.set(0..3, WORKS);
+        paced(&boxed(pool.clone()), healthy_seconds, 1000).await;
+        assert!(healthy_seconds == 0 || ejected(&pool.handle()).is_empty());
+        fleet.set([0], Act::Limits(120));
+        assert_eq!(failed(&paced(&stack(&pool, 3), 100, 1000).await), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ejection_ends_after_half_an_hour_without_calls() {
+    let fleet = Fleet::new([Act::Refuses, WORKS]);
+    let pool = fleet.tiers(1);
+    in_turn(&boxed(pool.clone()), 5).await;
+    fleet.set([0], WORKS);
+    sleep(1799 * SECOND).await;
+    assert_eq!(ejected(&pool.handle()), [0]);
+    sleep(SECOND).await;
+    assert_eq!(in_turn(&boxed(pool), 20).await, [Some(0); 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rare_calls_stay_away_from_a_dead_tier() {
+    let fleet = Fleet::new([Act::Status(502), WORKS]);
+    let results = paced(&boxed(fleet.tiers(1)), 200, 600_000).await;
+    assert!(failed(&results) < 15, "{}", failed(&results));
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_pass_two_failing_tiers_with_one_attempt() {
+    let fleet = Fleet::new([Act::Status(502), Act::Status(502), WORKS]);
+    let tiers = (0..3).map(|tier: u8| fleet.endpoint(tier.into()).tier(tier));
+    let results = paced(&stack(&crate::kit::pool(tiers), 3), 200, 100).await;
+    assert_eq!(failed(&results), 0);
+    assert!(fleet.take().len() < 240);
 }

@@ -48,6 +48,7 @@ balance.eject_after             ejection_needs_consecutive_failures             
 balance.max_ejection            ejection_doubles_up_to_its_maximum                          "5s"
 balance.slow_start              new_endpoint_grows_during_the_slow_start                    "5s"
 balance.weights                 weights_change_with_the_settings_file                       { "a.test" = 5 }
+balance.failover_on             listed_status_moves_a_post_and_ejects_its_endpoint          [402]
 fallback.enabled                fallback_that_is_off_leaves_the_failure                     false
 switch.on                       switch_follows_each_form_in_the_file                        false
 switch.share                    switch_follows_each_form_in_the_file                        "10%"

@@ -150,6 +150,9 @@ fn describe(table: &Table, setting: &Setting) -> Value {
         forms.push(json!({ "type": "array", "maxItems": 4, "items": { "anyOf": rates } }));
         forms.extend(rates);
     }
+    if setting.text == "[]" && accepts(json!([402])) {
+        forms.push(json!({ "type": "array", "items": { "type": "integer" } }));
+    }
     if accepts(json!({ "any name": 0 })) {
         let count = json!({ "type": "integer", "minimum": 0 });
         forms.push(json!({ "type": "object", "additionalProperties": count }));

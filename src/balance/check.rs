@@ -1,0 +1,206 @@
+//! Active checks: their settings, and the task that runs them.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{sleep, timeout};
+use tower::BoxError;
+
+use crate::error::ConfigError;
+use crate::telemetry::warning;
+use crate::time;
+
+use super::checked::Finding;
+use super::pool::{Pool, Shared};
+use super::task::BoxFuture;
+
+type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
+
+/// Asks each endpoint regularly whether it is ready. Pass it to `active_check` of a balancer.
+///
+/// ```
+/// use mainstay::balance::{ActiveCheck, Balance, BalanceConfig, Endpoint};
+/// use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
+///
+/// type Replica = BoxCloneSyncService<&'static str, bool, BoxError>;
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), BoxError> {
+/// let replica = |name| {
+///     Endpoint::new(name, Replica::new(service_fn(move |_| async move { Ok(name == "a") })))
+/// };
+/// let pool = Balance::new("stock", ["a", "b"].map(replica), BalanceConfig::default())?
+///     .active_check(ActiveCheck::new(|replica: Replica| replica.oneshot("ready?")))?;
+///
+/// tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+/// assert_eq!(pool.handle().snapshot()[1].check_error(), Some("not ready"));
+/// # Ok(())
+/// # }
+/// ```
+///
+/// | Event | Effect |
+/// |---|---|
+/// | the endpoint is not ready | it gets no calls and no probes; its calls in flight run to their end |
+/// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | the same |
+/// | as many consecutive passes | it returns with a slow start |
+/// | no result yet | it gets calls. Its first result counts at once |
+/// | its calls fail and eject it | each probe waits until a check has passed |
+/// | all endpoints fail their checks | the checks are ignored, with a warning |
+/// | the runtime of the checks ends | their verdicts end; the next call starts them again |
+#[must_use]
+pub struct ActiveCheck<S> {
+    ask: Ask<S>,
+    interval: Duration,
+    timeout: Duration,
+    threshold: u32,
+}
+
+impl<S> ActiveCheck<S> {
+    /// Creates a check from a closure. It gets a clone of an endpoint's service or URL, and returns
+    /// whether the endpoint is ready.
+    pub fn new<F, E>(check: impl Fn(S) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<bool, E>> + Send + 'static,
+        E: Into<BoxError>,
+    {
+        let ask = move |endpoint| -> BoxFuture<_> {
+            let answer = check(endpoint);
+            Box::pin(async { answer.await.map_err(Into::into) })
+        };
+        Self {
+            ask: Arc::new(ask),
+            interval: Duration::from_secs(1),
+            timeout: Duration::from_secs(2),
+            threshold: 2,
+        }
+    }
+
+    crate::settings::setters! {
+        /// The time between two checks of an endpoint. They never overlap. Default: 1 s. Range:
+        /// 10 ms to 1 h.
+        pub const fn interval(interval: Duration);
+
+        /// The longest wait for one check. Default: 2 s. Range: 10 ms to 1 h.
+        pub const fn timeout(timeout: Duration);
+
+        /// The consecutive errors that take an endpoint out, and the consecutive passes that bring
+        /// it back. Default: 2. Range: at least 1.
+        pub const fn threshold(results: u32);
+    }
+
+    fn validate(&self) -> Result<(), ConfigError> {
+        for (field, value) in [("interval", self.interval), ("timeout", self.timeout)] {
+            if !(Duration::from_millis(10)..=Duration::from_secs(3600)).contains(&value) {
+                return Err(ConfigError::duration(field, value, "from 10ms to 1h"));
+            }
+        }
+        if self.threshold == 0 {
+            return Err(ConfigError::new("threshold", 0, "at least 1"));
+        }
+        Ok(())
+    }
+}
+
+impl<S: Clone + Send + 'static> ActiveCheck<S> {
+    /// Makes this the check of a pool, and starts it.
+    pub(super) fn start(self, pool: &Arc<Pool<S>>) -> Result<(), ConfigError> {
+        self.validate()?;
+        if pool.checks.is_defined() {
+            return Err(ConfigError::new("active_check", "set twice", "set once"));
+        }
+        let (check, weak) = (Arc::new(self), Arc::downgrade(pool));
+        let shared = Arc::clone(&pool.shared);
+        pool.checks.define(move || {
+            Box::pin(Arc::clone(&check).run(Weak::clone(&weak), Arc::clone(&shared)))
+        });
+        pool.checks.start();
+        Ok(())
+    }
+
+    async fn run(self: Arc<Self>, pool: Weak<Pool<S>>, shared: Arc<Shared>) {
+        let _running = Running::new(&shared);
+        // A task for each check, so that one that hangs or panics delays no other.
+        let (mut tasks, mut places) = (JoinSet::new(), HashMap::new());
+        while let Some(endpoints) = pool.upgrade().map(|pool| pool.endpoints()) {
+            while let Some(ended) = tasks.try_join_next_with_id() {
+                let task = ended
+                    .as_ref()
+                    .map_or_else(JoinError::id, |(task, ())| *task);
+                if let (Some(place), Err(_)) = (places.remove(&task), ended) {
+                    self.record(&shared, place, Finding::Error("a panic".into()));
+                }
+            }
+            let busy: HashSet<u32> = places.values().map(|(id, _)| *id).collect();
+            for (index, (id, endpoint)) in endpoints.into_iter().enumerate() {
+                if !busy.contains(&id) {
+                    let check = Arc::clone(&self).ask(endpoint, (id, index), Arc::clone(&shared));
+                    places.insert(tasks.spawn(check).id(), (id, index));
+                }
+            }
+            sleep(self.interval).await;
+        }
+    }
+
+    async fn ask(self: Arc<Self>, endpoint: S, place: (u32, usize), shared: Arc<Shared>) {
+        let finding = match timeout(self.timeout, (self.ask)(endpoint)).await {
+            Ok(Ok(true)) => Finding::Ready,
+            Ok(Ok(false)) => Finding::NotReady,
+            Ok(Err(error)) => {
+                Finding::Error(error.to_string().replace(char::is_control, " ").into())
+            }
+            Err(_) => Finding::Error("timed out".into()),
+        };
+        self.record(&shared, place, finding);
+    }
+
+    fn record(&self, shared: &Shared, (id, hint): (u32, usize), finding: Finding) {
+        let now = time::now();
+        let mut state = shared.state.lock();
+        let Some(index) = state.policy.find(id, hint) else {
+            return;
+        };
+        let was_ignored = state.policy.ignores_checks;
+        state
+            .policy
+            .record_check(index, finding, self.threshold, now);
+        let is_ignored = state.policy.ignores_checks;
+        state.meters.each.get(index).inspect(|it| it.keep_alive());
+        shared.release(state);
+        if is_ignored && !was_ignored {
+            warning(
+                shared.calls.scope(),
+                "all checks fail",
+                format_args!("they are ignored; the status page has their errors"),
+            );
+        }
+    }
+}
+
+impl<S> fmt::Debug for ActiveCheck<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ActiveCheck")
+            .field("interval", &self.interval)
+            .field("timeout", &self.timeout)
+            .field("threshold", &self.threshold)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Ends the verdicts of the checks with their task, because nothing could correct them.
+struct Running<'a>(&'a Shared);
+
+impl<'a> Running<'a> {
+    fn new(shared: &'a Shared) -> Self {
+        shared.change(|policy, now| policy.set_checked(true, now));
+        Self(shared)
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.change(|policy, now| policy.set_checked(false, now));
+    }
+}
