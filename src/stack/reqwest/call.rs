@@ -3,9 +3,9 @@
 use std::any::Any;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, io, mem};
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
@@ -171,14 +171,18 @@ impl Outgoing {
         Ok(Self { request, witness })
     }
 
-    /// Starts the request with `send`.
-    pub(super) fn send<'a, F>(self, send: impl FnOnce(reqwest::Request) -> F) -> Sent<'a>
+    /// Returns a future that sends the request with `send` when it is first polled.
+    pub(super) fn send<'a, F>(
+        self,
+        send: impl FnOnce(reqwest::Request) -> F + Send + 'a,
+    ) -> Sent<'a>
     where
         F: Future<Output = Result<Response, BoxError>> + Send + 'a,
     {
+        let request = self.request;
         match self.witness {
-            Some(witness) => Box::pin(witness.watch(send(self.request))),
-            None => Box::pin(send(self.request)),
+            Some(witness) => Box::pin(witness.watch(move || send(request))),
+            None => Box::pin(async move { send(request).await }),
         }
     }
 }
@@ -212,20 +216,6 @@ impl http_body::Body for Fails {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         Poll::Ready(self.0.take().map(Err))
-    }
-}
-
-/// Converts the response for the caller. If a layer made it, it gets the `uri` of the request.
-pub(super) fn to_response<B>(response: http::Response<B>, uri: &http::Uri) -> Response
-where
-    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
-{
-    let response = Response::from(response.map(|body| Body::wrap(ShowsTimeouts(body))));
-    // Only reqwest's placeholder shows that a response has no URL.
-    let has_none = response.url().host_str() == Some("no.url.provided.local");
-    match has_none.then(|| uri.to_string().parse()) {
-        Some(Ok(url)) => at_url(response, url).into(),
-        _ => response,
     }
 }
 
@@ -306,34 +296,23 @@ impl<'a> Transport<'a> {
         *sent = sent.saturating_add_signed(change);
     }
 
+    /// Converts the response for the caller. If a layer made it, it gets the URL of the request.
+    pub(super) fn to_response<B>(&self, response: http::Response<B>) -> Response
+    where
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+    {
+        let response = Response::from(response.map(|body| Body::wrap(ShowsTimeouts(body))));
+        // Only reqwest's placeholder shows that a response has no URL.
+        if response.url().host_str() == Some("no.url.provided.local") {
+            return at_url(response, self.0.original.url.clone()).into();
+        }
+        response
+    }
+
     /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
     /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
     fn lift_timeout(&self, fetch: &mut reqwest::Request) {
         *fetch.timeout_mut() = self.0.original.timeout.map(|_| Duration::MAX);
-    }
-
-    async fn attempt(
-        self,
-        outgoing: reqwest::Result<Outgoing>,
-        is_fetch: bool,
-    ) -> Result<http::Response<Body>, BoxError> {
-        let mut outgoing = outgoing?;
-        let spare = is_fetch.then(|| Spare::of(&outgoing.request));
-        if is_fetch {
-            self.lift_timeout(&mut outgoing.request);
-        }
-        self.count(1);
-        let result = (self.0.send)(outgoing).await;
-        if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
-            self.count(-1);
-        }
-        let mut response = result?;
-        if let Some(mut request) = spare.and_then(|spare| spare.needed_after(&mut response)) {
-            self.lift_timeout(&mut request);
-            let witness = None;
-            response = (self.0.send)(Outgoing { request, witness }).await?;
-        }
-        Ok(with_url(response))
     }
 }
 
@@ -350,7 +329,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = BoxError;
-    type Future = BoxFuture<'a, Result<Self::Response, BoxError>>;
+    type Future = AttemptFuture<'a>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))
@@ -358,7 +337,73 @@ where
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let is_fetch = is_fetch(request.extensions());
-        let outgoing = Outgoing::new(request, &self.0.original);
-        Box::pin(self.clone().attempt(outgoing, is_fetch))
+        let mut spare = None;
+        let sent: Sent<'a> = match Outgoing::new(request, &self.0.original) {
+            Ok(mut outgoing) => {
+                if is_fetch {
+                    spare = Some(Spare::of(&outgoing.request));
+                    self.lift_timeout(&mut outgoing.request);
+                }
+                (self.0.send)(outgoing)
+            }
+            Err(error) => return AttemptFuture::invalid(self.clone(), error),
+        };
+        AttemptFuture {
+            transport: self.clone(),
+            sent,
+            spare,
+            is_counted: false,
+        }
+    }
+}
+
+/// One attempt. An async block would need a second box, with a copy of the request.
+pub struct AttemptFuture<'a> {
+    transport: Transport<'a>,
+    sent: Sent<'a>,
+    /// Only for the fetch of a cache.
+    spare: Option<Spare>,
+    /// True from the first poll, which sends the request.
+    is_counted: bool,
+}
+
+impl<'a> AttemptFuture<'a> {
+    fn invalid(transport: Transport<'a>, error: reqwest::Error) -> Self {
+        Self {
+            transport,
+            sent: Box::pin(async { Err(error.into()) }),
+            spare: None,
+            is_counted: true,
+        }
+    }
+}
+
+impl Future for AttemptFuture<'_> {
+    type Output = Result<http::Response<Body>, BoxError>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        if !mem::replace(&mut this.is_counted, true) {
+            this.transport.count(1);
+        }
+        loop {
+            let result = ready!(this.sent.as_mut().poll(cx));
+            if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
+                this.transport.count(-1);
+            }
+            let (mut response, spare) = (result?, this.spare.take());
+            let Some(mut request) = spare.and_then(|it| it.needed_after(&mut response)) else {
+                return Poll::Ready(Ok(with_url(response)));
+            };
+            this.transport.lift_timeout(&mut request);
+            let witness = None;
+            this.sent = (this.transport.0.send)(Outgoing { request, witness });
+        }
+    }
+}
+
+impl fmt::Debug for AttemptFuture<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AttemptFuture").finish_non_exhaustive()
     }
 }

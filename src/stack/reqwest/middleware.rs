@@ -39,7 +39,9 @@ where
         extensions: &mut Extensions,
         next: Next<'_>,
     ) -> Result<Response, TheirError> {
-        handle(self, request, extensions, next).await
+        let extensions = Lock::new(extensions);
+        let sending = start(self, request, &next, &extensions)?;
+        sending.await.map_err(to_theirs)
     }
 }
 
@@ -55,7 +57,9 @@ where
         extensions: &mut Extensions,
         next: Next<'_>,
     ) -> Result<Response, TheirError> {
-        handle(self, request, extensions, next).await
+        let extensions = Lock::new(extensions);
+        let sending = start(self, request, &next, &extensions)?;
+        sending.await.map_err(to_theirs)
     }
 }
 
@@ -83,18 +87,17 @@ impl Middleware for ClientStack {
     }
 }
 
-async fn handle(
+/// Starts a call. It is not async, so that the caller's future holds no copies of the request.
+fn start<'a>(
     stack: &dyn InChain,
     request: Request,
-    extensions: &mut Extensions,
-    next: Next<'_>,
-) -> Result<Response, TheirError> {
-    let original = Original::for_chain(&request);
-    let request = to_http(request, extensions)?;
-    let extensions = Lock::new(extensions);
-    let send = |outgoing| send_next(outgoing, &next, &extensions);
-    let transport = Transport::new(Origin::default(), original, send);
-    stack.send(transport, request).await.map_err(to_theirs)
+    next: &'a Next<'a>,
+    extensions: &'a Lock<&mut Extensions>,
+) -> reqwest::Result<Sending<'a>> {
+    let send = move |outgoing| send_next(outgoing, next, extensions);
+    let transport = Transport::new(Origin::default(), Original::for_chain(&request), send);
+    let request = to_http(request, &extensions.lock())?;
+    Ok(stack.send(transport, request))
 }
 
 /// Sends one attempt through the rest of the chain.
@@ -104,8 +107,9 @@ fn send_next<'a>(
     extensions: &'a Lock<&mut Extensions>,
 ) -> Sent<'a> {
     // A hedge runs beside another attempt, so each attempt has a copy and writes it back.
-    let (next, mut own) = (next.clone(), extensions.lock().clone());
-    outgoing.send(|request| async move {
+    let next = next.clone();
+    outgoing.send(move |request| async move {
+        let mut own = extensions.lock().clone();
         let result = next.run(request, &mut own).await;
         **extensions.lock() = own;
         result.map_err(from_theirs)
@@ -165,7 +169,7 @@ impl Middleware for Last {
         let (client, latest) = (self.client.clone(), Arc::clone(&written));
         let transport = Transport::new(origin, original, move |outgoing| {
             let (client, latest) = (client.clone(), Arc::clone(&latest));
-            outgoing.send(|request| async move {
+            outgoing.send(move |request| async move {
                 let mut own = latest.lock().clone();
                 let result = client.execute_with_extensions(request, &mut own).await;
                 *latest.lock() = own;
@@ -226,9 +230,8 @@ where
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
-        let uri = request.uri().clone();
-        let convert = move |response| call::to_response::<B>(response, &uri);
-        let service = unsharded(|| self.layers().clone().readable().layer(transport));
+        let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
+        let convert = move |response| transport.to_response::<B>(response);
         Box::pin(service.map_response(convert).oneshot(request))
     }
 }

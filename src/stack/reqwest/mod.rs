@@ -71,23 +71,12 @@ pub trait SendWith {
 
 impl SendWith for RequestBuilder {
     async fn send_with(self, stack: &dyn HttpStack) -> Result<Response, CallError<reqwest::Error>> {
-        let (client, request) = self.build_split();
-        let invalid = |error| CallError {
+        let (attempts, sending) = start(self, stack).map_err(|error| CallError {
             error: Error::Inner(error),
             executed: Executed::No,
             is_outage: false,
-        };
-        let origin = Origin::any(&client, request.as_ref().ok());
-        let request = request.map_err(invalid)?;
-        let original = Original::for_client(&request);
-        let request = call::to_http(request).map_err(invalid)?;
-        let attempts = Transport::new(origin, original, move |outgoing| {
-            outgoing.send(|request| {
-                let response = client.execute(request);
-                async { Ok(response.await?) }
-            })
-        });
-        let error = match stack.send(attempts.clone(), request).await {
+        })?;
+        let error = match sending.await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
@@ -109,6 +98,25 @@ impl SendWith for RequestBuilder {
             is_outage,
         })
     }
+}
+
+/// Starts a call. It is not async, so that the caller's future holds no copies of the request.
+fn start(
+    builder: RequestBuilder,
+    stack: &dyn HttpStack,
+) -> reqwest::Result<(Transport<'static>, Sending<'static>)> {
+    let (client, request) = builder.build_split();
+    let origin = Origin::any(&client, request.as_ref().ok());
+    let request = request?;
+    let attempts = Transport::new(origin, Original::for_client(&request), move |outgoing| {
+        let client = client.clone();
+        outgoing.send(move |request| {
+            let response = client.execute(request);
+            async { Ok(response.await?) }
+        })
+    });
+    let sending = stack.send(attempts.clone(), call::to_http(request)?);
+    Ok((attempts, sending))
 }
 
 /// The questions that callers ask of reqwest's own error. [`inner`](Self::inner) has the others.
@@ -192,12 +200,9 @@ where
     fn send(&self, transport: Transport<'static>, mut request: Request) -> Sending<'static> {
         transport.origin().add_users(self.handle(), &mut request);
         transport.origin().describe(self.handle(), &mut request);
-        let uri = request.uri().clone();
-        Box::pin(
-            unsharded(|| self.layers().clone().readable().layer(transport))
-                .map_response(move |response| call::to_response::<B>(response, &uri))
-                .oneshot(request),
-        )
+        let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
+        let convert = move |response| transport.to_response::<B>(response);
+        Box::pin(service.map_response(convert).oneshot(request))
     }
 }
 

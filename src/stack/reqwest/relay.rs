@@ -29,6 +29,15 @@ struct Queue {
     caller: Option<Waker>,
 }
 
+impl Queue {
+    /// Adds an attempt, and returns the task to wake.
+    fn push(&mut self, attempt: Queued) -> Option<Waker> {
+        self.attempts.reserve_exact(1);
+        self.attempts.push(attempt);
+        self.caller.take()
+    }
+}
+
 /// An attempt, with the context that the layers have given it.
 struct Queued {
     outgoing: Outgoing,
@@ -46,7 +55,9 @@ pub(super) async fn relay<'a>(
 ) -> Result<Response, Error<BoxError>> {
     let queue = Arc::new(Lock::<Queue>::default());
     let weak = Arc::downgrade(&queue);
-    let transport = Transport::new(Origin::default(), original, move |it| enqueue(&weak, it));
+    let transport = Transport::new(Origin::default(), original, move |outgoing| {
+        Box::pin(enqueue(Weak::clone(&weak), outgoing))
+    });
     let mut call = stack.send(transport, request);
     // Declared last, so that a cancelled call drops its attempts before their permits.
     let mut running: Vec<BoxFuture<'a, ()>> = Vec::new();
@@ -71,7 +82,7 @@ pub(super) async fn relay<'a>(
     .await
 }
 
-fn enqueue(queue: &Weak<Lock<Queue>>, outgoing: Outgoing) -> Sent<'static> {
+async fn enqueue(queue: Weak<Lock<Queue>>, outgoing: Outgoing) -> Result<Response, BoxError> {
     let (reply, result) = oneshot::channel();
     if let Some(queue) = queue.upgrade() {
         let attempt = Queued {
@@ -80,15 +91,12 @@ fn enqueue(queue: &Weak<Lock<Queue>>, outgoing: Outgoing) -> Sent<'static> {
             span: CallSpan::take(),
             reply,
         };
-        let mut locked = queue.lock();
-        locked.attempts.push(attempt);
-        let caller = locked.caller.take();
-        drop(locked);
+        let caller = queue.lock().push(attempt);
         if let Some(caller) = caller {
             caller.wake();
         }
     }
-    Box::pin(async { result.await.map_err(|_| "the call has ended")? })
+    result.await.map_err(|_| "the call has ended")?
 }
 
 impl Queued {

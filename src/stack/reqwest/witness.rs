@@ -45,13 +45,13 @@ impl Witness {
         Marked { body, _mark: mark }
     }
 
-    /// Runs the attempt. If its request never left, the error is an [`Unsent`]. A response after
-    /// a 301, 302 or 303 is marked as [`Redirected`].
-    pub(super) async fn watch(
-        self,
-        attempt: impl Future<Output = Result<Response, BoxError>>,
-    ) -> Result<Response, BoxError> {
-        let (mut attempt, mut is_held) = (pin!(attempt), true);
+    /// Starts and runs the attempt. If its request never left, the error is an [`Unsent`]. A
+    /// response after a 301, 302 or 303 is marked as [`Redirected`].
+    pub(super) async fn watch<F>(self, start: impl FnOnce() -> F) -> Result<Response, BoxError>
+    where
+        F: Future<Output = Result<Response, BoxError>>,
+    {
+        let (mut attempt, mut is_held) = (pin!(start()), true);
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
             is_held = self.body.as_ref().is_none_or(|it| it.strong_count() > 0);
