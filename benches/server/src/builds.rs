@@ -49,6 +49,9 @@ const BUILDS: &[(&str, &str)] = &[
     ),
 ];
 
+/// The places that a crate gets in addition to its first one.
+const PLACES: u32 = 6;
+
 /// Returns the table.
 pub fn table() -> String {
     let folder = std::env::temp_dir().join(format!("mainstay-builds-{}", std::process::id()));
@@ -60,8 +63,59 @@ pub fn table() -> String {
     text
 }
 
-/// Returns the number of crates, and the seconds.
-fn build(folder: &Path, dependency: &str) -> (usize, f64) {
+/// Returns the table of the processor time that each further place adds that calls `run`.
+pub fn places() -> String {
+    let folder = std::env::temp_dir().join(format!("mainstay-places-{}", std::process::id()));
+    create(&folder, "mainstay = { path = ROOT }");
+    cargo(&folder, &["build", "--release"]);
+    let mut text = "| Each further place that calls | processor seconds |\n|---|--:|\n".to_owned();
+    for (name, stack) in [
+        ("FunctionStack", "FunctionStack"),
+        ("StackLayer", "StackLayer<PlainClient>"),
+    ] {
+        let [few, many] = [1, 1 + PLACES].map(|count| {
+            fs::write(folder.join("src/lib.rs"), callers(stack, count)).expect("it can be written");
+            let before = seconds_of_children();
+            cargo(&folder, &["build", "--release"]);
+            seconds_of_children() - before
+        });
+        text += &format!(
+            "| `{name}::run` | {:.2} |\n",
+            (many - few) / f64::from(PLACES)
+        );
+    }
+    let _ = fs::remove_dir_all(folder);
+    text
+}
+
+/// Returns functions that each call `run` with a closure and a result type of their own.
+fn callers(stack: &str, count: u32) -> String {
+    let caller = |number| {
+        format!(
+            "pub fn call{number}(stack: &{stack}) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {{
+                let query = async || black_box(io::Result::Ok([0_u8; {number}]));
+                Box::pin(async move {{ stack.run(query).await.is_ok() }})
+            }}\n"
+        )
+    };
+    let uses = "use std::{hint::black_box, io, pin::Pin};\nuse mainstay::stack::*;\n".to_owned();
+    (1..=count)
+        .map(caller)
+        .fold(uses, |text, caller| text + &caller)
+}
+
+/// Returns the processor time of all child processes that have ended. Linux counts it in 10 ms.
+fn seconds_of_children() -> f64 {
+    let stat = fs::read_to_string("/proc/self/stat").expect("this is Linux");
+    let (_, fields) = stat.rsplit_once(") ").expect("the name has an end");
+    let ticks = fields.split(' ').skip(13).take(2);
+    ticks
+        .map(|ticks| ticks.parse::<f64>().expect("a number") / 100.0)
+        .sum()
+}
+
+/// Creates an empty crate with one dependency.
+fn create(folder: &Path, dependency: &str) {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let root = here
         .join("../..")
@@ -80,6 +134,11 @@ fn build(folder: &Path, dependency: &str) -> (usize, f64) {
     fs::copy(here.join("../Cargo.lock"), folder.join("Cargo.lock"))
         .expect("the lock file is there");
     cargo(folder, &["fetch"]);
+}
+
+/// Returns the number of crates, and the seconds.
+fn build(folder: &Path, dependency: &str) -> (usize, f64) {
+    create(folder, dependency);
     let tree = [
         "tree",
         "--edges",

@@ -173,7 +173,7 @@ where
     Box::new(move |_newest| calls(shared.clone()))
 }
 
-fn calls<S, B>(service: S) -> Call
+pub fn calls<S, B>(service: S) -> Call
 where
     S: Service<Request<Full<Bytes>>, Response = Response<B>> + Clone + Send + 'static,
     S::Future: Send,

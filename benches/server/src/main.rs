@@ -13,6 +13,7 @@ mod recorder;
 mod rounds;
 mod servers;
 mod tables;
+mod ways;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -29,10 +30,11 @@ cargo run --release -- COMMAND
   counts [TABLE]...        counts instructions, locked operations and allocations, with valgrind
   memory                   counts the bytes of the layers, of a call in flight and of a key
   builds                   measures clean builds: their crates and seconds
+  places                   measures the build time of each further place that calls `run`
   profile TABLE ROW LOAD   sends requests for a profiler; rows and loads are numbered from 0
 
-The tables are client, server, client-layers and server-layers. Default: all.
-All but `profile` write their tables into the docs. With `--show` they only print them.
+The tables are client, server, client-layers, server-layers, reqwest, local and balance.
+Default: all. All but `profile` write their tables into the docs. With `--show` they only print them.
 ";
 
 /// Whether all crates are built with metrics.
@@ -73,6 +75,7 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
         }
         ["memory"] => page::publish("memory", &memory::tables(), writes),
         ["builds"] => page::publish("builds", &builds::table(), writes),
+        ["places"] => page::publish("places", &builds::places(), writes),
         ["profile", name, row, load] => {
             // A recorder with a size, so that idle series are registered again.
             recorder::install(0_u8);

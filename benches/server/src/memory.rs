@@ -20,7 +20,7 @@ const EXECUTIONS: u32 = 500;
 
 /// Returns the tables.
 pub fn tables() -> String {
-    let clients = TABLES.iter().filter(|table| table.side == Side::Client);
+    let clients = TABLES.iter().filter(|it| it.name.starts_with("client"));
     let mut text = "| Added bytes | the layers | a call in flight |\n|---|--:|--:|\n".to_owned();
     for table in clients {
         let mut rows = (table.subjects)().into_iter().map(|subject| {

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::routing::get;
-use http::header::HOST;
+use http::header::{CACHE_CONTROL, HOST};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::DeadlineServerLayer;
 use mainstay::error;
@@ -103,5 +103,9 @@ pub fn app() -> Router {
     };
     Router::new()
         .route("/ready", get(async || RESPONSE))
+        .route(
+            "/stored",
+            get(async || ([(CACHE_CONTROL, "max-age=3600")], RESPONSE)),
+        )
         .route("/pending", get(pending))
 }

@@ -3,7 +3,7 @@
 use axum::Router;
 
 use crate::clients::{self, MakeClient};
-use crate::servers;
+use crate::{servers, ways};
 
 /// Rows that are measured in turns. The first has no layers.
 pub struct Table {
@@ -11,7 +11,7 @@ pub struct Table {
     pub side: Side,
     pub subjects: fn() -> Vec<Subject>,
     pub loads: &'static [Load],
-    /// True if the second row has tower's own layers, to which the others are compared.
+    /// True if the second row has the best-known crate, to which the others are compared.
     pub compares: bool,
 }
 
@@ -68,7 +68,14 @@ const PENDING: Load = Load {
     headers: &[],
 };
 
-pub static TABLES: [Table; 4] = [
+/// A cache may store the response.
+const STORED: Load = Load {
+    name: "one call",
+    path: "/stored",
+    headers: &[],
+};
+
+pub static TABLES: [Table; 7] = [
     Table {
         name: "client",
         side: Side::Client,
@@ -96,6 +103,27 @@ pub static TABLES: [Table; 4] = [
         subjects: || of_servers(servers::layers()),
         loads: &[PENDING],
         compares: false,
+    },
+    Table {
+        name: "reqwest",
+        side: Side::Client,
+        subjects: || of_clients(ways::reqwest()),
+        loads: &[PLAIN],
+        compares: true,
+    },
+    Table {
+        name: "local",
+        side: Side::Client,
+        subjects: || of_clients(ways::local()),
+        loads: &[STORED],
+        compares: false,
+    },
+    Table {
+        name: "balance",
+        side: Side::Client,
+        subjects: || of_clients(ways::balancers()),
+        loads: &[PLAIN],
+        compares: true,
     },
 ];
 
