@@ -1,3 +1,5 @@
+SET LOCAL client_min_messages = warning;
+
 -- Replicas start at the same time, and `IF NOT EXISTS` alone fails then.
 SELECT pg_advisory_xact_lock(hashtextextended('orders schema', 0));
 

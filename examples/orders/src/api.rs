@@ -52,12 +52,16 @@ async fn place<L: SagaLog>(
 ) -> Reply {
     order.customer = customer(&headers).ok_or(StatusCode::UNAUTHORIZED)?;
     let id = execution.key().to_string();
-    sagas.start(&id, order).await.map_err(status)?;
-    outcome(State(sagas), Path(id)).await
+    let saga = sagas.start(&id, order).await.map_err(status)?;
+    reply(&id, saga.outcome()).await
 }
 
 async fn outcome<L: SagaLog>(State(sagas): State<Sagas<L>>, Path(id): Path<String>) -> Reply {
-    let ended = tokio::time::timeout(Duration::from_secs(2), sagas.outcome(&id)).await;
+    reply(&id, sagas.outcome(&id)).await
+}
+
+async fn reply(id: &str, outcome: impl Future<Output = Result<Ended<Order>, Error>>) -> Reply {
+    let ended = tokio::time::timeout(Duration::from_secs(2), outcome).await;
     let (code, state) = match ended.ok().transpose().map_err(status)? {
         Some(Ended::Done(_)) => (StatusCode::OK, "booked"),
         Some(Ended::Undone(_)) => (StatusCode::OK, "cancelled"),

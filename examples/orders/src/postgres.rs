@@ -18,7 +18,7 @@ struct Tables(PgPool, Outbox<PgPool>, Fence);
 
 pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
     let pool = PgPool::connect(url).await?;
-    let database = Database::new(pool.clone());
+    let database = Database::new(pool.clone()).prepared(); // not behind a pooler such as PgBouncer
     database.migrate().await?;
     database.migrate_sagas().await?;
     pool.execute(include_str!("../schema.sql")).await?;

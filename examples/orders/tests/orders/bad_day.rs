@@ -43,7 +43,7 @@ async fn deploy(cluster: &mut Cluster, signal: Signal, rng: &Rng) {
 
 /// Returns the trails of the orders that arrive during deployments, without any other fault.
 async fn morning(cluster: &mut Cluster, deployments: u32, signal: Signal, rng: &Rng) -> Vec<Trail> {
-    let customers = Customers::arrive(cluster.nginx.address(), rng.bits());
+    let customers = Customers::arrive(cluster.nginx.address(), 8, rng.bits());
     for _ in 0..deployments {
         deploy(cluster, signal, rng).await;
     }
@@ -52,7 +52,7 @@ async fn morning(cluster: &mut Cluster, deployments: u32, signal: Signal, rng: &
 
 /// Returns the trails of the orders that arrive while everything goes wrong.
 async fn afternoon(cluster: &mut Cluster, mut events: Vec<Event>, rng: &Rng) -> Vec<Trail> {
-    let customers = Customers::arrive(cluster.nginx.address(), rng.bits());
+    let customers = Customers::arrive(cluster.nginx.address(), 40, rng.bits());
     let quick = "[payments]\ntimeout = \"777ms\"\nretry.attempts = 2";
     cluster.change_settings("[payments]\ntimeout = \"10s\"", quick);
     for replica in &cluster.replicas {
@@ -135,7 +135,6 @@ fn report(part: &str, trails: &[Trail]) {
 }
 
 #[tokio::test]
-#[ignore = "its load is too high for a busy machine"]
 async fn bad_day_loses_no_order_and_no_money() {
     let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some();
     let (quiet, troubled, kills) = if is_thorough { (15, 5, 5) } else { (1, 0, 1) };
@@ -184,8 +183,14 @@ async fn deployment_without_the_shutdown_repeats_steps() {
     let Some(mut cluster) = Cluster::start(rng.bits(), &[]).await else {
         return;
     };
-    let trails = morning(&mut cluster, 1, Signal::USR1, &rng).await;
-    report("deployments without the shutdown", &trails);
-    assert!(trails.iter().any(Trail::has_repeated_a_step));
-    assert_none(&trails, "are wrong", |trail| !trail.is_right());
+    // A deployment can be lucky, and hit each replica between two steps.
+    for _ in 0..5 {
+        let trails = morning(&mut cluster, 1, Signal::USR1, &rng).await;
+        report("deployment without the shutdown", &trails);
+        assert_none(&trails, "are wrong", |trail| !trail.is_right());
+        if trails.iter().any(Trail::has_repeated_a_step) {
+            return;
+        }
+    }
+    panic!("the test of the bad day would pass without the shutdown");
 }

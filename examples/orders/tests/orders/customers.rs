@@ -1,5 +1,6 @@
 //! A steady stream of orders. Each customer places one, and a third of them is impatient.
 
+use std::iter::from_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -13,8 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::{PATIENCE, client};
 
-const BETWEEN_ORDERS: Duration = Duration::from_millis(50);
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(250);
+const BETWEEN_ORDERS: Duration = Duration::from_millis(125);
+const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(500);
 
 /// An order as its customer has seen it.
 #[derive(Debug)]
@@ -33,17 +34,23 @@ pub(crate) struct Customers {
 }
 
 impl Customers {
-    pub(crate) fn arrive(address: SocketAddr, seed: u64) -> Self {
+    /// No customer arrives while `crowd` others wait. So a busy machine causes no overload.
+    pub(crate) fn arrive(address: SocketAddr, crowd: usize, seed: u64) -> Self {
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             let (rng, client, mut orders) = (Rng::seeded(seed), client(), JoinSet::new());
             let mut ticks = interval(BETWEEN_ORDERS);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            let mut receipts = Vec::new();
             while stopped.try_recv().is_err() {
                 ticks.tick().await;
-                orders.spawn(shop_once(client.clone(), address, Rng::seeded(rng.bits())));
+                receipts.extend(from_fn(|| orders.try_join_next()).map(Result::unwrap));
+                if orders.len() < crowd {
+                    orders.spawn(shop_once(client.clone(), address, Rng::seeded(rng.bits())));
+                }
             }
-            orders.join_all().await
+            receipts.extend(orders.join_all().await);
+            receipts
         });
         Self { stop, task }
     }
@@ -87,7 +94,7 @@ async fn shop_once(client: Client, shop: SocketAddr, rng: Rng) -> Receipt {
         failures: Vec::new(),
     };
     if rng.bits().is_multiple_of(3) {
-        let limit = rng.duration(Duration::from_millis(20)..=Duration::from_millis(200));
+        let limit = rng.duration(Duration::from_millis(20)..=Duration::from_millis(300));
         let first = read(request.try_clone().unwrap().timeout(limit)).await;
         let failure = first.err().filter(|error| !error.is_timeout());
         receipt.failures.extend(failure.map(|it| it.to_string()));
