@@ -3,7 +3,6 @@
 use axum::body::Bytes;
 use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::cache::{CacheConfig, CacheLayer};
-use mainstay::fallback;
 use mainstay::stack::{CallError, ClientStack, Registry, SendWith, Stack};
 use mainstay_opentelemetry::WithOpenTelemetry as _;
 use reqwest::{Client, Method, Response};
@@ -28,7 +27,7 @@ impl Clients {
         let (registry, client) = (Registry::new(), Client::new());
         let stack = |name| Stack::client(name).registry(&registry);
         let cache = CacheLayer::http("catalogue", CacheConfig::default())?;
-        let empty = fallback::value(axum::http::Response::new("[]"));
+        let empty = mainstay::fallback::value(axum::http::Response::new("[]"));
         let catalogue = stack("catalogue").cache(cache).fallback(empty);
         let catalogue = catalogue.opentelemetry().build()?;
         let endpoints: Result<Vec<_>, _> = payments.split(',').map(Endpoint::url).collect();

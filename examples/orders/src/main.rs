@@ -21,8 +21,7 @@ use tokio::{net::TcpListener, time::sleep};
 use tower::BoxError;
 use tracing_subscriber::prelude::*;
 
-use checkout::Books;
-use clients::Clients;
+use crate::{checkout::Books, clients::Clients};
 
 /// The time after which other replicas continue the work of one that has crashed.
 const LEASE: Duration = Duration::from_secs(5);

@@ -1,7 +1,5 @@
 //! The stores in PostgreSQL, which all replicas share.
 
-use std::time::Duration;
-
 use mainstay::coordination::{ElectionConfig, FencingToken, LeaderElection};
 use mainstay::shutdown::Shutdown;
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
@@ -24,7 +22,7 @@ pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
     pool.execute(include_str!("../schema.sql")).await?;
 
     let (keys, log) = (PostgresStore::new(&database), PostgresLog::new(&database));
-    let cleanup = keys.remove_expired_every(Duration::from_mins(1));
+    let cleanup = keys.remove_expired_every(std::time::Duration::from_mins(1));
     let lease = PostgresLease::new(&database, "sales")?;
     let outbox = Outbox::named(&database, "orders")?;
     let books = Tables(pool, outbox.clone(), lease.fence());
