@@ -12,7 +12,7 @@ import json
 import sys
 from pathlib import Path
 
-CLIENTS = {"hyper", "hyper-util", "reqwest", "reqwest-middleware", "tonic"}
+CLIENTS = {"hyper", "hyper-util", "reqwest", "reqwest-middleware", "tonic", "tonic-health"}
 # Features that add items to a pattern.
 ADDITIONS = ["http", "grpc,serde,metrics,tracing,test-util"]
 # Features that collect the other layers, and the layers that they do not bring themselves.

@@ -241,11 +241,13 @@ step_seeds() {
     step_stores
 }
 
-# The balancer beside nginx, tower's balancer and a random choice.
+# The balancer beside nginx, HAProxy, tower's balancer and a random choice.
 step_balance() {
     command -v nginx >/dev/null || install_stopped nginx nginx
+    command -v haproxy >/dev/null || install_stopped haproxy haproxy
     step_build
     example replicas --nginx
+    timeout 900 "$target/debug/examples/replicas" --haproxy 600
     CARGO_INCREMENTAL=0 cargo test --locked --quiet --test balance \
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- --ignored --nocapture --test-threads 1
 }

@@ -38,6 +38,7 @@ need_servers() {
     command -v etcd >/dev/null || install_stopped etcd etcd-server
     command -v pgbouncer >/dev/null || install_stopped pgbouncer pgbouncer
     ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 || install_stopped postgresql postgresql
+    command -v nginx >/dev/null || install_stopped nginx nginx
     need faketime faketime
     export MAINSTAY_STORES=required
 }

@@ -41,7 +41,10 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install 1.85 --profile minimal
       - run: sudo apt-get install -y protobuf-compiler libprotobuf-dev
-      - run: cargo +1.85 check --locked --lib --all-features -p mainstay --package=mainstay-{etcd,postgres,replication,saga}
+      - run: cargo +1.85 check --locked --lib --all-features -p mainstay --package=mainstay-{etcd,opentelemetry,replication,saga}
+      - run: cargo +1.85 check --locked --lib -p mainstay-postgres --features saga,replication,sqlx,deadpool-postgres-0_15
+      - run: rustup toolchain install 1.94 --profile minimal
+      - run: cargo +1.94 check --locked --lib --all-features -p mainstay-postgres -p mainstay-redis
 
   deny:
     runs-on: ubuntu-24.04
