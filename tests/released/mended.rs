@@ -36,7 +36,7 @@ fn generic_code_replaces_or_adds_a_rate_limit() {
     fn add<R, C, D, Q: RateLimits, K, T, I, E>(
         builder: ServerBuilder<R, C, D, Q, K, T, I, E>,
     ) -> usize {
-        rates(&builder.rate(limit()).build().unwrap().handle())
+        rates(builder.rate(limit()).build().unwrap().handle())
     }
     fn rates(stack: &StackHandle) -> usize {
         stack
@@ -47,6 +47,6 @@ fn generic_code_replaces_or_adds_a_rate_limit() {
     }
     let mut builder = Stack::server("api").rate(limit());
     builder = builder.without_rate().rate(limit());
-    assert_eq!(rates(&builder.build().unwrap().handle()), 1);
+    assert_eq!(rates(builder.build().unwrap().handle()), 1);
     assert_eq!(add(Stack::server("api").rate(limit())), 2);
 }
