@@ -121,8 +121,8 @@
 //!
 //! - While the store fails, each process admits its share: the limits divided by the number of
 //!   processes. A share admits at least one call, so ten processes admit ten calls of a limit of 5.
-//! - In the first second of a failure, a call that the share would reject waits for the store. So a
-//!   late reply rejects no call that is within its limit.
+//! - Until the store has failed for a second, a call that the share would reject waits for it. So a
+//!   late reply rejects no call that is within its limit, also after a quiet time.
 //! - Other calls do not wait then, except for one probe at a time. The pause before a probe is four
 //!   times as long as the failed request took, and at least 100 ms.
 //! - When the store is back, a process reports the calls of its share with its next call of the

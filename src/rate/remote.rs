@@ -30,7 +30,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause is this many times as long as the failed request took. So a caller with one call after
 /// the other spends at most a fifth of its time on probes.
 const PAUSE_PER_WAIT: u32 = 4;
-/// For this time after the store began to fail, a call that the share would reject goes to the
+/// Until the store has failed for this time, a call that the share would reject goes to the
 /// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -40,7 +40,8 @@ pub(super) struct Remote {
     sharing: Sharing,
     outages: OutageLog,
     next_probe: Lock<Option<Instant>>,
-    /// The end of the grace of the last outage.
+    /// The end of the grace of the last outage. Only a failure after that time clears it, because
+    /// the store may have recovered while there were no calls.
     grace: Lock<Option<Instant>>,
     local_calls: Counter,
 }
@@ -108,8 +109,8 @@ impl Remote {
 
     /// Returns the end of the store's grace, if a call with this decision can use it.
     fn grace_for(&self, local: &Local) -> Option<Instant> {
-        let (now, ends) = (time::now(), *self.grace.lock());
-        ends.filter(|ends| local.is_err() && now < *ends)
+        let ends = *self.grace.lock();
+        ends.filter(|_| local.is_err())
     }
 
     /// Records the failure of a request.
@@ -123,6 +124,7 @@ impl Remote {
         if !self.outages.is_failing() {
             *self.grace.lock() = time::after(sent_at, GRACE);
         }
+        self.grace.lock().take_if(|ends| *ends <= now);
         let message = "the store failed, so this process admits its share of the rate limit";
         self.outages.failed(scope, message, cause);
     }

@@ -336,6 +336,20 @@ async fn short_stall_rejects_no_call_within_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn burst_long_after_one_late_reply_gets_the_whole_limit() {
+    let store = MapStore::default();
+    let desk = desk(&store.layer(Rate::per_day(90)));
+    store.set(Health::StallsUntil(Instant::now() + MS * 60));
+    desk.clone().oneshot(order(1)).await.unwrap();
+    sleep(SECOND * 60).await;
+    // The burst arrives during the first probe.
+    store.set(Health::StallsUntil(Instant::now() + MS));
+    let burst = join_all((0..60).map(|_| desk.clone().oneshot(order(2)))).await;
+    assert_eq!(burst.iter().flatten().count(), 60);
+    assert_eq!(pass(&desk, order(2)).await, 30);
+}
+
+#[tokio::test(start_paused = true)]
 async fn share_rejects_after_a_second_of_silence() {
     let store = MapStore::default();
     store.set(Health::Hangs);
