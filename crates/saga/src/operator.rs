@@ -14,6 +14,8 @@ use crate::{Cause, Error, Revision, Runner, SagaInfo, telemetry};
 
 /// The number of sagas that `retry_all` reads and writes at once.
 const PAGE: u32 = 64;
+/// The reason of a step after `retry_all`. It has no lane, so these sagas delay no staged ones.
+const RETRIED: &str = "retried with all stuck sagas";
 
 /// The outcome that an operator has brought about by hand, for [`Runner::settle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +79,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// # Errors
     /// As [`inspect`](Self::inspect).
     pub async fn retry(&self, id: &str) -> Result<bool, Error> {
-        self.retry_record(self.record(id).await?).await
+        self.retry_record(self.record(id).await?, "").await
     }
 
     /// [Retries](Self::retry) each stuck saga of all versions once, and returns their number.
@@ -92,7 +94,9 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
                 return Ok(retried);
             };
             after.clone_from(&last.id);
-            let writes = page.into_iter().map(|record| self.retry_record(record));
+            let writes = page
+                .into_iter()
+                .map(|record| self.retry_record(record, RETRIED));
             let accepted = try_join_all(writes).await?.into_iter().filter(|is| *is);
             retried = retried.saturating_add(accepted.count());
         }
@@ -191,11 +195,15 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         encode(state, self.worker.policy.config.max_state_bytes).map_err(Error::State)
     }
 
-    async fn retry_record(&self, record: Record) -> Result<bool, Error> {
-        match verb::retry(record) {
-            Some(write) => self.replace("retry", write).await,
-            None => Ok(false),
+    /// Retries a stuck saga. It waits with `reason`, unless it has a reason of its own.
+    async fn retry_record(&self, record: Record, reason: &str) -> Result<bool, Error> {
+        let Some(mut write) = verb::retry(record) else {
+            return Ok(false);
+        };
+        if write.record.reason.is_empty() {
+            reason.clone_into(&mut write.record.reason);
         }
+        self.replace("retry", write).await
     }
 
     async fn steer(&self, id: &str, revision: Revision, verb: Verb) -> Result<bool, Error> {

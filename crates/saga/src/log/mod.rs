@@ -228,7 +228,7 @@ pub enum Lane {
     FailingTakeover,
     /// An undo waits for its next attempt.
     Undo,
-    /// A step waits for its first attempt, or an operator has retried it.
+    /// A step waits for its first attempt, or an operator has retried it alone.
     New,
 }
 

@@ -114,6 +114,24 @@ async fn other_sagas_pass_a_backlog_whose_attempts_hang() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn staged_saga_passes_the_sagas_of_retry_all() {
+    let (shop, config) = (Shop::default(), SagaConfig::default().concurrency(16));
+    let sagas = gated(&shop, secs(59), config, &Arc::default());
+    let mut record = sagas.prepare("0", vec!["fails".into()]).unwrap();
+    record.status = Status::Stuck;
+    for id in 0..500 {
+        record.id = id.to_string();
+        shop.log.create(&record, secs(0)).await.unwrap();
+    }
+    tokio::spawn(sagas.clone().run(pending()));
+    assert_eq!(sagas.retry_all().await.unwrap(), 500);
+    sleep(secs(1)).await;
+    let staged = sagas.prepare("staged", State::new()).unwrap();
+    shop.log.create(&staged, secs(0)).await.unwrap();
+    assert!(time_to_end(&sagas, "staged").await < secs(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn awaited_saga_passes_a_flood_of_starts_that_hang() {
     let (shop, began) = (Shop::default(), Instant::now());
     let config = SagaConfig::default().concurrency(4);
