@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_saga::log::{Backlog, Lane, Record, SagaLog, Status};
+use tokio::time::Instant;
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 
@@ -13,6 +14,10 @@ use crate::server::{Server, micros};
 use crate::{Call, Database, Driver, Error};
 
 use super::statements::{Statements, configure, duration};
+
+/// A write that takes longer may have waited for a standby until an operator cancelled the wait.
+/// It is above the round trip to a standby on the same continent.
+const SLOW: Duration = Duration::from_millis(100);
 
 /// The log for a [`Runner`](mainstay_saga::Runner). All replicas share it.
 #[derive(Clone, Debug)]
@@ -105,7 +110,45 @@ impl PostgresLog {
             (&record.data, Type::BYTEA),
             (&micros(due_in), Type::INT8),
         ];
-        Ok(self.server.query(operation, sql, &parameters).await?.pop())
+        Ok(self.commit(operation, sql, &parameters).await?.pop())
+    }
+
+    /// Runs a write on which a step may depend. After `pg_cancel_backend`, the server reports a
+    /// commit that its synchronous standby lacks. So a second commit follows a slow one.
+    async fn commit(
+        &self,
+        operation: &'static str,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Error> {
+        let written = self.server.run(operation, |mut connection| async move {
+            let sent = Instant::now();
+            let rows = connection.query_and_commit(sql, parameters).await?;
+            Ok((rows, sent.elapsed()))
+        });
+        let (rows, took) = written.await?;
+        if let Some(row) = rows.first().filter(|_| took >= SLOW) {
+            self.confirm(row).await?;
+        }
+        Ok(rows)
+    }
+
+    /// Waits until the synchronous standby has a row, if the server has such a standby.
+    async fn confirm(&self, row: &Row) -> Result<(), Error> {
+        if !row.get::<bool>("has_standby")? {
+            return Ok(());
+        }
+        let (name, id): (&str, &str) = (row.get("name")?, row.get("id")?);
+        let revision: i64 = row.get("revision")?;
+        let parameters: [Parameter<'_>; 3] = [
+            (&name, Type::TEXT),
+            (&id, Type::TEXT),
+            (&revision, Type::INT8),
+        ];
+        let confirm = &self.statements.confirm;
+        let found = self.server.query("saga_confirm", confirm, &parameters);
+        // Without a row, a failover has lost the write.
+        found.await?.pop().map(drop).ok_or(Error::Contended)
     }
 
     /// Runs a claim. `among` selects the sagas, unless the statement takes the oldest of all.
@@ -125,7 +168,8 @@ impl PostgresLog {
             (&limit, Type::INT8),
         ];
         parameters.extend(among);
-        self.read("saga_claim", sql, &parameters).await
+        let rows = self.commit("saga_claim", sql, &parameters).await?;
+        rows.iter().map(read_row).collect()
     }
 
     async fn read(

@@ -14,6 +14,7 @@ const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true) \
     WHERE current_setting('synchronous_commit') = 'off'";
 
 const COLUMNS: &str = "name, id, version, fingerprint, revision, status, claims, step, reason";
+const STANDBY: &str = "current_setting('synchronous_standby_names') <> '' AS has_standby";
 
 /// Returns the server with the settings of these statements.
 pub(super) fn configure(server: &Server) -> Server {
@@ -31,6 +32,7 @@ pub(super) struct Statements {
     pub(super) stage: String,
     pub(super) create: String,
     pub(super) save: String,
+    pub(super) confirm: String,
     pub(super) renew: String,
     pub(super) claim: String,
     pub(super) claim_lane: String,
@@ -46,12 +48,16 @@ pub(super) struct Statements {
 
 impl Statements {
     pub(super) fn new(tables: &Tables) -> Self {
-        let fill = |sql: &str| tables.sql(&sql.replace("{columns}", COLUMNS));
+        let fill = |sql: &str| {
+            let sql = sql.replace("{columns}", COLUMNS);
+            tables.sql(&sql.replace("{standby}", STANDBY))
+        };
         let claim = |waiting| fill(&CLAIM.replace("{waiting}", waiting));
         Self {
             stage: fill("mainstay.stage_saga"),
             create: fill(CREATE),
             save: fill(SAVE),
+            confirm: fill(CONFIRM),
             renew: fill(RENEW),
             claim: claim(OLDEST),
             claim_lane: claim(OF_LANE),
@@ -73,21 +79,26 @@ const CREATE: &str = "
 INSERT INTO mainstay.sagas AS known ({columns}, data, due)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, clock_timestamp() + $11 * interval '1 microsecond')
 ON CONFLICT (id, name) DO UPDATE SET revision = known.revision
-RETURNING {columns}, data, 0::float8 AS overdue";
+RETURNING {columns}, data, 0::float8 AS overdue, {standby}";
 
 /// Has the parameters of [`CREATE`].
 const SAVE: &str = "
 UPDATE mainstay.sagas SET revision = $5 + 1, status = $6, claims = $7, step = $8, reason = $9,
     data = $10, due = clock_timestamp() + $11 * interval '1 microsecond'
 WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision IN ($5, $5 + 1)
-RETURNING id";
+RETURNING name, id, revision, {standby}";
 
 /// Has the parameters of [`CREATE`].
 const REPLACE: &str = "
 UPDATE mainstay.sagas SET revision = $5 + 2, status = $6, claims = $7, step = $8, reason = $9,
     data = $10, due = clock_timestamp() + $11 * interval '1 microsecond'
 WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision = $5
-RETURNING id";
+RETURNING name, id, revision, {standby}";
+
+/// Changes nothing. A standby that confirms this commit has all earlier ones too.
+const CONFIRM: &str = "
+UPDATE mainstay.sagas SET revision = revision
+WHERE name = $1 AND id = $2 AND revision >= $3 RETURNING id";
 
 const RENEW: &str = "
 UPDATE mainstay.sagas SET due = clock_timestamp() + $4 * interval '1 microsecond'
@@ -101,7 +112,8 @@ WITH waiting AS MATERIALIZED (
 UPDATE mainstay.sagas s SET revision = revision + 2, claims = claims + 1,
     due = clock_timestamp() + $3 * interval '1 microsecond'
 WHERE name = $1 AND id = ANY (ARRAY(SELECT id FROM waiting))
-RETURNING {columns}, data, (SELECT overdue::float8 FROM waiting w WHERE w.id = s.id) AS overdue";
+RETURNING {columns}, data, (SELECT overdue::float8 FROM waiting w WHERE w.id = s.id) AS overdue,
+    {standby}";
 
 /// `statement_timestamp()` can use the index, unlike `clock_timestamp()`.
 const OLDEST: &str = "mainstay.sagas

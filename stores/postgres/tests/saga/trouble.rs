@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
+use super::support::events::Events;
 use super::support::pool;
 use super::{Participant, audit, config, count, eventually, server, spawn, sqlx_pool};
 
@@ -174,4 +175,45 @@ async fn start_waits_again_after_its_stalled_session_is_ended() {
     assert_eq!(charges.load(SeqCst), 0);
     set_standby(&admin, "").await;
     assert_eq!(start.await.unwrap().unwrap(), Ended::Done(7));
+}
+
+/// Returns when it has cancelled two commits that waited for the standby.
+async fn cancel_two_commits(admin: &Client) {
+    let cancel = "SELECT backend_xid::text FROM pg_stat_activity WHERE CASE
+        WHEN wait_event = 'SyncRep' AND query_start < clock_timestamp() - interval '200 ms'
+            AND backend_xid::text <> ALL ($1) THEN pg_cancel_backend(pid) END";
+    let mut cancelled = Vec::<String>::new();
+    eventually(async || {
+        let rows = admin.query(cancel, &[&cancelled]).await.unwrap();
+        cancelled.extend(rows.iter().map(|row| row.get::<_, String>(0)));
+        cancelled.len() == 2
+    })
+    .await;
+}
+
+/// Only the writes of the log wait for the standby.
+#[tokio::test]
+async fn write_waits_again_after_its_wait_is_cancelled() {
+    let settings = ["synchronous_commit=off", "synchronous_standby_names=absent"];
+    let Some((postgres, _)) = server(&settings).await else {
+        return;
+    };
+    let (events, admin) = (Events::capture(), postgres.pool().get().await.unwrap());
+    let (address, limit) = (postgres.server.address(), Duration::from_secs(60));
+    let logs = [
+        ("1", log(pool(address, 2), limit)),
+        ("2", log(sqlx_pool(address, 2), limit)),
+    ];
+    for (id, log) in logs {
+        let sagas = Runner::new(super::empty(), log.clone(), config()).unwrap();
+        let (record, cancel) = (sagas.prepare(id, 7).unwrap(), || cancel_two_commits(&admin));
+        let (created, ()) = tokio::join!(log.create(&record, Duration::ZERO), cancel());
+        assert_eq!(created.unwrap(), record);
+        let (claimed, ()) = tokio::join!(log.claim("checkout", 1, limit * 60, 1), cancel());
+        let record = claimed.unwrap().pop().unwrap();
+        let (saved, ()) = tokio::join!(log.save(&record, limit * 60), cancel());
+        assert!(saved.unwrap());
+    }
+    // The statement that turns `synchronous_commit` on returns a row too.
+    assert_eq!(events.warnings("inside a transaction"), 0);
 }
