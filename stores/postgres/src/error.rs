@@ -46,6 +46,7 @@ pub enum Error {
     /// The primary's pool leads to a standby or to a former primary. The closure did not run there.
     NotPrimary,
     /// A connection was left in a transaction. It is closed, which rolls the transaction back.
+    /// One that a pool of `sqlx` has lent is committed first, and the closure does not run.
     OpenTransaction,
     /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.9.
     #[cfg(feature = "sqlx-0_9")]
@@ -145,7 +146,7 @@ impl fmt::Display for Error {
             Self::NotPrimary => {
                 f.write_str("the primary's pool leads to a standby or to a former primary")
             }
-            Self::OpenTransaction => f.write_str("a transaction was left open, and is rolled back"),
+            Self::OpenTransaction => f.write_str("a transaction was left open on the connection"),
         }
     }
 }

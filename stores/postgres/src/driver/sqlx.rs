@@ -11,6 +11,7 @@ use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
 use sqlx::{Column as _, ConnectOptions as _, Executor as _, Row as _, ValueRef as _};
 use sqlx::{Encode, PgConnection, PgPool, PgTransaction, Postgres};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{self, FromSql, Type};
 
 use crate::driver::{Driver, Link, Parameter, Request, Row, Source, SqlxTransaction};
@@ -18,8 +19,9 @@ use crate::{Error, telemetry};
 
 use super::{AnyRow, sqlx, statement};
 
-/// Returns a row if the transaction began before this batch of statements.
-const WAS_OPEN: &str = "SELECT WHERE now() <> statement_timestamp()";
+/// Commits a transaction that began before this batch, and then returns a row without columns. Its
+/// statements have reported success, so they must not depend on the operation that follows.
+const END_OPEN: &str = "BEGIN; SELECT WHERE now() <> statement_timestamp(); END";
 
 enum Lent {
     Pooled(PoolConnection<Postgres>),
@@ -74,12 +76,7 @@ impl Link for Lent {
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         Box::pin(async move {
             if let Some(before) = request.before {
-                let begin = format!("{before}; {WAS_OPEN}");
-                let result = self.connection().execute(statement(&begin)).await?;
-                if result.rows_affected() > 0 {
-                    // The operation continues: a rollback would lose rows that were confirmed.
-                    telemetry::found_transaction("is committed with this operation");
-                }
+                begin(self.connection(), before).await?;
             }
             let (sql, parameters) = (request.sql, request.parameters);
             let rows = query(self.connection(), sql, parameters, request.is_prepared).await?;
@@ -114,6 +111,21 @@ impl SqlxTransaction for PgTransaction<'_> {
         (&mut **self).execute(sql).await?;
         Ok(())
     }
+}
+
+/// Runs the commands that begin a transaction, and reports one that was open before.
+async fn begin(connection: &mut PgConnection, commands: &str) -> Result<(), Error> {
+    let batch = format!("{END_OPEN}; {commands}");
+    let rows = connection.fetch_all(statement(&batch)).await;
+    let rows = rows.map_err(Error::from).inspect_err(|error| {
+        if error.is(&SqlState::IN_FAILED_SQL_TRANSACTION) {
+            telemetry::found_transaction("has failed and is rolled back");
+        }
+    })?;
+    if rows.iter().any(PgRow::is_empty) {
+        telemetry::found_transaction("is committed");
+    }
+    Ok(())
 }
 
 /// Runs a statement. Behind a pooler, that must be in a transaction: `sqlx` parses and runs it in

@@ -15,6 +15,8 @@ pub struct ReplicasConfig {
     pub(super) wait: Duration,
     pub(super) time_limit: Duration,
     pub(super) max_lag: Duration,
+    /// True if no replica may serve while the lag is unknown.
+    pub(super) needs_lag: bool,
 }
 
 impl Default for ReplicasConfig {
@@ -23,6 +25,7 @@ impl Default for ReplicasConfig {
             wait: Duration::from_millis(50),
             time_limit: Duration::from_secs(30),
             max_lag: Duration::from_secs(10),
+            needs_lag: false,
         }
     }
 }
@@ -47,8 +50,12 @@ impl ReplicasConfig {
 
     /// The longest time that a replica may lack a commit, and still serve users who have not seen
     /// that commit. Default: 10 s. Range: from 100 ms; `Duration::MAX` means no limit.
+    ///
+    /// **A limit that you set also holds while the primary does not respond**: reads fail after
+    /// that time. With the default, replicas then continue to serve, with an unknown lag.
     pub const fn max_lag(mut self, lag: Duration) -> Self {
         self.max_lag = lag;
+        self.needs_lag = lag.as_secs() < u64::MAX;
         self
     }
 

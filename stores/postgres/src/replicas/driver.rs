@@ -29,6 +29,12 @@ mod sealed {
         /// Runs a simple query, and returns its first value.
         fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>>;
 
+        /// Returns true if the driver itself can leave a transaction open. Its statements have
+        /// then reported success to other requests.
+        fn leaks_transactions(&self) -> bool {
+            false
+        }
+
         /// Closes the connection, so that it is not lent again.
         fn discard(self: Box<Self>);
     }
@@ -105,6 +111,10 @@ macro_rules! sqlx_driver {
             fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
                 use $sqlx::{Executor as _, Row as _};
                 Box::pin(async move { Ok(self.connection().fetch_one(sql).await?.try_get(0)?) })
+            }
+
+            fn leaks_transactions(&self) -> bool {
+                true
             }
 
             fn discard(self: Box<Self>) {

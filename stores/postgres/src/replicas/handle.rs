@@ -38,6 +38,7 @@ pub struct Replicas<P = deadpool_postgres::Pool> {
     primary: Arc<Primary<P>>,
     search: Arc<Search<P>>,
     time_limit: Duration,
+    needs_lag: bool,
 }
 
 /// The server for a read.
@@ -67,6 +68,7 @@ impl<P: ReplicaDriver> Replicas<P> {
             primary: Arc::new(Primary::new(primary, Arc::clone(&search))),
             search,
             time_limit: config.time_limit,
+            needs_lag: config.needs_lag,
         })
     }
 
@@ -151,7 +153,11 @@ impl<P: ReplicaDriver> Replicas<P> {
             return Err(Reason::Position);
         }
         if self.search.has_replicas() {
+            let began = Instant::now();
             self.primary.sample().await;
+            if self.needs_lag && !self.search.policy().knows_lag(began) {
+                return Err(Reason::Lagging);
+            }
         }
         self.search.find(seen).await
     }

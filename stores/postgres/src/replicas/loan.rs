@@ -105,6 +105,18 @@ impl<C> Loan<C> {
         self.lent().connection()
     }
 
+    /// Ends a transaction in which the pool has lent this connection, and returns its fate.
+    pub(super) async fn end_found_transaction(mut self) -> &'static str {
+        self.state = State::Unfit;
+        if !self.lent().leaks_transactions() {
+            return "is rolled back";
+        }
+        match self.lent().text("END; SELECT ''").await {
+            Ok(_) => "is committed, unless it has failed",
+            Err(_) => "may be rolled back",
+        }
+    }
+
     /// Closes the connection, so that the pool opens a new one, perhaps to another server.
     pub(super) fn close(mut self) {
         self.state = State::Unfit;

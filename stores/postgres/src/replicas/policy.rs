@@ -156,6 +156,11 @@ impl Policy {
         }
     }
 
+    /// Returns true if a position of the primary is within the limit of the lag.
+    pub(super) fn knows_lag(&self, now: Instant) -> bool {
+        !self.marks.is_outdated(now)
+    }
+
     pub(super) fn lag(&self, status: Status, now: Instant) -> Option<Duration> {
         let lag = self.marks.lag(status, now);
         lag.filter(|_| status.role == Role::Replica)

@@ -62,9 +62,8 @@ impl<P: ReplicaDriver> Primary<P> {
                     return Ok((loan, status.position));
                 }
                 Ok(_) => Error::NotPrimary,
-                // The rollback may lose rows that were confirmed, so the caller must notice it.
                 Err(Error::OpenTransaction) => {
-                    crate::telemetry::found_transaction("is rolled back");
+                    crate::telemetry::found_transaction(loan.end_found_transaction().await);
                     return Err(Error::OpenTransaction);
                 }
                 Err(error) => error,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use mainstay_postgres::Error;
 use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{sleep, timeout};
@@ -10,7 +11,9 @@ use tokio::time::{sleep, timeout};
 use super::Read::{Primary, Replica};
 use super::faults::SOON;
 use super::support::events::Events;
-use super::{LONG, Node, SHORT, config, eventually, insert, pool, read, replicas, waiting, write};
+use super::{
+    LONG, Node, SHORT, config, eventually, insert, pool, read, replicas, try_read, waiting, write,
+};
 
 const MAX_LAG: Duration = Duration::from_millis(500);
 
@@ -21,6 +24,7 @@ async fn visitors_get_recent_data_and_writes_keep_room() {
         return;
     };
     stuck_replica_serves_no_visitor(&primary, &replica).await;
+    set_lag_holds_without_the_primary(&primary, &replica).await;
     reads_leave_half_of_the_primary_to_writes(&primary, &replica).await;
     replica_of_another_cluster_serves_nothing(&replica).await;
 }
@@ -53,6 +57,21 @@ async fn stuck_replica_serves_no_visitor(primary: &Node, replica: &Node) {
     assert!(matches!(lag, Some((.., DebugValue::Gauge(lag))) if lag.0 > 0.0));
     replica.resume_replay().await;
     eventually(async || read(&db, visitor).await == Replica(1)).await;
+}
+
+async fn set_lag_holds_without_the_primary(primary: &Node, replica: &Node) {
+    let single = pool(config(primary.address()), 1);
+    let limits = ReplicasConfig::default().max_lag(MAX_LAG);
+    let limits = limits.time_limit(MAX_LAG * 2);
+    let db = Replicas::new(single.clone(), [replica.pool()], limits).unwrap();
+    let visit = async || try_read(&db, &mut Position::default()).await;
+    eventually(async || matches!(visit().await, Ok(Replica(1)))).await;
+    let held = single.get().await.unwrap();
+    sleep(MAX_LAG * 2).await;
+    let unknown = visit().await;
+    assert!(matches!(unknown, Err(Error::TimedOut(_))), "{unknown:?}");
+    drop(held);
+    eventually(async || matches!(visit().await, Ok(Replica(1)))).await;
 }
 
 /// Reads wait for a lock on the primary, while the only connection of the replica is in use.

@@ -129,7 +129,8 @@ async fn connection_lent_inside_a_transaction_is_reported() {
         matches!(written, Err(Error::OpenTransaction)),
         "{written:?}"
     );
-    assert_eq!(logs.warnings("which is rolled back"), 1);
+    assert_eq!(logs.warnings("which is committed"), 1);
+    assert_eq!(count(&admin, "rows").await, 1);
     db.write(&mut seen, nothing).await.unwrap();
 
     let pool = newer_sqlx_pool(&postgres, 1);
@@ -138,8 +139,32 @@ async fn connection_lent_inside_a_transaction_is_reported() {
     for _ in 0..2 {
         store.claim(&claim()).await.unwrap();
     }
-    assert_eq!(logs.warnings("which is committed"), 1);
-    assert_eq!(count(&admin, "rows").await, 1);
+    assert_eq!(logs.warnings("which is committed"), 2);
+    assert_eq!(count(&admin, "rows").await, 2);
+}
+
+#[tokio::test]
+async fn rows_of_a_lent_transaction_outlast_a_failed_operation() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let (logs, admin) = (Events::capture(), postgres.pool().get().await.unwrap());
+    admin.batch_execute("CREATE TABLE rows ()").await.unwrap();
+    let pool = sqlx_pool(postgres.server.address(), 1);
+    // Each operation fails, because the tables are missing.
+    let store = PostgresStore::new(&Database::new(pool.clone()));
+    for (level, rows) in [("READ COMMITTED", 1), ("SERIALIZABLE", 2)] {
+        let leak = format!("BEGIN ISOLATION LEVEL {level}; INSERT INTO rows DEFAULT VALUES");
+        sqlx::Executor::execute(&pool, &*leak).await.unwrap();
+        store.claim(&claim()).await.unwrap_err();
+        assert_eq!(count(&admin, "rows").await, rows);
+    }
+    assert_eq!(logs.warnings("which is committed"), 2);
+
+    let failed = sqlx::Executor::execute(&pool, "BEGIN; SELECT 1 / 0").await;
+    failed.unwrap_err();
+    store.claim(&claim()).await.unwrap_err();
+    assert_eq!(logs.warnings("which has failed"), 1);
 }
 
 #[test]
