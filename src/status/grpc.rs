@@ -23,6 +23,9 @@ impl Health {
     /// Returns the health service for a tonic server. It reports `SERVING` whenever `/health/ready`
     /// succeeds: for the whole server, whose name is `""`, and for each of `services`.
     ///
+    /// After [`drain`](Self::drain), each `Watch` reports the change and ends. A graceful shutdown
+    /// would otherwise wait for it.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() {
@@ -84,18 +87,22 @@ impl health_server::Health for Reporter {
         let mut ticks = interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Response::new(Changes {
-            health: self.find(&request).cloned(),
+            health: self.health.clone(),
+            is_known: self.find(&request).is_some(),
             ticks,
             sent: None,
+            has_drained: false,
         }))
     }
 }
 
-/// The present status, and then each change.
+/// The present status, and then each change until the instance drains.
 struct Changes {
-    health: Option<Health>,
+    health: Health,
+    is_known: bool,
     ticks: Interval,
     sent: Option<HealthCheckResponse>,
+    has_drained: bool,
 }
 
 impl Stream for Changes {
@@ -104,7 +111,12 @@ impl Stream for Changes {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             ready!(self.ticks.poll_tick(cx));
-            let present = report(self.health.as_ref());
+            // The end waits for a tick too, because a client may watch again at once.
+            if self.has_drained {
+                return Poll::Ready(None);
+            }
+            self.has_drained = self.health.shared.is_draining();
+            let present = report(self.is_known.then_some(&self.health));
             if self.sent.replace(present) != Some(present) {
                 return Poll::Ready(Some(Ok(present)));
             }
