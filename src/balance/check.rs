@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
 use crate::error::ConfigError;
-use crate::telemetry::warning;
+use crate::telemetry::{Causes, Paths, warning, without_url_secrets};
 use crate::time;
 
 use super::checked::Finding;
@@ -149,7 +149,8 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
             Ok(Ok(true)) => Finding::Ready,
             Ok(Ok(false)) => Finding::NotReady,
             Ok(Err(error)) => {
-                Finding::Error(error.to_string().replace(char::is_control, " ").into())
+                let text = Causes(&*error).to_string().replace(char::is_control, " ");
+                Finding::Error(without_url_secrets(&text, Paths::Keep).into())
             }
             Err(_) => Finding::Error("timed out".into()),
         };

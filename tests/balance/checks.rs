@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures::FutureExt;
 use http::{Request, Response};
 use mainstay::balance::{
     ActiveCheck, Balance, BalanceConfig, BalanceHandle, BalanceLayer, BaseUrl, Endpoint,
@@ -268,5 +269,49 @@ async fn tonic_server_that_drains_leaves() -> Result<(), BoxError> {
     for pool in [whole, stock] {
         until_errors_are(&pool.handle(), [Some("not ready"), None]).await;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn watch_does_not_delay_a_graceful_shutdown() -> Result<(), BoxError> {
+    let health = Health::new(&Registry::new());
+    let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)?;
+    let channel = Channel::from_shared(format!("http://{}", incoming.local_addr()?))?;
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let router = Server::builder().add_service(health.grpc(&[]));
+    let server = tokio::spawn(router.serve_with_incoming_shutdown(incoming, stopped.map(drop)));
+    let mut client = HealthClient::new(channel.connect_lazy());
+    let mut watches = Vec::new();
+    for service in ["", "other"].map(str::to_owned) {
+        watches.push(client.watch(HealthCheckRequest { service }).await?);
+    }
+    health.drain();
+    drop(stop);
+    timeout(30 * SECOND, server).await???;
+    let expected = [ServingStatus::NotServing, ServingStatus::ServiceUnknown];
+    for (watch, expected) in watches.into_iter().zip(expected) {
+        let (mut changes, mut last) = (watch.into_inner(), None);
+        while let Some(change) = changes.message().await? {
+            last = Some(change.status());
+        }
+        assert_eq!(last, Some(expected));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn error_of_a_check_has_its_cause_and_no_query() -> Result<(), BoxError> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let urls = [Endpoint::url(format!("http://{}", listener.local_addr()?))?];
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    let client = reqwest::Client::builder().no_proxy().build()?;
+    let check = ActiveCheck::reqwest(client, "/ready?key=secret")?.timeout(30 * SECOND);
+    let layer = BalanceLayer::http("stock", urls, BalanceConfig::default())?.active_check(check)?;
+    while errors(&layer.handle()) == [None] {
+        yield_now().await;
+    }
+    let error = errors(&layer.handle()).remove(0).unwrap();
+    assert!(error.contains("connection"), "{error}");
+    assert!(!error.contains("secret"), "{error}");
     Ok(())
 }
