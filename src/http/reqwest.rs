@@ -2,9 +2,11 @@
 
 use std::mem;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use ::reqwest::{Body, Client, Error, ResponseBuilderExt};
+use bytes::Bytes;
 use http::header::{IF_MODIFIED_SINCE, IF_NONE_MATCH};
 use http::{Extensions, Request, Response, StatusCode};
 use pin_project::pin_project;
@@ -80,11 +82,12 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
 
     fn call(&mut self, request: Request<B>) -> ReqwestFuture {
         let is_fetch = is_fetch(request.extensions());
-        let request = ::reqwest::Request::try_from(request);
+        let mut request = ::reqwest::Request::try_from(request);
+        let not_safe = request.as_mut().ok().filter(|it| !it.method().is_safe());
+        let write = not_safe.map(|request| (request.url().clone(), mark_body(request)));
         let fetch = request.as_ref().ok().filter(|_| is_fetch);
-        let not_safe = request.as_ref().ok().filter(|it| !it.method().is_safe());
         ReqwestFuture {
-            url: not_safe.map(|request| request.url().clone()),
+            write,
             fetch: fetch.map(|request| (self.client.clone(), Spare::of(request))),
             state: match request {
                 Ok(request) => State::Called(self.client.call(request)),
@@ -94,14 +97,36 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 }
 
+/// Returns a mark that lives as long as the request's body, if that is in memory. reqwest drops
+/// such a body when it follows a 301, 302 or 303, which may lead to the same URL.
+fn mark_body(request: &mut ::reqwest::Request) -> Option<Weak<()>> {
+    let place = request.body_mut();
+    let body = place.take_if(|body| body.as_bytes().is_some())?;
+    let mark = Arc::new(());
+    let weak = Arc::downgrade(&mark);
+    *place = Some(Bytes::from_owner(MarkedBody { body, _mark: mark }).into());
+    Some(weak)
+}
+
+struct MarkedBody {
+    body: Body,
+    _mark: Arc<()>,
+}
+
+impl AsRef<[u8]> for MarkedBody {
+    fn as_ref(&self) -> &[u8] {
+        self.body.as_bytes().unwrap_or_default()
+    }
+}
+
 /// The response of a [`ReqwestService`].
 #[pin_project]
 #[derive(Debug)]
 pub struct ReqwestFuture {
     #[pin]
     state: State,
-    /// The URL of a request that is not safe, to recognise a redirect.
-    url: Option<::reqwest::Url>,
+    /// The URL and the body's mark of a request that is not safe, to recognise a redirect.
+    write: Option<(::reqwest::Url, Option<Weak<()>>)>,
     /// Only for the fetch of a cache.
     fetch: Option<(Client, Spare)>,
 }
@@ -123,6 +148,8 @@ impl Future for ReqwestFuture {
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
+        // Read before the poll, because the last poll drops the body in any case.
+        let is_dropped = matches!(&*this.write, Some((_, Some(mark))) if mark.strong_count() == 0);
         let mut response = loop {
             let mut response = match this.state.as_mut().project() {
                 StateProjection::Called(call) => ready!(call.poll(cx)),
@@ -136,7 +163,7 @@ impl Future for ReqwestFuture {
                 None => break response,
             }
         };
-        if this.url.as_ref().is_some_and(|url| url != response.url()) {
+        if is_dropped || matches!(&*this.write, Some((url, _)) if url != response.url()) {
             response.extensions_mut().insert(super::Redirected);
         }
         Poll::Ready(Ok(with_url(response)))

@@ -1,10 +1,15 @@
 //! Statuses that move a call to another provider, and the endpoint that a result came from.
 
-use http::{Request, Response};
+use axum::Router;
+use axum::response::Redirect;
+use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint, EndpointName};
 use mainstay::grpc::IdempotentMethods;
+use mainstay::http::ReqwestService;
 use mainstay::stack::Stack;
 use mainstay::{Error, Outcome};
+use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{BoxError, ServiceExt, service_fn};
@@ -61,6 +66,44 @@ async fn listed_status_of_the_last_provider_is_returned() {
     let fleet = Fleet::new([Act::Status(503), Act::Status(402)]);
     assert_eq!(post(&stack(&listing(fleet.tiers(1)), 5)).await, 402);
     assert_eq!(fleet.take(), [0, 1]);
+}
+
+#[tokio::test]
+async fn listed_status_after_a_redirect_moves_no_post() -> Result<(), BoxError> {
+    use axum::routing::post;
+
+    let unpaid = async || StatusCode::PAYMENT_REQUIRED;
+    let first = Router::new()
+        .route("/same", post(async || Redirect::to("/same")).get(unpaid))
+        .route("/other", post(async || Redirect::to("/same")))
+        .route("/kept", post(async || Redirect::temporary("/kept/again")))
+        .route("/kept/again", post(async |body: String| body))
+        .fallback(unpaid);
+    let second = Router::new().fallback(async |body: String| (StatusCode::CREATED, body));
+    let mut providers = Vec::new();
+    for (tier, app) in [(0, first), (1, second)] {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let url = Endpoint::url(format!("http://{}", listener.local_addr()?))?;
+        let client = reqwest::Client::builder().no_proxy().build()?;
+        providers.push(url.tier(tier).via(ReqwestService::new(client)));
+        tokio::spawn(axum::serve(listener, app).into_future());
+    }
+    let pool = Balance::http(
+        "pay",
+        providers,
+        BalanceConfig::default().failover_on([402]),
+    )?;
+    let client = Stack::client("pay").build()?.service(pool);
+    for sent in ["", "7 euros"] {
+        for (path, status) in [("/same", 402), ("/other", 402), ("/kept", 200), ("/", 201)] {
+            let request = Request::post(path).body(sent.to_owned())?;
+            let response = client.clone().oneshot(request).await.unwrap();
+            assert_eq!(response.status(), status, "{path} {sent}");
+            let body = response.into_body().collect().await.unwrap().to_bytes();
+            assert_eq!(body, if status == 402 { "" } else { sent });
+        }
+    }
+    Ok(())
 }
 
 #[tokio::test(start_paused = true)]
