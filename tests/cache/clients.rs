@@ -228,3 +228,20 @@ async fn default_cache_control_counts_as_that_of_the_request() {
         .header("cache-control", "max-age=3600");
     assert_eq!(text(own.send_with(&stack).await).await, "3");
 }
+
+#[tokio::test]
+async fn default_authorization_counts_as_that_of_the_request() {
+    let client = Client::builder().default_headers(headers("authorization: Bearer shop"));
+    let client = client.no_proxy().build().unwrap();
+    for (control, expected) in [
+        ("max-age=3600", ["1ann", "2bob", "1ann"]),
+        ("public, max-age=3600", ["1ann"; 3]),
+    ] {
+        let server = Server::start(control, 9).await;
+        let stack = stack_with(http(config()).shared());
+        for (user, expected) in ["ann", "bob", "ann"].into_iter().zip(expected) {
+            let request = client.get(&server.url).header("x-api-key", user);
+            assert_eq!(text(request.send_with(&stack).await).await, expected);
+        }
+    }
+}

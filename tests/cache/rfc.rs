@@ -292,3 +292,15 @@ async fn not_modified_opens_a_response_to_no_further_user() {
         assert_eq!(web.get("/", "cookie: bob").await.text, "4", "{mark}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn date_of_a_new_response_confirms_no_copy() {
+    let since = format!("if-modified-since: {NOON}");
+    for (lines, later) in [("cache-control: no-store", 200), ("", 200), (FRESH, 304)] {
+        let web = Web::new(http(config()), &format!("date: {NOON}\n{lines}"));
+        for reply in join_all([web.get("/", &since), web.get("/", &since)]).await {
+            assert_eq!(reply.code, 200, "{lines}");
+        }
+        assert_eq!(web.get("/", &since).await.code, later, "{lines}");
+    }
+}

@@ -152,7 +152,8 @@ where
             (None, None) => "miss",
         };
         let value = forwarded(forward, miss.as_ref().map(|miss| miss.detail));
-        let own = apply_conditions(Response::from_parts(head, body), &fetch.query.headers);
+        let own = Response::from_parts(head, body);
+        let own = apply_conditions(own, &fetch.query.headers, false);
         Read {
             own: marked(own, CacheStatus::Miss, value),
             reuse,

@@ -93,8 +93,8 @@ pub(crate) struct Sender {
     pub(crate) id: Bytes,
     /// True if two clients with this id may send different credentials.
     pub(crate) is_ambiguous: bool,
-    /// True if a middleware may change the request after the stack.
-    pub(crate) has_middleware: bool,
+    /// True if a middleware or a default `Authorization` may add a credential after the stack.
+    pub(crate) adds_credentials: bool,
     /// The request's own timeout, which reqwest keeps in a private extension.
     pub(crate) timeout: Option<Duration>,
 }

@@ -33,7 +33,7 @@ pub struct Query {
     pub(super) identity: Arc<[u8]>,
     pub(super) headers: HeaderMap,
     pub(super) baggage: Baggage,
-    pub(super) has_middleware: bool,
+    pub(super) client_adds_credentials: bool,
     pub(super) is_shared_cache: bool,
     pub(super) only_if_cached: bool,
 }
@@ -71,7 +71,7 @@ impl ByUrl {
             identity: identity.into(),
             headers: headers.clone(),
             baggage,
-            has_middleware: sender.is_some_and(|sender| sender.has_middleware),
+            client_adds_credentials: sender.is_some_and(|sender| sender.adds_credentials),
             is_shared_cache: self.is_shared,
             only_if_cached: directives.has("only-if-cached"),
         };

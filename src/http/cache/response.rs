@@ -61,7 +61,7 @@ impl Terms {
         ]);
         let (request, has_layers) = (
             &fetch.query.headers,
-            fetch.has_inner_layers || fetch.query.has_middleware,
+            fetch.has_inner_layers || fetch.query.client_adds_credentials,
         );
         let permissions = ["public", "must-revalidate", "s-maxage"];
         let is_permitted = !(has_layers || request.contains_key(AUTHORIZATION))

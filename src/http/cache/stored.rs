@@ -135,14 +135,16 @@ impl Stored {
         if let Some(age) = age {
             drop(response.headers_mut().try_insert(AGE, age.as_secs().into()));
         }
-        apply_conditions(response, conditions)
+        apply_conditions(response, conditions, age.is_some())
     }
 }
 
-/// Turns a 200 into a 304 if the caller has it already (§4.3.2).
+/// Turns a 200 into a 304 if the caller has it already (§4.3.2). Only the `Date` of a stored
+/// response stands in for `Last-Modified`: a new one may have changed within the caller's second.
 pub(super) fn apply_conditions<B: Body>(
     mut response: Response<ReadBody<B>>,
     request: &HeaderMap,
+    is_stored: bool,
 ) -> Response<ReadBody<B>> {
     let headers = response.headers();
     let is_unchanged = if request.contains_key(IF_NONE_MATCH) {
@@ -150,7 +152,8 @@ pub(super) fn apply_conditions<B: Body>(
         members(request, IF_NONE_MATCH).any(|tag| tag == b"*" || Some(opaque(tag)) == own)
     } else {
         time_of(request, IF_MODIFIED_SINCE).is_some_and(|since| {
-            let changed = time_of(headers, LAST_MODIFIED).or_else(|| time_of(headers, DATE));
+            let date = || time_of(headers, DATE).filter(|_| is_stored);
+            let changed = time_of(headers, LAST_MODIFIED).or_else(date);
             changed.is_some_and(|changed| changed <= since)
         })
     };

@@ -66,10 +66,11 @@ impl Origin {
             add_default(&text, http::header::CACHE_CONTROL, request);
             let is_ambiguous = !client_text::has_only_known_fields(&text)
                 || (self.id.is_none() && !client_text::shows_all_headers(&text));
+            let adds_credentials = self.id.is_some() || text.contains(r#""authorization": "#);
             request.extensions_mut().insert(crate::http::Sender {
                 id: self.id.map_or(text, |id| id.to_string()).into(),
                 is_ambiguous,
-                has_middleware: self.id.is_some(),
+                adds_credentials,
                 timeout: self.timeout,
             });
         }
