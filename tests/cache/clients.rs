@@ -245,3 +245,22 @@ async fn default_authorization_counts_as_that_of_the_request() {
         }
     }
 }
+
+#[tokio::test]
+async fn timeout_of_a_request_also_ends_its_stream() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let events = async || {
+        let silence = futures::stream::pending::<std::io::Result<String>>();
+        let kind = [("content-type", "text/event-stream")];
+        (kind, axum::body::Body::from_stream(silence))
+    };
+    tokio::spawn(axum::serve(listener, Router::new().fallback(events)).into_future());
+    let stack = Stack::client("catalog").without_body_timeout();
+    let stack = stack.cache(http(config())).build().unwrap();
+    let request = client(None).get(url).timeout(HOUR);
+    let response = request.send_with(&stack).await.unwrap();
+    tokio::time::pause();
+    let read = tokio::time::timeout(2 * HOUR, response.text()).await;
+    assert!(read.unwrap().unwrap_err().is_timeout());
+}

@@ -14,8 +14,11 @@ use pin_project::pin_project;
 use reqwest::{Body, Response, Url};
 use tower::{BoxError, Service};
 
+use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError as _};
-use crate::http::{ReplayBody, Spare, UploadBody, at_url, is_fetch, with_url};
+use crate::http::{
+    BodyLimits, ReplayBody, Spare, TimedBody, UploadBody, at_url, is_fetch, with_url,
+};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
@@ -256,6 +259,8 @@ impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeout
 struct Attempts<F: ?Sized> {
     /// The attempts that have started, without those that are known to have stayed here.
     sent: Lock<u32>,
+    /// The end of the request's own timeout, if a cache's fetch runs without it.
+    lifted: Lock<Option<Deadline>>,
     origin: Origin,
     original: Original,
     send: F,
@@ -273,6 +278,7 @@ impl<'a> Transport<'a> {
     ) -> Self {
         Self(Arc::new(Attempts {
             sent: Lock::new(0),
+            lifted: Lock::new(None),
             origin,
             original,
             send,
@@ -301,7 +307,15 @@ impl<'a> Transport<'a> {
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let response = Response::from(response.map(|body| Body::wrap(ShowsTimeouts(body))));
+        let lifted = self.0.original.timeout.and_then(|_| *self.0.lifted.lock());
+        let response = Response::from(response.map(|body| match lifted {
+            // A cache passes a stream on to its caller, whose timeout covers the body too.
+            Some(end) => {
+                let body = TimedBody::new(body, BodyLimits::until(end), "request");
+                Body::wrap(ShowsTimeouts(body))
+            }
+            None => Body::wrap(ShowsTimeouts(body)),
+        }));
         // Only reqwest's placeholder shows that a response has no URL.
         if response.url().host_str() == Some("no.url.provided.local") {
             return at_url(response, self.0.original.url.clone()).into();
@@ -312,7 +326,9 @@ impl<'a> Transport<'a> {
     /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
     /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
     fn lift_timeout(&self, fetch: &mut reqwest::Request) {
-        *fetch.timeout_mut() = self.0.original.timeout.map(|_| Duration::MAX);
+        let timeout = self.0.original.timeout;
+        *self.0.lifted.lock() = timeout.map(Deadline::within);
+        *fetch.timeout_mut() = timeout.map(|_| Duration::MAX);
     }
 }
 
