@@ -188,7 +188,8 @@
 //!
 //! # Causes
 //! [`RetryLayer::on_retry`] passes each retry to a closure. If a call ends in a rejection after a
-//! failed attempt, that failure is the rejection's `source()`.
+//! failed attempt, that failure is the rejection's `source()`. If a later attempt was cut off, as
+//! by a timeout, the source has only the text of the failure: that attempt may have run.
 //!
 //! | Way in | The log and the closure get | The source is |
 //! |---|---|---|

@@ -16,7 +16,7 @@ use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_dead
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Cutoff;
 use crate::replay::Replay;
-use crate::telemetry::{Cause, End};
+use crate::telemetry::{Cause, End, earlier_failure};
 use crate::time::{self, Instant, Timer};
 
 use super::Stop;
@@ -323,7 +323,8 @@ where
             last.source().is_none() && kind != Some(last.kind())
         };
         match self.failed.take().filter(is_news) {
-            Some(failed) => rejection.with_source(failed).into(),
+            Some(failed) if last.executed() == Executed::No => rejection.with_source(failed).into(),
+            Some(failed) => rejection.with_source(earlier_failure(&*failed)).into(),
             None => rejection.into(),
         }
     }

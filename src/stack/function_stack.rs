@@ -14,8 +14,9 @@ use pin_project::pin_project;
 use tower::util::Oneshot;
 use tower::{BoxError, Layer, Service};
 
-use crate::error::Error;
+use crate::error::{Error, Rejection};
 use crate::sync::{Lock, unsharded};
+use crate::telemetry::earlier_failure;
 
 use super::readable::Readable;
 use super::{CallError, StackHandle, StackLayer};
@@ -93,7 +94,7 @@ impl FunctionStack {
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails. A rejection has the last error of
-    /// `call` as its source.
+    /// `call` as its source, or only its text if an attempt was cut off.
     #[expect(
         clippy::manual_async_fn,
         reason = "the caller cannot prove `Send` if `E` has a lifetime, as `BoxError` has"
@@ -116,6 +117,7 @@ impl FunctionStack {
                 is_transient,
                 answer: None,
                 failure: None,
+                unfinished: 0,
                 attempt: PhantomData,
             });
             let end = self.0.layers.run(Function(&state)).await;
@@ -125,13 +127,20 @@ impl FunctionStack {
                 (Err(Error::Inner(_)), _, Some(failure)) => Error::Inner(failure),
                 (Err(Error::Rejected(rejection)), _, None) => Error::Rejected(rejection),
                 (Err(Error::Rejected(rejection)), _, Some(failure)) => {
-                    Error::Rejected(rejection.with_source(Arc::from(failure.into())))
+                    Error::Rejected(add_failure(rejection, failure.into(), state.unfinished))
                 }
                 _ => unreachable!("only an attempt makes a marker, after it has stored its result"),
             };
             Err(CallError::outage_of_function(error))
         }
     }
+}
+
+fn add_failure(rejection: Rejection, failure: BoxError, unfinished: u32) -> Rejection {
+    rejection.with_source(match unfinished {
+        0 => Arc::from(failure),
+        _ => earlier_failure(&*failure),
+    })
 }
 
 impl<L> From<StackLayer<L>> for FunctionStack
@@ -225,6 +234,8 @@ struct Call<F, P, Fut, T, E> {
     is_transient: P,
     answer: Option<Result<T, E>>,
     failure: Option<E>,
+    /// The attempts that are running or were cut off.
+    unfinished: u32,
     attempt: PhantomData<fn() -> Fut>,
 }
 
@@ -241,7 +252,9 @@ where
     E: fmt::Debug + Send,
 {
     fn start(&self) -> BoxFuture<'_, Failed> {
-        let attempt = (self.lock().function)();
+        let mut call = self.lock();
+        call.unfinished = call.unfinished.saturating_add(1);
+        let attempt = (call.function)();
         Box::pin(Running {
             attempt,
             call: self,
@@ -269,6 +282,7 @@ where
         let this = self.project();
         let result = ready!(this.attempt.poll(cx));
         let mut call = this.call.lock();
+        call.unfinished = call.unfinished.saturating_sub(1);
         Poll::Ready(match result {
             Err(error) if (call.is_transient)(&error) => {
                 // `Display` leaves out the sources, and `{:?}` makes anyhow resolve a backtrace.

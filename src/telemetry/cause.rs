@@ -2,6 +2,9 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::sync::Arc;
+
+use tower::BoxError;
 
 use super::{Causes, without_secrets};
 
@@ -24,4 +27,15 @@ impl fmt::Display for Cause<'_> {
             Self::Unreadable(name) => write!(f, "an error of the type {name}"),
         }
     }
+}
+
+/// Returns the source for the rejection of an attempt that was cut off, after one that had failed.
+///
+/// It has only the text of `failed`. A caller that found a refused connection in the chain of
+/// sources would conclude that its request has not run.
+pub(crate) fn earlier_failure(
+    failed: &(dyn StdError + 'static),
+) -> Arc<dyn StdError + Send + Sync> {
+    let text = format!("an earlier attempt failed: {}", Cause::Error(failed));
+    BoxError::from(text).into()
 }

@@ -63,7 +63,7 @@ use crate::value::Name;
 pub use secrets::without_secrets;
 
 pub(crate) use calls::{Calls, End, Metered, Tally};
-pub(crate) use cause::Cause;
+pub(crate) use cause::{Cause, earlier_failure};
 pub(crate) use events::{CallSpan, decided, event, fell_back, further_attempt, record, warning};
 pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};

@@ -6,9 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::breaker::BreakerConfig;
+use mainstay::http::ReplayBody;
 use mainstay::retry::{Jitter, RetryConfig, RetryEvent};
 use mainstay::stack::{FunctionStack, SendWith, Stack};
 use mainstay::{Attempt, Error, Failure, Kind, Outcome, Rejection, StackError, fallback};
+use reqwest::Body;
+use tower::util::MapRequestLayer;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::mock::{Act, Mock, Refusing, client, stack};
@@ -68,11 +71,40 @@ async fn deadline_keeps_the_error_of_an_earlier_attempt() {
         _ => std::future::pending().await,
     };
     let error = stack.run(login).await.unwrap_err().merge();
-    assert_eq!(error.root_cause().to_string(), LOGIN);
+    let expected = format!("an earlier attempt failed: {LOGIN}");
+    assert_eq!(error.root_cause().to_string(), expected);
     assert_eq!(
         error.downcast_ref().map(Rejection::kind),
         Some(Kind::DeadlineExceeded)
     );
+}
+
+#[tokio::test]
+async fn post_that_timed_out_has_no_connect_error_in_its_chain() {
+    let (refusing, mock) = (Refusing::new(), Mock::start([Act::Hang]).await);
+    let restarted: http::Uri = mock.url.parse().unwrap();
+    let moves = MapRequestLayer::new(move |mut request: http::Request<ReplayBody<Body>>| {
+        if Attempt::current().unwrap().number() > 1 {
+            request.uri_mut().clone_from(&restarted);
+        }
+        request
+    });
+    let stack = stack().around_attempt(moves).build().unwrap();
+    let call = client().post(&refusing.url).body("order").send_with(&stack);
+    let skip_to_timeout = async {
+        while mock.bodies().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::pause();
+    };
+    let error = tokio::join!(call, skip_to_timeout).0.unwrap_err();
+    assert!(error.is_timeout() && find::<reqwest::Error>(&error).is_none());
+    let source = error.rejection().unwrap().source().unwrap().to_string();
+    assert!(
+        source.starts_with("an earlier attempt failed: "),
+        "{source}"
+    );
+    assert!(source.contains("refused"), "{source}");
 }
 
 #[tokio::test]
