@@ -164,7 +164,6 @@ mod meters;
 mod outage;
 mod part;
 mod per_key;
-#[expect(missing_docs, reason = "`Innermost` is hidden")]
 mod places;
 mod preset;
 mod readable;

@@ -12,11 +12,9 @@ use super::StackBuilder;
 use super::client::{Client, ClientBuilder, Inner, Outer};
 
 impl<L> StackBuilder<L> {
-    /// Lets `add` put a layer of this crate into an open place. Such a layer makes no credential.
-    pub(crate) fn known_layer<M>(
-        self,
-        add: impl FnOnce(Self) -> StackBuilder<M>,
-    ) -> StackBuilder<M> {
+    /// Lets `add` put a layer of mainstay into an open place. Such a layer makes no credential.
+    #[doc(hidden)] // public for `mainstay-opentelemetry`
+    pub fn known_layer<M>(self, add: impl FnOnce(Self) -> StackBuilder<M>) -> StackBuilder<M> {
         let has_own_layers = self.has_own_layers;
         let mut added = add(self);
         added.has_own_layers = has_own_layers;
@@ -173,8 +171,10 @@ impl<A: HasFront, N> HasFront for (A, N) {
 
 /// The layer next to the transport, which stays there when the layer `N` is added.
 pub trait Innermost<N> {
+    /// Both layers, the outer one first.
     type Layers;
 
+    /// Puts `layer` outside of the layer next to the transport.
     fn below(self, layer: N) -> Self::Layers;
 }
 

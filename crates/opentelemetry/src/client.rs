@@ -1,19 +1,25 @@
 //! The span of an outgoing attempt.
 
+use std::iter::successors;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use mainstay::StackError;
+use mainstay::classify::Classify;
 use mainstay::context::{CallContext as _, Carrier as _, TraceContext};
-use mainstay::http::RequestContext;
+use mainstay::http::{ByStatus, RequestContext};
+use mainstay::telemetry::without_secrets;
 use tower::{Layer, Service};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
 use crate::bridge;
 use crate::conventions::{Protocol, Side};
 use crate::future::{OpenSpan, ResponseFuture};
+
+/// A chain of sources can be a cycle.
+const CAUSES_MAX: usize = 16;
 
 /// Makes [`ClientSpan`] services. A stack gets it from
 /// [`opentelemetry`](crate::WithOpenTelemetry::opentelemetry).
@@ -51,7 +57,7 @@ pub struct ClientSpan<S>(S);
 
 impl<S, A, B> Service<Request<A>> for ClientSpan<S>
 where
-    S: Service<Request<A>, Response = Response<B>, Error: StackError>,
+    S: Service<Request<A>, Response = Response<B>, Error: StackError + 'static>,
 {
     type Response = Response<B>;
     type Error = S::Error;
@@ -77,13 +83,20 @@ where
         ResponseFuture {
             inner: span.enter(|| self.0.call(request)),
             span: Some(span),
-            error_type: |error| {
-                error
-                    .rejection()
-                    .map_or("transport", |it| it.kind().label())
-            },
+            describe,
         }
     }
+}
+
+/// Returns the `error.type` of an error, and its text with its causes if its type is known.
+fn describe<E: StackError + 'static>(error: &E) -> (&'static str, String) {
+    if let Some(rejection) = error.rejection() {
+        return (rejection.kind().label(), String::new());
+    }
+    let read = Classify::<Response<()>, E>::read_client_error(&ByStatus, error);
+    let causes = successors(read, |&cause| cause.source()).take(CAUSES_MAX);
+    let texts: Vec<_> = causes.map(ToString::to_string).collect();
+    ("transport", without_secrets(texts.join(": ")))
 }
 
 /// Returns the innermost span, unless another trace is attached to the request. Without either, it

@@ -14,6 +14,9 @@ const METHODS: [&str; 10] = [
     "CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE",
 ];
 
+/// The end of the route that tonic makes for a service.
+const TONIC_ROUTE: &str = "/{*rest}";
+
 /// The names of gRPC's status codes, by number.
 const CODES: [&str; 17] = [
     "OK",
@@ -62,6 +65,9 @@ impl Protocol {
     pub(crate) fn new<B>(side: Side, request: &Request<B>) -> Self {
         let content = request.headers().get(CONTENT_TYPE);
         let is_grpc = content.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        // Any caller can send that header, and the path would then be the name of the span.
+        let route = route(request).filter(|_| side == Side::Server);
+        let is_grpc = is_grpc && route.is_none_or(|route| route.ends_with(TONIC_ROUTE));
         Self { side, is_grpc }
     }
 

@@ -71,11 +71,11 @@ impl OpenSpan {
         self.span.in_scope(work)
     }
 
-    fn end(&mut self, error: Option<String>) {
+    fn end(&mut self, error: Option<String>, description: String) {
         let span = self.context.span();
         if let Some(error) = error {
             span.set_attribute(KeyValue::new("error.type", error));
-            span.set_status(Status::error(""));
+            span.set_status(Status::error(description));
         }
         span.end();
         self.is_recording = false;
@@ -98,7 +98,7 @@ impl Drop for OpenSpan {
             let cancelled = KeyValue::new("mainstay.cancelled", true);
             self.context.span().set_attribute(cancelled);
         }
-        self.end(error.map(str::to_owned));
+        self.end(error.map(str::to_owned), String::new());
     }
 }
 
@@ -113,8 +113,8 @@ pub struct ResponseFuture<F, E> {
     #[pin]
     pub(crate) inner: F,
     pub(crate) span: Option<OpenSpan>,
-    /// Returns the `error.type` of an error.
-    pub(crate) error_type: fn(&E) -> &'static str,
+    /// Returns the `error.type` of an error, and the description of the span's status.
+    pub(crate) describe: fn(&E) -> (&'static str, String),
 }
 
 impl<F, B, E> Future for ResponseFuture<F, E>
@@ -130,11 +130,16 @@ where
         };
         let result = ready!(open.enter(|| this.inner.poll(cx)));
         if open.is_recording {
-            let error = match &result {
-                Ok(response) => open.protocol.record(response, &open.context.span()),
-                Err(error) => Some((this.error_type)(error).to_owned()),
-            };
-            open.end(error);
+            match &result {
+                Ok(response) => {
+                    let error = open.protocol.record(response, &open.context.span());
+                    open.end(error, String::new());
+                }
+                Err(error) => {
+                    let (kind, description) = (this.describe)(error);
+                    open.end(Some(kind.to_owned()), description);
+                }
+            }
         }
         *this.span = None;
         Poll::Ready(result)

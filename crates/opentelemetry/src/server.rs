@@ -64,11 +64,11 @@ where
             Some(span) => span.enter(|| self.0.call(request)),
             None => self.0.call(request),
         };
-        let error_type = |_: &S::Error| "_OTHER";
+        let describe = |_: &S::Error| ("_OTHER", String::new());
         ResponseFuture {
             inner,
             span,
-            error_type,
+            describe,
         }
     }
 }

@@ -53,7 +53,9 @@ where
     >;
 
     fn opentelemetry(self) -> Self::Builder {
-        self.around_call(CountResendsLayer::default())
-            .around_attempt(ClientSpanLayer::new())
+        self.known_layer(|builder| {
+            let builder = builder.around_call(CountResendsLayer::default());
+            builder.around_attempt(ClientSpanLayer::new())
+        })
     }
 }

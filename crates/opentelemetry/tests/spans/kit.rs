@@ -92,7 +92,11 @@ pub(crate) fn attribute(span: &SpanData, key: &str) -> Option<String> {
 #[track_caller]
 pub(crate) fn error(span: &SpanData) -> Option<String> {
     let error = attribute(span, "error.type");
-    let status = error.as_ref().map_or(Status::Unset, |_| Status::error(""));
+    let status = match error.as_deref() {
+        None => Status::Unset,
+        Some("transport") => Status::error("reset by http://stock.test/…"),
+        Some(_) => Status::error(""),
+    };
     assert_eq!(span.status, status);
     error
 }
@@ -123,6 +127,8 @@ pub(crate) enum Reply {
     Status(u16),
     Grpc(u8),
     Reset,
+    /// A 200 that a cache may store.
+    Fresh,
     Hang,
 }
 
@@ -159,7 +165,8 @@ impl Callee {
                 let response = match reply.unwrap_or(Reply::Status(200)) {
                     Reply::Status(status) => Response::builder().status(status),
                     Reply::Grpc(code) => Response::builder().header("grpc-status", u16::from(code)),
-                    Reply::Reset => return Err(io::ErrorKind::ConnectionReset.into()),
+                    Reply::Reset => return Err(io::Error::other("reset by http://stock.test/key")),
+                    Reply::Fresh => Response::builder().header("cache-control", "max-age=60"),
                     Reply::Hang => std::future::pending().await,
                 };
                 Ok(response.body(Body::empty()).unwrap())

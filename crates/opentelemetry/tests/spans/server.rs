@@ -167,12 +167,21 @@ async fn only_faults_of_the_server_are_errors() {
     for (handler, content, name, expected) in [
         (any(StatusCode::NOT_FOUND), text, NAME, None),
         (any(StatusCode::BAD_GATEWAY), text, NAME, Some("502")),
-        (grpc("5"), rpc, "orders/7", None),
-        (grpc("13"), rpc, "orders/7", Some("INTERNAL")),
-        (grpc("12"), rpc, "grpc", Some("UNIMPLEMENTED")),
+        (any(StatusCode::BAD_REQUEST), rpc, NAME, None),
     ] {
         let spans = Spans::record();
         post(server(handler), &[("content-type", content)]).await;
+        assert_eq!(error(&spans.one(name)).as_deref(), expected);
+    }
+    for (handler, name, expected) in [
+        (grpc("5"), "orders/7", None),
+        (grpc("13"), "orders/7", Some("INTERNAL")),
+        (grpc("12"), "grpc", Some("UNIMPLEMENTED")),
+    ] {
+        let spans = Spans::record();
+        let stack = Stack::server("api").opentelemetry().build().unwrap();
+        let like_tonic = Router::new().route("/orders/{*rest}", handler);
+        post(like_tonic.layer(stack), &[("content-type", rpc)]).await;
         assert_eq!(error(&spans.one(name)).as_deref(), expected);
     }
 }

@@ -11,8 +11,8 @@ use tower::ServiceExt as _;
 use tracing::{Instrument as _, debug_span, info_span};
 
 use crate::kit::{
-    CALLER, Callee, Spans, TIMEOUT, assert_child, assert_continues_caller, assert_ids, calling,
-    get, post, server,
+    CALLER, Callee, Reply, Spans, TIMEOUT, assert_child, assert_continues_caller, assert_ids,
+    calling, get, post, server,
 };
 
 const NAME: &str = "POST /orders/{id}";
@@ -33,6 +33,22 @@ async fn fetch_of_a_cache_is_a_child_of_its_first_caller() {
     }
     assert_child(&spans.one("GET"), &spans.one("miss"));
     assert_ids(&callee.received()[0], &spans.one("GET"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_cache_still_shares_between_users() {
+    let (spans, callee) = (Spans::record(), Callee::default());
+    let cache = CacheLayer::http("stock", CacheConfig::default()).unwrap();
+    let stack = Stack::client("stock").cache(cache.shared()).opentelemetry();
+    let transport = callee.then(&[Reply::Fresh]).service();
+    let client = stack.build().unwrap().service(transport);
+    for user in ["ann", "bob"] {
+        let mut request = get();
+        let agent = user.parse().unwrap();
+        request.headers_mut().insert("user-agent", agent);
+        client.clone().oneshot(request).await.unwrap();
+    }
+    assert_eq!((callee.received().len(), spans.attempts().len()), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
