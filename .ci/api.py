@@ -127,7 +127,8 @@ def write(commit: str) -> None:
 
 
 def check() -> None:
-    built, needed, lines = libraries(ROOT), set(), []
+    # With an example, the dependencies have the same features as for clippy, and are not checked again.
+    built, needed, lines = libraries(ROOT, "--example=quota"), set(), []
     for names, more in map(read, COMMITS):
         needed.update(names)
         lines += more
