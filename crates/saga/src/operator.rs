@@ -163,7 +163,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     ///
     /// # Errors
     /// As [`inspect`](Self::inspect).
-    #[deprecated(since = "0.1.2", note = "use `retry`, or `confirm_no_effect`")]
+    #[deprecated(since = "0.1.3", note = "use `retry`, or `confirm_no_effect`")]
     pub async fn resume(&self, id: &str) -> Result<bool, Error> {
         let worker = &self.worker;
         let Some(write) = verb::resume(self.record(id).await?) else {
