@@ -233,7 +233,7 @@ impl<L> Instance<L> {
         L: Layer<S, Service: Clone + Send + 'static>,
     {
         // The cache misses of all layers overlap here, instead of following each other. The gain is
-        // in `docs/decisions/healthy-calls.md`.
+        // in `docs/decisions/telemetry.md`.
         self.layer.handle().parts().iter().for_each(Part::preload);
         let mut services = self.services.lock();
         let known = services

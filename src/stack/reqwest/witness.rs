@@ -7,7 +7,7 @@
 //! - reqwest still held the body. It drops the body when it follows a 301, 302 or 303, as it may
 //!   from a server that has just stopped listening.
 //!
-//! `docs/decisions/transport-errors.md` has the limits.
+//! `docs/decisions/errors.md` has the limits.
 
 use std::error::Error as StdError;
 use std::future::poll_fn;
