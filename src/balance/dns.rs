@@ -13,7 +13,7 @@ use tower::BoxError;
 
 use crate::error::ConfigError;
 use crate::sync::Lock;
-use crate::telemetry::{event, warning};
+use crate::telemetry::{event, warning, without_secrets};
 use crate::value::Rng;
 
 use super::pool::{Pool, Shared};
@@ -128,7 +128,9 @@ impl<S: Clone + Send + 'static> Dns<S> {
                     .map(|it| it.set_list(known.values().cloned()));
                 connected.and(listed.unwrap_or(Ok(())).map_err(Into::into))
             });
-            let problem = updated.err().map(|error| format!("{}: {error}", self.name));
+            // The status page shows it, and a resolver may call a registry with a token.
+            let problem = updated.err().map(without_secrets);
+            let problem = problem.map(|error| format!("{}: {error}", self.name));
             let problem = problem.map(|text| text.replace(char::is_control, " "));
             let has_failed = problem.is_some();
             report(&shared, problem);

@@ -1,5 +1,6 @@
 //! The rows of layers that are used beside a stack.
 
+use mainstay::balance::{BalanceConfig, BalanceLayer, Dns, Endpoint};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::coordination::{
     FencingToken, LeaderConfig, LeaderLayer, ManualSeat, NodeId, Timing, TimingConfig, TokioClock,
@@ -16,6 +17,7 @@ use mainstay::throttle::ThrottleConfig;
 use mainstay::trace::{TraceConfig, TraceServerLayer};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
+use crate::reader::Reader;
 use crate::server::Server;
 
 const NAME: &str = "<b>orders</b>";
@@ -176,6 +178,26 @@ async fn adaptive_limit_is_marked() -> Result<(), BoxError> {
         assert_eq!(page.contains(" (adaptive)</dd>"), adaptive, "{page}");
         let state = server.json("/status/state.json").await;
         assert_eq!(state["stacks"][0]["parts"][0]["adaptive"], adaptive);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_lookup_shows_no_secrets() -> Result<(), BoxError> {
+    let failure = "no reply from http://consul/hunter?token=hunter";
+    let dns = Dns::new("stock.test:80", |address| {
+        Ok(Endpoint::url(format!("http://{address}"))?)
+    });
+    let dns = dns.resolver(move |_| std::future::ready(Err(std::io::Error::other(failure))));
+    let balancer = BalanceLayer::http("stock", dns, BalanceConfig::default())?;
+    let registry = Registry::new();
+    registry.add("stock", [balancer.handle().into()]);
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let reader = Reader::new(&registry);
+    for path in ["/", "/state.json"] {
+        let text = reader.text(path).await;
+        assert!(text.contains("no reply from http://consul/"), "{text}");
+        assert!(!text.contains("hunter"), "{text}");
     }
     Ok(())
 }
