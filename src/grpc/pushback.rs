@@ -6,6 +6,7 @@ use http::HeaderMap;
 use http::header::HeaderName;
 
 use crate::classify::Pushback;
+use crate::http::is_replay;
 
 use super::details;
 
@@ -17,6 +18,7 @@ pub(super) const GRPC_RETRY_PUSHBACK_MS: HeaderName =
 ///
 /// | Metadata | Result |
 /// |---|---|
+/// | `idempotency-replayed: true` | [`Never`](Pushback::Never), whatever else it has: each retry gets the same status |
 /// | `grpc-retry-pushback-ms`: 0 to 2³¹ − 1, digits only | [`After`](Pushback::After) that many milliseconds; 0 allows an immediate retry |
 /// | `grpc-retry-pushback-ms`: negative, malformed, or more than one value | [`Never`](Pushback::Never) |
 /// | otherwise, a `google.rpc.RetryInfo` in `grpc-status-details-bin` with a delay above zero | [`After`](Pushback::After) the delay; the longest if there are several |
@@ -29,6 +31,9 @@ pub(super) const GRPC_RETRY_PUSHBACK_MS: HeaderName =
 /// - messages that are not a valid `google.rpc.Status`
 /// - delays that are negative or out of the range of `google.protobuf.Duration`
 pub fn pushback(metadata: &HeaderMap) -> Pushback {
+    if is_replay(metadata) {
+        return Pushback::Never;
+    }
     let mut values = metadata.get_all(GRPC_RETRY_PUSHBACK_MS).iter();
     match (values.next(), values.next()) {
         (None, _) => match details::retry_delay(metadata) {

@@ -30,6 +30,12 @@ impl Advice {
     pub(super) fn read(status: u16, headers: &HeaderMap) -> Self {
         let wait = millis(headers).or_else(|| retry_after(headers));
         let wait = wait.or_else(|| implied_wait(status, headers));
+        // The advice in a replay is as old as the first response.
+        let (wait, should_retry) = if is_replay(headers) {
+            (None, Some(false))
+        } else {
+            (wait, should_retry(headers))
+        };
         let declined = match status {
             403 if wait.is_some() => Some(Declined::RateLimit),
             429 => Some(Declined::RateLimit),
@@ -39,9 +45,15 @@ impl Advice {
         Self {
             declined,
             wait,
-            should_retry: should_retry(headers),
+            should_retry,
         }
     }
+}
+
+/// Returns true for a response that a server has stored under an idempotency key. Each retry would
+/// get the same response.
+pub(crate) fn is_replay(headers: &HeaderMap) -> bool {
+    text(headers, "idempotency-replayed") == Some("true")
 }
 
 /// Returns a wait in milliseconds. It is more exact than a `Retry-After` beside it.

@@ -36,7 +36,8 @@ use super::advice::Advice;
 ///
 /// `x-should-retry` and `Stripe-Should-Retry` overrule the table from the status 400. `false` stops
 /// the retries. `true` turns a success into a transient failure that a breaker does not count. The
-/// request is still retried only if a retry is safe.
+/// request is still retried only if a retry is safe. A response with `Idempotency-Replayed: true`
+/// is never retried, and its wait is ignored.
 ///
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever its
 /// method. A mistake of the caller is neither retried nor counted. Enable the feature that is named

@@ -308,6 +308,8 @@ mod timed;
 #[cfg(feature = "timeout")]
 mod upload;
 
+#[cfg(feature = "grpc")]
+pub(crate) use advice::is_replay;
 pub use body::{BodyLost, RecordBody, ReplayBody, ReplayBodyLayer};
 pub(crate) use buffer::BodyEnd;
 #[cfg(feature = "cache")]

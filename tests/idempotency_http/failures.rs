@@ -5,11 +5,13 @@ use std::io;
 use axum::Router;
 use axum::body::Body;
 use axum::routing::post;
-use http::{Request, StatusCode};
-use mainstay::Executed;
-use mainstay::http::{KeyHeader, route};
+use http::{Request, Response, StatusCode};
+use mainstay::grpc::ByCode;
+use mainstay::http::{ByStatus, KeyHeader, route};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
 use mainstay::stack::{CallError, Part, Stack};
+use mainstay::{Classify as _, Executed, Outcome, Pushback};
+use tower::{BoxError, ServiceExt as _};
 
 use super::app::{RunCounter, layer, send, store, with_key};
 use crate::support::SECOND;
@@ -50,6 +52,49 @@ async fn returned_error_is_stored_and_replayed() {
         assert_eq!((again.status, &again.body), (503, &first.body));
     }
     assert_eq!(runs.count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_stops_at_the_first_replay_of_a_failure() {
+    let (runs, requests) = (RunCounter::default(), RunCounter::default());
+    let ran = runs.clone();
+    let fail = move || async move {
+        ran.count_run();
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    let once = route(layer().single_tenant());
+    let app = Router::new().route("/", post(fail).layer(once));
+    let counted = requests.clone();
+    let transport = tower::service_fn(move |request: Request<String>| {
+        counted.count_run();
+        app.clone().oneshot(request.map(Body::from))
+    });
+    let client = Stack::client("shop").retry(8).build().unwrap();
+    let client = client.service(transport);
+    for sent in [2, 3] {
+        let request = Request::post("/").header("idempotency-key", "k");
+        let call = client.clone().oneshot(request.body(String::new()).unwrap());
+        assert_eq!(call.await.unwrap().status(), 503);
+        assert_eq!((requests.count(), runs.count()), (sent, 1));
+    }
+}
+
+#[test]
+fn stored_wait_of_a_replay_is_ignored() {
+    let replay = |status: u16, code: &str| {
+        let response = Response::builder().status(status);
+        let response = response.header("idempotency-replayed", "true");
+        let response = response.header("retry-after", "30");
+        let response = response.header("grpc-retry-pushback-ms", "30000");
+        response.header("grpc-status", code).body(()).unwrap()
+    };
+    let http = |status| ByStatus.classify(Ok::<_, &BoxError>(&replay(status, "0")));
+    let grpc = |code| ByCode::default().classify(Ok::<_, &BoxError>(&replay(200, code)));
+    for outcome in [http(429), http(500), http(503), grpc("8"), grpc("14")] {
+        let pushback = outcome.failure().unwrap().requested_pushback();
+        assert_eq!(pushback, Pushback::Never);
+    }
+    assert_eq!([http(403), http(409), grpc("10")], [Outcome::Success; 3]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,7 +23,8 @@ pub struct Execution {
 }
 
 /// Declares that the running handler has done nothing, so that the next request with its key runs.
-/// Call it before the handler returns its error. It does nothing in a request without a key.
+/// Call it just before the handler returns its error: a later effect would run again too. It does
+/// nothing in a request without a key.
 ///
 /// It is short for [`Execution::current`] and [`Execution::release`]. In a task that the handler
 /// spawns, use the [`Execution`].
