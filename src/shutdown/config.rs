@@ -36,7 +36,7 @@ impl ShutdownConfig {
     }
 
     /// The time for which the servers still accept requests, so that load balancers can notice the
-    /// shutdown. Default: a fifth of the limit, at most 5 s; zero if the shutdown has no `Health`.
+    /// shutdown. Default: a fifth of the limit, at most 5 s; zero without `health` or `readiness`.
     /// Range: below three quarters of the limit.
     pub const fn notice(mut self, notice: Duration) -> Self {
         self.notice = Some(notice);
@@ -57,10 +57,10 @@ impl ShutdownConfig {
     }
 
     /// Returns the time from the signal until the servers stop accepting.
-    pub(super) fn servers_stop(&self, has_health: bool) -> Duration {
+    pub(super) fn servers_stop(&self, has_readiness: bool) -> Duration {
         match self.notice {
             Some(notice) => notice,
-            None if has_health => self.part(5).min(NOTICE),
+            None if has_readiness => self.part(5).min(NOTICE),
             None => Duration::ZERO,
         }
     }

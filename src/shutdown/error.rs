@@ -5,10 +5,10 @@ use std::fmt;
 
 use tower::BoxError;
 
+use crate::telemetry::Cause;
 use crate::value::Name;
 
 /// A shutdown had to cut work, or one of its tasks failed. The source is the first failure.
-#[derive(Debug)]
 pub struct ShutdownError {
     pub(super) failed: Vec<(Name, BoxError)>,
     pub(super) cut: Vec<Name>,
@@ -34,6 +34,19 @@ impl ShutdownError {
 
     pub(super) fn is_empty(&self) -> bool {
         self.failed.is_empty() && self.cut.is_empty() && self.cut_handlers.is_empty()
+    }
+}
+
+/// Shows the failures without secrets, because a `main` that returns this error prints it.
+impl fmt::Debug for ShutdownError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let failed = self.failed.iter();
+        let failed = failed.map(|(name, error)| (name, Cause::Error(&**error).to_string()));
+        f.debug_struct("ShutdownError")
+            .field("failed", &failed.collect::<Vec<_>>())
+            .field("cut", &self.cut)
+            .field("cut_handlers", &self.cut_handlers)
+            .finish()
     }
 }
 

@@ -33,7 +33,8 @@
 //! }
 //! ```
 //!
-//! With tonic, the server is `|stop| router.serve_with_shutdown(address, stop)`.
+//! With tonic, the server is `|stop| router.serve_with_shutdown(address, stop)`. End its health
+//! service with [`Shutdown::readiness`].
 //!
 //! # The order
 //! | Step | Ends |
@@ -49,6 +50,10 @@
 //! At the limit, or at a Ctrl-C during the shutdown, the remaining tasks are cut. The
 //! [`ShutdownError`] names them. A second SIGTERM has no effect.
 //!
+//! Two kinds of work need your help. An event stream keeps its server until the limit: end it with
+//! a clone of the server's [`Stop`]. And tokio waits for `spawn_blocking` after `main`, without a
+//! limit: if such work can be long, end `main` with `std::process::exit`.
+//!
 //! The shutdown also begins if a server ends, or if any task fails or panics. A process that has
 //! lost one of its parts then stops taking requests, and its supervisor can restart it.
 //!
@@ -61,7 +66,7 @@
 //! | Setting | Default | Range |
 //! |---|---|---|
 //! | [`limit`](ShutdownConfig::limit) | 25 s | above zero |
-//! | [`notice`](ShutdownConfig::notice) | a fifth of the limit, at most 5 s; zero without `health` | below three quarters of the limit |
+//! | [`notice`](ShutdownConfig::notice) | a fifth of the limit, at most 5 s; zero without `health` or `readiness` | below three quarters of the limit |
 //!
 //! # Telemetry
 //! The start and the end are logged at level info, and a task that fails or is cut as a warning.

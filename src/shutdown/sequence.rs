@@ -26,7 +26,7 @@ pub struct Shutdown {
     /// Makes `begin` ready at the signal. Ends if the shutdown should not wait any longer.
     signals: Pin<Box<dyn Future<Output = ()> + Send>>,
     begin: Stop,
-    /// Each of these ends the readiness of a `Health`.
+    /// Each of these ends a readiness.
     drains: Vec<Box<dyn FnOnce() + Send>>,
     keys: Keys,
     servers: (Trigger, Stop),
@@ -94,6 +94,21 @@ impl Shutdown {
         let drained = health.clone();
         self.drains.push(Box::new(move || drained.drain()));
         self.registry(health.registry())
+    }
+
+    /// Runs `end` when the shutdown begins, to end a readiness other than that of a `Health`: the
+    /// health service of gRPC, or an entry in a registry of services. The servers accept requests
+    /// during the [notice](ShutdownConfig::notice), whether `end` has finished or not.
+    pub fn readiness<F>(mut self, name: impl Into<Name>, end: F) -> Self
+    where
+        F: Future<Output: TaskOutput> + Send + 'static,
+    {
+        let (trigger, begun) = Stop::pair();
+        self.drains.push(Box::new(move || drop(trigger)));
+        self.worker(name, |_| async {
+            begun.await;
+            end.await
+        })
     }
 
     /// Waits for the keyed handlers of the stacks in `registry`, also if their clients have left.

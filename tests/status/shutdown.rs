@@ -203,6 +203,27 @@ async fn failed_task_or_ended_server_begins_the_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn error_that_main_prints_has_no_secrets() {
+    let failure = ready(Err::<(), _>("no reply from https://bank/hunter?key=hunter"));
+    let shutdown = at_once().worker("poll", |_| failure);
+    let printed = format!("{:?}", shutdown.run().await.unwrap_err());
+    assert!(printed.contains("no reply from https://bank/"), "{printed}");
+    assert!(!printed.contains("hunter"), "{printed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_readiness_ends_before_the_notice() {
+    let log = Log::new();
+    let noted = log.clone();
+    let shutdown = Shutdown::on(sleep(2 * SECOND), ShutdownConfig::default())
+        .unwrap()
+        .readiness("health", async move { noted.note("not serving") })
+        .server("grpc", |stop| log.clone().task("grpc", stop, SECOND));
+    shutdown.run().await.unwrap();
+    assert_eq!(log.events(), [("not serving", 2), ("grpc", 7)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn worker_that_is_done_does_not_begin_the_shutdown() {
     let shutdown = Shutdown::on(pending::<()>(), ShutdownConfig::default()).unwrap();
     let shutdown = shutdown.worker("warm", |_| ready(()));
