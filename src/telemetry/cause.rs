@@ -14,7 +14,7 @@ pub(crate) enum Cause<'a> {
     Error(&'a (dyn StdError + 'static)),
     /// A response that is a failure, with its HTTP status or gRPC code.
     Response(Option<u16>),
-    /// The name of an error's type, which has no bound by which to print the error.
+    /// The name of an error's type. Without a bound, the error itself cannot be printed.
     Unreadable(&'static str),
 }
 

@@ -59,7 +59,7 @@ pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Number>) {
     }
 }
 
-/// Sets the gauges in the group of `key`, some of which are rarely updated.
+/// Sets the gauges in the group of `key`. Some of them are rarely updated.
 pub(super) fn publish(
     address: Option<usize>,
     key: &Key,

@@ -114,7 +114,8 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
 /// ```
 pub fn without_secrets(error: impl Display) -> String {
     // Fields first: with `password=a@b`, the name of the field would pass for the user of a URL.
-    let text = first_words(&error.to_string());
+    // JSON may escape the slashes of a URL.
+    let text = first_words(&error.to_string()).replace("\\/", "/");
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
     let (mut public, mut rest) = (String::new(), text.as_str());
     while !rest.is_empty() {
@@ -284,6 +285,7 @@ mod tests {
             "GET /v1/charge?id=hunter failed",
             "https://app/cb#access=hunter",
             "postgres://app:hunter",
+            r#"{"url":"https:\/\/hooks.example\/hunter"}"#,
             "app:hunter@tcp(db:3306)/orders",
             "scott/hunter@db",
             "https://hooks.example/T01/B02/hunter0123456789abcdefgh",
