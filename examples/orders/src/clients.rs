@@ -51,9 +51,10 @@ impl Remote {
         Ok(response.error_for_status()?.bytes().await?)
     }
 
-    /// Sends a PUT or a DELETE. The key makes it safe to retry.
+    /// Sends a PUT or a DELETE. The stack retries it, because it has an idempotency key.
     pub(crate) async fn send(&self, method: Method, key: &str, json: Vec<u8>) -> Reply<Response> {
-        let request = self.0.request(method, format!("{}/{key}", self.1));
+        let request = self.0.request(method.clone(), format!("{}/{key}", self.1));
+        let request = request.header("idempotency-key", format!("{method}-{key}"));
         let request = request.header("content-type", "application/json");
         request.body(json).send_with(&self.2).await
     }
