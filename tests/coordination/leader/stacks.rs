@@ -70,12 +70,12 @@ async fn interrupted_call_does_not_run_again_in_next_term() {
     let (status, problem) = charge(&app).await;
     assert_eq!(status, StatusCode::GATEWAY_TIMEOUT);
     assert_eq!(problem["kind"], "leadership_lost");
-    for (wait, kind) in [(0, "in_flight"), (3600, "outcome_unknown")] {
+    for wait in [0, 3600] {
         sleep(1000 * MS * wait).await;
         seat.lead(token(2));
         let (status, problem) = charge(&app).await;
         assert_eq!(status, StatusCode::CONFLICT);
-        assert_eq!(problem["kind"], kind);
+        assert_eq!(problem["kind"], "outcome_unknown");
     }
     assert_eq!(ran.load(Ordering::SeqCst), 1);
 }

@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn read_on_a_replica_includes_the_record_in_replay() {
-        assert_eq!(lsn("replica 7 1 800 800 0 0"), 800);
+        assert_eq!(lsn("replica 7 1 800 800 0"), 800);
         assert_eq!(lsn("replica 7 1 800 900 0"), 801);
         // The replica reads an archive, or its own files after a restart.
-        assert_eq!(lsn("replica 7 1 800 0"), 801);
+        assert_eq!(lsn("replica 7 1 800 0 0"), 801);
     }
 }
