@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
@@ -52,7 +53,9 @@ impl Ledger {
 
     /// Creates an empty ledger in a new file.
     pub(crate) fn open() -> io::Result<(Self, LedgerFile)> {
-        let name = format!("mainstay-payments-{}.ledger", std::process::id());
+        static OPENED: AtomicU32 = AtomicU32::new(0);
+        let number = OPENED.fetch_add(1, Ordering::Relaxed);
+        let name = format!("mainstay-payments-{}-{number}.ledger", std::process::id());
         let path = std::env::temp_dir().join(name);
         let file = File::create(&path)?;
         let (commands, received) = channel();
