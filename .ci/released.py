@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tries the examples and public tests of the released commits, unchanged, with the present crates.
 
-    released.py check            compiles them, and checks that features and samples of stored data are kept
+    released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
     released.py run [commit]     also runs them
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
@@ -196,7 +196,6 @@ def read_changed(path: Path) -> dict[str, str]:
 
 
 def check(commit: str) -> None:
-    check_kept(commit)
     copy, taken = take_out(commit)
     flags = targets(taken, r"(?:(?:stores|crates)/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
@@ -238,8 +237,10 @@ def run_all(commit: str) -> list[str]:
 
 def main() -> None:
     match sys.argv[1:]:
-        case ["check"]:
+        case ["check", *chosen] if set(chosen) <= set(COMMITS):
             for commit in COMMITS:
+                check_kept(commit)
+            for commit in chosen or COMMITS:
                 check(commit)
         case ["run", *chosen] if set(chosen) <= set(COMMITS):
             if faults := [fault for commit in chosen or COMMITS for fault in run_all(commit)]:

@@ -132,10 +132,11 @@ step_status() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
+# The tests of the last release are nearly the present ones, so only `released-tests` compiles them.
 step_released() {
     need git git ca-certificates
     need_protoc
-    python3 .ci/released.py check
+    python3 .ci/released.py check e7b6902 1717dc2
 }
 
 step_api() {
