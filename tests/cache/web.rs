@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use mainstay::cache::{CacheConfig, CacheLayer, CacheStatus};
 use mainstay::http::{ByUrl, ReadBody, ServerErrors};
@@ -30,7 +30,9 @@ pub(crate) fn http(config: CacheConfig) -> HttpCache {
 pub(crate) fn headers(lines: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in lines.lines().filter_map(|line| line.split_once(": ")) {
-        headers.append(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
+        // Since http 1.6, `parse` accepts only ASCII.
+        let value = HeaderValue::from_bytes(value.as_bytes()).unwrap();
+        headers.append(name.parse::<HeaderName>().unwrap(), value);
     }
     headers
 }
