@@ -32,7 +32,7 @@ pub struct Deadline {
 #[derive(Clone, Copy, Debug, Eq)]
 struct Due {
     at: Instant,
-    /// The time by which a response's body may outlast `at`. `u32::MAX` means no limit. An
+    /// A response's body may end this long after `at`. `u32::MAX` means no limit. An
     /// `Instant` would enlarge the future of every call.
     body_millis: u32,
 }
