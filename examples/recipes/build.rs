@@ -1,0 +1,34 @@
+//! Copies the Rust blocks of each page into a file that the tests include.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::{env, fs};
+
+const PAGES: [(&str, &str); 3] = [
+    ("batching.rs", "../../docs/batching.md"),
+    ("scatter.rs", "../../docs/scatter.md"),
+    ("merging.rs", "../../crates/replication/docs/merging.md"),
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let folder = PathBuf::from(env::var("OUT_DIR")?);
+    for (file, page) in PAGES {
+        println!("cargo::rerun-if-changed={page}");
+        fs::write(folder.join(file), code(&fs::read_to_string(page)?))?;
+    }
+    Ok(())
+}
+
+/// Replaces all other lines with empty ones, so that the compiler reports the page's line numbers.
+fn code(page: &str) -> String {
+    let (mut code, mut is_rust) = (String::new(), false);
+    for line in page.lines() {
+        if line.starts_with("```") {
+            is_rust = line.starts_with("```rust");
+        } else if is_rust {
+            code.push_str(line);
+        }
+        code.push('\n');
+    }
+    code
+}

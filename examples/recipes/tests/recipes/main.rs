@@ -1,0 +1,34 @@
+//! Runs the code of the pages. Each module has one page's code and only the user's types, so a page
+//! with a missing import does not compile.
+
+mod batching {
+    mod catalog;
+    mod tests;
+
+    use catalog::{Api, ApiError, Token};
+
+    include!(concat!(env!("OUT_DIR"), "/batching.rs"));
+}
+
+mod merging {
+    mod network;
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/merging.rs"));
+}
+
+mod scatter {
+    mod tests;
+
+    type Query = String;
+    /// The shard's number, or an error for a wrong query.
+    type Reply = Result<usize, &'static str>;
+
+    include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
+}
+
+use std::time::Duration;
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
