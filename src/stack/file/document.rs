@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
@@ -18,16 +18,30 @@ use super::report::Unused;
 #[derive(Clone, Debug)]
 pub(super) enum Origin {
     File(PathBuf),
+    /// The text of `Registry::load_text` with this name.
+    Text(String),
     /// The value of `Registry::apply`.
     Applied,
     /// The variables with this prefix.
     Environment(String),
 }
 
+impl Origin {
+    /// Returns the path that the errors of this source have.
+    pub(super) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Text(name) => Some(Path::new(name)),
+            Self::Applied | Self::Environment(_) => None,
+        }
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => path.display().fmt(f),
+            Self::Text(name) => f.write_str(name),
             Self::Applied => f.write_str("settings"),
             Self::Environment(prefix) => write!(f, "environment {prefix}"),
         }
@@ -86,7 +100,7 @@ impl Document {
     pub(super) fn spell<'n>(&self, name: &'n str) -> Cow<'n, str> {
         match self.origin {
             Origin::Environment(_) => spelling(name).into(),
-            Origin::File(_) | Origin::Applied => name.into(),
+            Origin::File(_) | Origin::Text(_) | Origin::Applied => name.into(),
         }
     }
 
@@ -127,6 +141,7 @@ impl Document {
         let before = self.text.get(..start).unwrap_or_default();
         match &self.origin {
             Origin::File(path) => error.after(before).in_file(path),
+            Origin::Text(name) => error.after(before).in_file(Path::new(name)),
             Origin::Applied => error,
             Origin::Environment(_) => {
                 let variable = self.variables.get(before.matches('\n').count());

@@ -155,7 +155,8 @@ impl SettingsError {
         self
     }
 
-    /// Returns the file. `None` for another source.
+    /// Returns the file, or the name of a [text](crate::stack::Registry::load_text). `None` for
+    /// another source.
     pub fn path(&self) -> Option<&Path> {
         self.path.as_deref()
     }

@@ -56,12 +56,42 @@ impl Registry {
     /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
     pub fn load(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         let path = path.as_ref();
-        let contents = text::read(path);
+        let (origin, contents) = (Origin::File(path.to_owned()), text::read(path));
         let result = self
             .sources
             .lock()
-            .load_file(path, contents, false, &self.stacks());
-        report(&Origin::File(path.to_owned()), result)
+            .load_contents(&origin, contents, false, &self.stacks());
+        report(&origin, result)
+    }
+
+    /// Applies the text of a settings file from another place, such as a key in etcd. `text` is
+    /// its bytes, or the reason why they cannot be read.
+    ///
+    /// Call it after each read, also if the text is the same: a rejected text may fit a stack that
+    /// was built since. As for a [watched](Self::watch) file, an error changes nothing and is
+    /// logged once. The status page and the metrics show it under `name`.
+    ///
+    /// A text replaces the last one with this name. It overrides the same settings of files, and of
+    /// texts whose first call was earlier. [`apply`](Self::apply) and the environment override it.
+    ///
+    /// ```
+    /// use mainstay::stack::{Registry, Stack};
+    /// use mainstay::switch::Switch;
+    ///
+    /// let (registry, switch) = (Registry::new(), Switch::new("offers", true));
+    /// let offers = Stack::plain_client("offers").switch(switch.layer());
+    /// let offers = offers.registry(&registry).build()?;
+    ///
+    /// registry.load_text("consul", Ok(b"offers.switch.on = false"));
+    /// registry.load_text("consul", Err("the server does not respond"));
+    /// assert!(!switch.is_on_for("user-7"));
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub fn load_text(&self, name: &str, text: Result<&[u8], &str>) {
+        let (origin, contents) = (Origin::Text(name.to_owned()), text::copy(text));
+        if !self.has_seen(&origin, &contents) {
+            self.reload(&origin, contents);
+        }
     }
 
     /// Removes the settings of a file that was loaded. Drop its [`FileWatch`] first.
@@ -78,7 +108,7 @@ impl Registry {
     /// Applies settings from any source that serde can write, such as JSON or YAML. They have the
     /// same structure as the file of [`load`](Self::load).
     ///
-    /// They override the same settings of files, and replace those of the last call.
+    /// They override the same settings of files and texts, and replace those of the last call.
     ///
     /// # Errors
     /// If a setting is wrong. Then nothing has changed.
@@ -142,22 +172,21 @@ impl Registry {
         FileWatch::start(self.clone(), path)
     }
 
-    /// Applies the contents of a watched file. Reports each of their errors once.
-    pub(super) fn reload(&self, path: &Path, contents: Contents) {
-        let (origin, mut sources) = (Origin::File(path.to_owned()), self.sources.lock());
-        sources.reserve(&origin);
-        let known = sources.known_error(&origin, &contents);
-        let result = sources.load_file(path, contents, true, &self.stacks());
+    /// Applies the contents of a watched file or a text. Reports each of their errors once.
+    pub(super) fn reload(&self, origin: &Origin, contents: Contents) {
+        let may_be_cut = matches!(origin, Origin::File(_));
+        let mut sources = self.sources.lock();
+        sources.reserve(origin);
+        let known = sources.known_error(origin, &contents);
+        let result = sources.load_contents(origin, contents, may_be_cut, &self.stacks());
         drop(sources);
         if known.is_none() || result.as_ref().err().map(ToString::to_string) != known {
-            drop(report(&origin, result));
+            drop(report(origin, result));
         }
     }
 
-    pub(super) fn has_seen(&self, path: &Path, contents: &Contents) -> bool {
-        self.sources
-            .lock()
-            .has_seen(&Origin::File(path.to_owned()), contents)
+    pub(super) fn has_seen(&self, origin: &Origin, contents: &Contents) -> bool {
+        self.sources.lock().has_seen(origin, contents)
     }
 
     fn load_document(

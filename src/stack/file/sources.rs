@@ -1,6 +1,6 @@
 //! The sources of a registry's settings, in their order.
 
-use std::path::{self, Path, PathBuf};
+use std::path::{self, PathBuf};
 use std::sync::Arc;
 
 use crate::stack::StackHandle;
@@ -14,7 +14,8 @@ use super::section::Section;
 use super::text::{self, Contents};
 use super::{SettingsError, tables};
 
-/// Files in the order of their first load, then the applied value, then environment variables.
+/// Files in the order of their first load, then texts in that order, then the applied value, then
+/// environment variables.
 #[derive(Debug, Default)]
 pub(in crate::stack) struct SourceList(Vec<Source>);
 
@@ -41,8 +42,9 @@ impl Origin {
         match self {
             // Links are not followed, because Kubernetes exchanges them.
             Self::File(path) => (0, path::absolute(path).unwrap_or_else(|_| path.clone())),
-            Self::Applied => (1, PathBuf::new()),
-            Self::Environment(prefix) => (2, prefix.into()),
+            Self::Text(name) => (1, name.into()),
+            Self::Applied => (2, PathBuf::new()),
+            Self::Environment(prefix) => (3, prefix.into()),
         }
     }
 }
@@ -67,25 +69,27 @@ impl SourceList {
         result
     }
 
-    /// Replaces the settings of a file.
-    pub(super) fn load_file(
+    /// Replaces the settings of a file or a text.
+    pub(super) fn load_contents(
         &mut self,
-        path: &Path,
+        origin: &Origin,
         contents: Contents,
-        is_watched: bool,
+        may_be_cut: bool,
         stacks: &[StackHandle],
     ) -> Result<Applied, SettingsError> {
-        let origin = Origin::File(path.to_owned());
-        let source = self.get(&origin).filter(|_| is_watched);
+        let source = self.get(origin).filter(|_| may_be_cut);
         let text = text::decode(&contents).and_then(|text| {
             source.map_or(Ok(()), |source| source.check_end(&text, &contents))?;
             Ok(text)
         });
-        let text = text.map_err(|error| error.in_file(path));
-        let document = text.and_then(|text| Document::parse(&origin, text, Vec::new()));
-        let result = self.load(&origin, document, stacks);
-        if self.get(&origin).is_some() {
-            let source = self.entry(&origin);
+        let text = text.map_err(|error| match origin.path() {
+            Some(path) => error.in_file(path),
+            None => error,
+        });
+        let document = text.and_then(|text| Document::parse(origin, text, Vec::new()));
+        let result = self.load(origin, document, stacks);
+        if self.get(origin).is_some() {
+            let source = self.entry(origin);
             (source.seen, source.is_due) = (Some(contents), false);
         }
         result
@@ -141,9 +145,9 @@ impl SourceList {
         let error =
             Plan::new(&documents, stack).map(|plan| plan.apply(&mut Differences::default()));
         let error = error.err()?;
-        let origin = error
-            .path()
-            .map_or(last, |path| Origin::File(path.to_owned()));
+        let mut origins = documents.iter().map(|document| &document.origin);
+        let origin = origins.find(|origin| error.path().is_some() && origin.path() == error.path());
+        let origin = origin.cloned().unwrap_or(last);
         self.entry(&origin).record(Some(&error));
         Some(move || drop(report(&origin, Err(error))))
     }

@@ -37,6 +37,14 @@ pub(super) fn read(path: &Path) -> Contents {
     })
 }
 
+/// Copies a text of up to 1 MiB.
+pub(super) fn copy(text: Result<&[u8], &str>) -> Contents {
+    match text? {
+        bytes if bytes.len() as u64 > LIMIT => Err("the text is larger than 1 MiB".to_owned()),
+        bytes => Ok(bytes.to_vec()),
+    }
+}
+
 /// Returns the text of a file.
 ///
 /// # Errors

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::stack::Registry;
 use crate::time::runtime;
 
+use super::document::Origin;
 use super::text::{self, Contents};
 
 /// The time between two looks at the file.
@@ -41,13 +42,14 @@ impl Drop for FileWatch {
 }
 
 async fn watch(registry: Registry, path: PathBuf) {
+    let origin = Origin::File(path.clone());
     loop {
         let mut contents = read(&path).await;
-        while !registry.has_seen(&path, &contents) {
+        while !registry.has_seen(&origin, &contents) {
             sleep(SETTLED).await;
             let again = read(&path).await;
             if again == contents {
-                registry.reload(&path, again);
+                registry.reload(&origin, again);
                 break;
             }
             contents = again;
