@@ -33,11 +33,16 @@ need_protoc() {
     [ -e /usr/include/google/protobuf/descriptor.proto ] || install protobuf-compiler libprotobuf-dev
 }
 
+need_postgres() {
+    ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 || install_stopped postgresql postgresql
+}
+
 need_servers() {
     command -v redis-server >/dev/null || install_stopped redis-server redis-server
     command -v etcd >/dev/null || install_stopped etcd etcd-server
+    need etcdctl etcd-client
     command -v pgbouncer >/dev/null || install_stopped pgbouncer pgbouncer
-    ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 || install_stopped postgresql postgresql
+    need_postgres
     command -v nginx >/dev/null || install_stopped nginx nginx
     need faketime faketime
     export MAINSTAY_STORES=required

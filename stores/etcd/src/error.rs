@@ -2,9 +2,11 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::iter::successors;
 use std::time::Duration;
 
 use mainstay::coordination::FencingToken;
+use mainstay::telemetry::without_secrets;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -16,6 +18,14 @@ pub enum Error {
     TimedOut(Duration),
     /// This key has a value that this version cannot read.
     Unreadable(String),
+}
+
+impl Error {
+    /// Returns the text of this error and of its causes, for a log.
+    pub(crate) fn detail(&self) -> String {
+        let causes = successors(self.source(), |&cause| cause.source());
+        without_secrets(causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}")))
+    }
 }
 
 impl fmt::Display for Error {

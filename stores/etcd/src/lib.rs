@@ -26,6 +26,8 @@ mod login;
 mod observer;
 mod record;
 mod requests;
+#[cfg(feature = "settings")]
+mod settings;
 
 use etcd_client::Client;
 use mainstay::coordination::{ElectionConfig, LeaderElection};
@@ -36,6 +38,8 @@ pub use error::{Error, FenceError};
 pub use fence::Fence;
 pub use lease::EtcdLease;
 pub use observer::{Leader, Observer};
+#[cfg(feature = "settings")]
+pub use settings::SettingsWatch;
 
 /// Creates an election among all processes that use the same `name` and the same etcd, with the
 /// default settings.

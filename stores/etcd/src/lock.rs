@@ -65,7 +65,7 @@ impl Lock {
         let lock = Self {
             key: format!("{}lock/{name}", config.prefix).into(),
             offset_key: format!("{}offset/{name}", config.prefix).into(),
-            requests: Requests::new(name, client, &timing),
+            requests: Requests::new(name, client, timing.ttl()),
         };
         Ok((lock, timing))
     }

@@ -1,13 +1,10 @@
 //! The present leader, for processes that do not campaign.
 
-use std::error::Error as _;
-use std::iter::successors;
 use std::mem;
 use std::time::Duration;
 
 use etcd_client::{Client, Event, EventType, WatchStream};
 use mainstay::coordination::{FencingToken, NodeId, Timing};
-use mainstay::telemetry::without_secrets;
 use mainstay::{ConfigError, Name};
 use tokio::time::{sleep, timeout};
 
@@ -114,9 +111,7 @@ impl Observer {
 
     fn warn_once(&mut self, error: &Error) {
         if !mem::replace(&mut self.is_failing, true) {
-            let causes = successors(error.source(), |&cause| cause.source());
-            let detail = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
-            let (name, detail) = (&**self.lock.requests.name(), without_secrets(detail));
+            let (name, detail) = (&**self.lock.requests.name(), error.detail());
             tracing::warn!(target: "mainstay", name, detail, "the leader cannot be observed");
         }
     }

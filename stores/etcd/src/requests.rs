@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use etcd_client::Client;
 use mainstay::Name;
-use mainstay::coordination::Timing;
 use metrics::{Unit, counter, describe_counter};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -17,7 +16,7 @@ use crate::login::Login;
 
 const METRIC: &str = "mainstay_etcd_requests_total";
 
-/// Sends the requests of one lock.
+/// Sends the requests of one lock, or of one key with settings.
 #[derive(Clone)]
 pub(crate) struct Requests {
     client: Client,
@@ -27,10 +26,9 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    pub(crate) fn new(name: Name, client: Client, timing: &Timing) -> Self {
+    pub(crate) fn new(name: Name, client: Client, ttl: Duration) -> Self {
         let text = "Requests to etcd by their outcome. Repetitions are not counted.";
         describe_counter!(METRIC, Unit::Count, text);
-        let ttl = timing.ttl();
         let login = Login::default();
         Self {
             client,

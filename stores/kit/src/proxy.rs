@@ -1,6 +1,7 @@
 //! A proxy between a client and its server that delays, cuts and loses what it forwards.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,6 +30,7 @@ struct Faults {
     cuts: watch::Sender<u64>,
     /// Each change silences all connections.
     silences: watch::Sender<()>,
+    is_frozen: watch::Sender<bool>,
 }
 
 impl Proxy {
@@ -42,6 +44,7 @@ impl Proxy {
             lost_percent: AtomicU32::new(0),
             cuts: watch::Sender::new(0),
             silences: watch::Sender::new(()),
+            is_frozen: watch::Sender::new(false),
         });
         let shared = Arc::clone(&faults);
         let accepts = tokio::spawn(async move {
@@ -90,8 +93,14 @@ impl Proxy {
         self.faults.silences.send_replace(());
     }
 
+    /// Holds back the data of all connections, also of new ones, until [`heal`](Self::heal).
+    pub fn freeze(&self) {
+        self.faults.is_frozen.send_replace(true);
+    }
+
     /// Ends all faults.
     pub fn heal(&self) {
+        self.faults.is_frozen.send_replace(false);
         self.delay(Duration::ZERO);
         self.lose_replies(0);
     }
@@ -114,10 +123,23 @@ async fn forward(client: TcpStream, server: SocketAddr, faults: Arc<Faults>) {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
     tokio::select! {
-        () = requests(&mut from_client, &mut to_server) => {}
-        () = replies(&mut from_server, &mut to_client, &faults) => {}
+        () = unless_frozen(requests(&mut from_client, &mut to_server), &faults) => {}
+        () = unless_frozen(replies(&mut from_server, &mut to_client, &faults), &faults) => {}
         _ = silence.changed() => drop(cut.changed().await),
         _ = cut.changed() => {}
+    }
+}
+
+/// Runs `work` to its end, but does not poll it while the proxy is frozen.
+async fn unless_frozen(work: impl Future<Output = ()>, faults: &Faults) {
+    let (mut work, mut is_frozen) = (pin!(work), faults.is_frozen.subscribe());
+    loop {
+        let is_running = !*is_frozen.borrow_and_update();
+        tokio::select! {
+            biased;
+            _ = is_frozen.changed() => {}
+            () = &mut work, if is_running => return,
+        }
     }
 }
 
