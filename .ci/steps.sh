@@ -269,6 +269,21 @@ step_histories() {
     "$checker" simulated 100000
 }
 
+# The recipe of stores/postgres/docs/debezium.md, with the real engine. Its packages are 200 MB, so they have an
+# environment of their own.
+step_debezium() {
+    local environment=$target/debezium
+    need_protoc
+    need_postgres
+    need java default-jre-headless
+    python3 -c 'import ensurepip' 2>/dev/null || install python3-venv
+    [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
+    "$environment/bin/python" -m pip install --quiet --disable-pip-version-check \
+        -r stores/postgres/tests/debezium/requirements.txt
+    MAINSTAY_STORES=required MAINSTAY_DEBEZIUM=$(realpath "$environment")/bin/python \
+        cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
+}
+
 step_mutants() {
     MAINSTAY_THOROUGH=1 python3 .ci/mutants.py
 }

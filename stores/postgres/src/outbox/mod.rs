@@ -14,6 +14,9 @@ mod status;
 mod telemetry;
 mod worker;
 
+#[doc = include_str!("../../docs/debezium.md")]
+pub mod debezium {}
+
 pub use config::{Poisoned, RelayConfig};
 pub use handle::Outbox;
 pub use message::{Delivery, Message};
