@@ -12,6 +12,8 @@ mod docs;
 mod files;
 #[path = "house/levels.rs"]
 mod levels;
+#[path = "house/links.rs"]
+mod links;
 #[path = "house/prose.rs"]
 mod prose;
 #[path = "house/source.rs"]
@@ -56,6 +58,7 @@ fn faults(tree: &Tree) -> Vec<String> {
         files::check,
         code::check,
         docs::check,
+        links::check,
         prose::check,
     ];
     let faults = rules.iter().flat_map(|check| check(tree));

@@ -1,7 +1,7 @@
-//! Metrics, modules, files and links that the pages name exist.
+//! Metrics, modules and files that the pages name exist, and the guides stay short.
 
 use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use crate::Fault;
 use crate::levels;
@@ -18,13 +18,16 @@ const INSTRUMENTS: &[(&str, &str)] = &[
 /// Words with our prefix that are not metrics.
 const NO_METRICS: &[&str] = &["mainstay_loom"];
 
+/// The bound for all of `docs/*.md`, counted as by `wc -w`.
+const GUIDE_WORDS: usize = 22_700;
+
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().flat_map(instruments).collect();
     faults.extend(undocumented(tree));
     faults.extend(unknown_metrics(tree));
     faults.extend(tree.pages.iter().flat_map(|page| paths(tree, page)));
-    faults.extend(tree.pages.iter().flat_map(|page| links(tree, page)));
     faults.extend(tree.pages.iter().flat_map(|page| modules(tree, page)));
+    faults.extend(length(tree));
     faults
 }
 
@@ -147,35 +150,18 @@ fn paths(tree: &Tree, page: &Page) -> Vec<Fault> {
     faults
 }
 
-fn links(tree: &Tree, page: &Page) -> Vec<Fault> {
-    let folder = Path::new(&page.path).parent().unwrap_or(Path::new(""));
-    let mut faults = Vec::new();
-    for (line, text) in lines(page) {
-        let targets = text
-            .split("](")
-            .skip(1)
-            .filter_map(|rest| rest.split(')').next());
-        let targets = targets.filter(|target| !target.contains(':') && !target.starts_with('#'));
-        for target in targets.map(|target| target.split('#').next().unwrap_or(target)) {
-            if !tree.paths.contains(&normal(&folder.join(target))) {
-                let what = format!("the link to `{target}` is broken");
-                faults.push(Fault::new(&page.path, line, what, "link to what exists"));
-            }
-        }
-    }
-    faults
-}
-
-fn normal(path: &Path) -> String {
-    let mut whole = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => _ = whole.pop(),
-            Component::CurDir => {}
-            other => whole.push(other),
-        }
-    }
-    whole.to_string_lossy().into_owned()
+/// A manual that grows without a bound is not read to its end.
+fn length(tree: &Tree) -> Option<Fault> {
+    let is_guide = |page: &&Page| Path::new(&page.path).parent() == Some(Path::new("docs"));
+    let pages = tree.pages.iter().filter(|page| page.is_markdown());
+    let guides = pages.filter(is_guide);
+    let count: usize = guides
+        .map(|page| page.text.split_whitespace().count())
+        .sum();
+    (count >= GUIDE_WORDS).then(|| {
+        let what = format!("the guides have {count} words, and must stay below {GUIDE_WORDS}");
+        Fault::new("docs", 1, what, "move details to the docs of the API")
+    })
 }
 
 fn modules(tree: &Tree, page: &Page) -> Vec<Fault> {

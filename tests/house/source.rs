@@ -136,6 +136,12 @@ impl Source {
     }
 }
 
+impl Page {
+    pub(crate) fn is_markdown(&self) -> bool {
+        has_extension(&self.path, "md")
+    }
+}
+
 impl Token {
     pub(crate) fn word(&self) -> Option<&str> {
         match &self.kind {

@@ -343,7 +343,7 @@ fn pages_may_only_name_things_that_exist() {
     );
     with(
         page,
-        "[a](../src/retry/mod.rs#here) [b](https://x.y/z) [c](#there)",
+        "[a](../src/retry/mod.rs#here) [b](https://x.y/z) [c](#there)\n# There",
         &[],
     );
     with(
@@ -362,6 +362,21 @@ fn pages_may_only_name_things_that_exist() {
         "`mainstay_gone_total`",
         &["docs/page.md:1: there is no metric"],
     );
+}
+
+#[test]
+fn guides_of_22_700_words_are_too_long() {
+    let too_long = |last: usize| {
+        let mut tree = Tree::default();
+        tree.add("docs/first.md", &"word ".repeat(22_000));
+        tree.add("docs/last.md", &"word\n".repeat(last));
+        for other in ["README.md", "docs/decisions/a.md", "docs/dashboard.json"] {
+            tree.add(other, "no guide");
+        }
+        faults(&tree).len()
+    };
+    assert_eq!(too_long(699), 0);
+    assert_eq!(too_long(700), 1);
 }
 
 #[test]
