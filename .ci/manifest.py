@@ -20,9 +20,12 @@ REQUIRED = {
     "LICENSE-APACHE",
     "LICENSE-MIT",
     "README.md",
+    "SECURITY.md",
     "src/lib.rs",
 }
 FIGURES = "docs/measurements/figures/"
+# Pages may link to these, though they are not in the package. `tests/house` checks that the targets exist.
+ELSEWHERE = (FIGURES, "crates/", "stores/", "examples/orders", "examples/grpc")
 KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "justfile", "deny.toml")
 
 
@@ -80,7 +83,7 @@ faults += [f"{name} must not be packaged; see `include`" for name in sorted(pack
 for page in sorted(name for name in packaged if name.endswith(".md")):
     for target in re.findall(r"\]\(([^):#]+)[)#]", Path(page).read_text(encoding="utf-8")):
         path = os.path.normpath(Path(page).parent / target)
-        if not path.startswith(FIGURES) and not any(name == path or name.startswith(f"{path}/") for name in packaged):
+        if not path.startswith(ELSEWHERE) and not any(f"{name}/".startswith(f"{path}/") for name in packaged):
             faults.append(f"{page} links to {path}, which is not packaged; see `include`")
 for store in [*Path().glob("stores/*/README.md"), *Path().glob("crates/*/README.md")]:
     licences = [store.with_name(name) for name in ("LICENSE-APACHE", "LICENSE-MIT")]
