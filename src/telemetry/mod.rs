@@ -27,6 +27,13 @@
 //! **Install the metrics recorder before you make layers.** A layer that was made earlier records
 //! nothing.
 //!
+//! With a layer for each host, [`Name::in_family`](crate::Name::in_family) lets all of them share
+//! one set of series.
+//!
+//! If the exporter deletes idle series (`idle_timeout`), they return with the next update. Gauges
+//! keep their value, and counters start again at 0. This needs a layer that reads the clock, as
+//! every stack has. With only a bulkhead or a trace layer, set no `idle_timeout`.
+//!
 //! With the `tracing` feature the layers log with the target `mainstay`:
 //!
 //! - at level warn the outage of a store, once for each cause and with the whole chain of errors;

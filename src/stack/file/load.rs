@@ -29,7 +29,19 @@ impl Registry {
     ///   calls in flight continue, and no state is reset.
     /// - A table for a stack that does not exist is kept, with a warning. If its name is almost
     ///   that of a listed stack, the file is rejected. `optional = true` in the table turns both
-    ///   off.
+    ///   off. If a later stack contradicts its table, the stack keeps the settings of its code, and
+    ///   the source is reported as rejected.
+    /// - `preset` replaces the code's settings of timeout, retry, breaker and deadline. Retries
+    ///   that the code turned off stay off, and its `resend` stays, unless the file sets them.
+    /// - `"off"` is `enabled = false`, so a later source turns the part on only with
+    ///   `enabled = true`. For a switch, `"off"` is `on = false`, which rejects all calls. A share
+    ///   in the place of a switch sets `share` and `on = true`.
+    /// - The second rate limit of a server has the table `rate_2`.
+    /// - If a source names a part, the next load for that stack undoes a change that a handle made
+    ///   to the part. For a switch and for injected faults, only a change of their own table does.
+    /// - `keys` has tables for single keys of a [`PerKeyLayer`](crate::stack::PerKeyLayer). Such a
+    ///   table counts as unused until the first call of its key. A key without room shares the
+    ///   stack of all such keys, without its table.
     ///
     /// ```
     /// use mainstay::stack::{Registry, Stack};
