@@ -54,6 +54,23 @@ const MAX_MEMBERS: usize = 32;
 ///
 /// A limit on requests [has a name](crate::quota#named-limits) if the response has
 /// `x-ratelimit-resource` or `x-ratelimit-bucket`, or named members in `RateLimit`.
+///
+/// # Sources
+/// The tests use models of these services, and not the services themselves.
+///
+/// | Service | Behaviour | Source |
+/// |---|---|---|
+/// | GitHub | a limit is a 403 or a 429, with `retry-after` or with `x-ratelimit-remaining: 0` and a reset | [its documentation](https://docs.github.com/rest/overview/troubleshooting) |
+/// | | a secondary limit can come as a 403 without these headers. Only its body shows that, so it counts as an answer | the same |
+/// | | search has a limit of its own, named in `x-ratelimit-resource` | [its documentation](https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api) |
+/// | Discord | `x-ratelimit-reset-after` has decimals; `-bucket` names a limit; `-scope` and `-global` say whose it is | [its documentation](https://github.com/discord/discord-api-docs), "Rate Limits" |
+/// | Stripe | `Stripe-Should-Retry` | [its library for Python](https://github.com/stripe/stripe-python/pull/621) |
+/// | OpenAI | `x-should-retry`; `retry-after-ms` comes before `Retry-After` | [its library for Python](https://github.com/openai/openai-python), `_base_client.py` |
+/// | | `x-ratelimit-*-project-tokens` | public code of its users only |
+/// | Anthropic | 529 is an overload | [Microsoft's page on it](https://learn.microsoft.com/en-us/microsoft-cloud/dev/dev-proxy/concepts/anthropic-529-overloaded-error) only |
+/// | Azure | `x-ms-retry-after-ms`; `x-ratelimit-renewalperiod-*`; remaining units without a reset, and the reverse | public code and reports of its users only |
+/// | Shopify | `X-Shopify-Shop-Api-Call-Limit`; a bucket of 40 that gets 2 requests a second | [its documentation](https://shopify.dev/docs/api/admin-rest/usage/rate-limits) for the figures; larger buckets are assumed to fill in the same time |
+/// | IETF | `RateLimit`: the reset is optional; `Retry-After` comes first; cached values are ignored; `qu` gives the unit | [the working copy of the draft](https://github.com/ietf-wg-httpapi/ratelimit-headers) |
 #[derive(Clone, Copy, Debug, Default)]
 pub struct QuotaFields;
 

@@ -70,6 +70,9 @@
 //! | fails or is dropped after it was sent | a request and its estimate |
 //! | is rejected by a layer, gets no connection, or is dropped before it was sent | nothing |
 //!
+//! A fixed window cannot be used fully if calls outlast it: each report then describes a window
+//! that has ended.
+//!
 //! # Waiting
 //! Calls wait in order. A refund shortens their wait, and a report can lengthen it. A call is
 //! rejected as soon as its wait is known to be too long.

@@ -161,6 +161,10 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
 impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
     /// Limits the whole call, with all its attempts and waits, whichever parts are on. A file or
     /// the handle can also give a deadline to a client that does not call this method.
+    ///
+    /// It covers the waits for a permit, a quota and a cache. It ends a running attempt if the
+    /// stack has a retry, a bulkhead, a breaker or a timeout, even one that is off. It ends the
+    /// response's body if the stack has a body timeout. A fallback's second service has its own.
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,

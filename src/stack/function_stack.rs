@@ -92,6 +92,8 @@ impl FunctionStack {
     /// **`call` must be safe to run twice,** because an attempt that timed out may have run.
     /// Otherwise build the stack [`without_retry`](super::ClientBuilder::without_retry).
     ///
+    /// For `&mut`, put the value into a `tokio::sync::Mutex`, and lock it in the closure's future.
+    ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails. A rejection has the last error of
     /// `call` as its source, or only its text if an attempt was cut off.

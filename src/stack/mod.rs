@@ -221,6 +221,26 @@ impl Stack {
 
     /// Starts the stack of an HTTP server: responses for rejections, trace, deadline, bulkhead and
     /// timeout, all with their defaults. `name` is the name of this server.
+    ///
+    /// The layers put the trace, the deadline and the permit into the request's extensions, and
+    /// wrap the response's body. These settings save the allocations for that:
+    ///
+    /// ```
+    /// use axum::{Router, body::Body, routing::get};
+    /// use mainstay::{http::CoverBody, stack::Stack};
+    ///
+    /// let bodies = CoverBody::new("api").same_type(Body::new); // wraps only with a deadline
+    /// let stack = Stack::server("api")
+    ///     .map_trace(|trace| trace.attach(false))
+    ///     .map_bulkhead(|bulkhead| bulkhead.attach(false))
+    ///     .map_deadline(|deadline| deadline.attach(false).cover(bodies))
+    ///     .build()?;
+    /// let app: Router = Router::new().route("/", get(async || "open")).layer(stack);
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// Keep the extensions if the stack has a `Buffer`, or if handlers pass their request on to
+    /// another task.
     pub fn server(name: impl Into<Name>) -> StackBuilder<HttpServer> {
         StackBuilder::<HttpServer>::http(name.into())
     }

@@ -205,7 +205,7 @@ async fn gateway_forwards_event_stream_past_its_default_time() {
     }
 }
 
-/// The settings that `docs/servers.md` recommends: no attached deadline, and only bodies with a
+/// The settings that `Stack::server` documents: no attached deadline, and only bodies with a
 /// deadline are wrapped.
 #[tokio::test(start_paused = true)]
 async fn unattached_deadline_is_current_and_ends_the_body() {

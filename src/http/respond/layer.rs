@@ -64,6 +64,23 @@ use super::{Answer, Answers, Respond};
 /// | `leader-node` | `NotLeader`: the id of the leader, if known |
 ///
 /// The values of the last two headers are numbers that only cluster members can interpret.
+///
+/// # A body of your own
+/// In axum, add `.layer(axum::middleware::map_response(own_body))` after the stack:
+///
+/// ```
+/// use axum::response::{IntoResponse, Response};
+///
+/// async fn own_body(mut response: Response) -> Response {
+///     let Some(rejection) = response.extensions_mut().remove::<mainstay::Rejection>() else {
+///         return response;
+///     };
+///     let (mut head, _) = response.into_parts(); // keeps the status and `Retry-After`
+///     head.headers.remove("content-type");
+///     head.headers.remove("content-length");
+///     (head, format!("error: {}", rejection.kind().label())).into_response()
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct RespondLayer {
     answers: Arc<Answers<StatusCode>>,

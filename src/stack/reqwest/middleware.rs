@@ -24,7 +24,8 @@ use super::relay::relay;
 use super::{ClientStack, ForHttp, HttpStack, Sending};
 
 /// Sends each request as [`send_with`](super::SendWith::send_with) does. A middleware that is added
-/// later runs for each attempt. A stack with a cache needs [`BuildWith`] instead.
+/// later runs for each attempt, and its errors count as failures of the service. A stack with a
+/// cache needs [`BuildWith`] instead.
 ///
 /// A rejection is an `Error::Middleware` whose `downcast_ref` returns the
 /// [`Rejection`](crate::Rejection). All other errors are unchanged.

@@ -58,8 +58,22 @@ pub trait SendWith {
     /// | multipart of a known length | up to 64 MiB and 1024 pieces: about 250 parts, or 4 MiB of a file |
     /// | any other stream | up to 64 KiB |
     ///
-    /// A longer body is sent once. A POST without an `Idempotency-Key` is sent again if the TCP
-    /// connection to its own address failed; `docs/clients.md` has the details.
+    /// A longer body is sent once.
+    ///
+    /// # A POST without a key
+    /// It is sent again if the TCP connection to its own address failed. It is not sent again after
+    /// a failure of DNS, TLS or a proxy, or after the client's connect timeout: reqwest's error
+    /// does not show whether a redirect came first. If the client follows no redirects,
+    /// [`Resend::Rejected`](crate::retry::Resend::Rejected) covers these too.
+    ///
+    /// A 421, 429 or 529 after a redirect does not send the POST again. `send_with`, the middleware
+    /// and `ReqwestService` recognise a redirect by the response's URL. They recognise a redirect
+    /// to the same URL only for a body in memory, without `replay_bodies`. Otherwise, follow
+    /// redirects outside of the stack, or send an idempotency key.
+    ///
+    /// # Connections
+    /// Set the client's `connect_timeout` below the attempt's limit. Set `pool_idle_timeout` below
+    /// the server's own. `http2_keep_alive_interval` finds connections that died silently.
     ///
     /// # Errors
     /// If the request is invalid, a layer rejects the call, or the last attempt gets no response.
