@@ -4,7 +4,7 @@
 //! Use a leader lock for work that one node must do, such as a scheduled job or a single writer. Do
 //! not use it if the work may run twice. Make such work idempotent instead. Do not use it alone to
 //! protect data either: combine it with a [gate](#with-a-gate-and-custom-settings), or with a
-//! database that compares tokens.
+//! database that compares tokens. The guide is `docs/coordination.md`.
 //!
 //! ```
 //! use mainstay::coordination::LeaderElection;
@@ -23,7 +23,7 @@
 //! |---|---|---|
 //! | tasks of one process | [`LeaderElection::in_process`] | none: all tasks end together |
 //! | processes on one machine that share a folder | [`LeaderElection::in_folder`] | within a second |
-//! | processes that know each other's addresses | [`LeaderElection::among`] | within 3 s |
+//! | processes that know each other's addresses | [`LeaderElection::among`] | after [`Timing::held`] and an election |
 //!
 //! | Task | Method |
 //! |---|---|
@@ -160,8 +160,8 @@
 //!
 //! # Anti-patterns
 //! - **Ending the process without [`shutdown`](LeaderElection::shutdown) or
-//!   [`resign`](LeaseGuard::resign).** No node leads until the lease has ended: up to 2.4 s with
-//!   the default times.
+//!   [`resign`](LeaseGuard::resign).** No node leads until the lease has ended
+//!   ([`Timing::held`]). Dropping a guard releases the lease only in the background.
 //! - **Checking `is_valid` once and then writing.** The process can be suspended in between. Send
 //!   the token with the write, to a resource that compares it.
 //! - **Spawning tasks from guarded work.** A spawned task is not dropped with the work. Run the
@@ -170,7 +170,171 @@
 //! - **Keeping a guarded future without polling it.** It counts as work, and the next leader waits
 //!   for it.
 //!
-#![doc = include_str!("../../docs/coordination.md")]
+//! # Guarantees
+//! This and the next sections describe a lease from a majority of acceptors, as with
+//! [`LeaderElection::among`].
+//!
+//! | Guarantee | Cost during a partition | Cost without a partition |
+//! |---|---|---|
+//! | Two nodes never hold the lease at the same time. | A side without a majority of the acceptors has no leader, and an old leader there stops. | Two round trips to a majority for a new term, and for each renewal after a third of the ttl. A call costs nothing more: it compares a stored deadline with a clock. |
+//! | A later term has a larger token, even after crashes and restarts. | As above. | One durable write at each acceptor of a majority for a new term, and none for a renewal. |
+//! | Work under a term is dropped one margin before the lease ends. | The leader stops up to one ttl after it was cut off, not at once. | The margin: without an earlier renewal, this part of each lease is not used. |
+//! | Behind a gate, no access of an earlier term is admitted after one of a later term. | A leader that cannot reach the resource does nothing to it. | One comparison of numbers for each access. The first access of a term waits for a durable write, and until older accesses have ended. |
+//! | After the seal of a new leader has returned, the data that it reads stays unchanged until it writes. | As above. | As above. |
+//!
+//! The first two guarantees come from the lease, under the [assumptions](#assumptions). The third
+//! holds for work that runs through `Term::run`, `LeaseGuard::run` or `LeaderLayer`. The last two
+//! hold for accesses through a `FencingGate` or a `FencingLayer`, or if the storage itself compares
+//! the token in the statement that writes.
+//!
+//! # No guarantee
+//! **A write that was sent cannot be recalled.** A leader checks its lease and sends a write, and
+//! the network delays it for a minute. Or the process is suspended between the check and the write.
+//! No lease of any system can prevent this. Only the resource can reject the write, by its token. A
+//! lock without fencing avoids most duplicate work, but does not rule it out.
+//!
+//! **Dropping a future stops only that future.** A task that it has spawned, a blocked thread, a
+//! statement that a database has started and a response body that is still being sent all continue.
+//! Run spawned tasks under the term too (`Term::run`), and use a gate for the rest.
+//!
+//! **There may be no leader.** No node leads while a majority of the acceptors is unreachable, or
+//! after a crash until the lease has ended.
+//!
+//! **A lease only orders leaders.** It stores no data and replicates none.
+//!
+//! # Assumptions
+//! | Assumption | Effect if it is wrong |
+//! |---|---|
+//! | Each clock runs at the rate of true time within the `drift`, by default 10 % ([Clock rates](#clock-rates)). Clocks need not agree on the time. | Two nodes may hold the lease at the same time. The gate still rejects the older one. |
+//! | The clock counts the time while the machine is suspended, and never goes back. On Linux, `BootClock` does both. | A leader that wakes up relies on a lease that has ended. Restoring a snapshot of a virtual machine breaks this, and also reuses the incarnation of the node. Restart the processes after a restore. |
+//! | Synced data is on the disk: `fdatasync` works as documented. | After a power failure, a token may be used twice, and the gate cannot distinguish the two terms. |
+//! | In a token file, a power failure damages at most the 4 KiB block that is being written. | Both copies of a record may be damaged. The store then reports damage, or has lost the last tokens. |
+//! | All nodes use the same acceptors for as long as the election exists. | Two majorities may have no member in common. This allows two leaders, and tokens that decrease. |
+//! | Each acceptor has its own id, and each run of a node its own incarnation. The incarnation is a random number of 128 bits. | One vote counts twice, or a node treats the lease of another node as its own. |
+//! | All nodes have the same `ttl`, `drift` and `tick`. An acceptor rejects a ttl above its own, but cannot check the other values. | A node with a `drift` that is too low holds its lease for too long. |
+//! | Members follow the protocol. They may crash, stop and lose data, but never send wrong messages. | No guarantee holds. Authenticate the clients of acceptors and gates: the largest token locks out every leader. |
+//!
+//! Messages may be lost, duplicated, delayed and reordered, and the network may be partitioned in
+//! any way. None of this can cause two leaders.
+//!
+//! ## Clock rates
+//! A time daemon corrects a clock by making it run faster or slower for a while. This is called
+//! slewing. Leases are measured on the slewed clock, so the `drift` must cover it.
+//!
+//! | Cause | Largest difference | Source |
+//! |---|---|---|
+//! | chrony with its default `maxslewrate` | 83 333 ppm, 1/12 | `chrony.conf(5)`, chrony 4.3 |
+//! | chrony on Linux, with any setting | 100 000 ppm, 1/10 | the same page |
+//! | systemd-timesyncd, in the first second after it finds an offset of 0.4 s | 50 000 ppm, 1/20 | `timesyncd-manager.c` of systemd, `kernel/time/ntp.c` of Linux |
+//! | `adjtime` on Linux | 500 ppm | `kernel/time/ntp.c` |
+//!
+//! The default of 0.1 covers all of them. chrony slews fast if it finds a large offset after its
+//! first updates, for example after a virtual machine was paused. Set a smaller `drift` only if the
+//! daemon of every member is limited (`maxslewrate 500` in `chrony.conf`, with a drift of 0.01).
+//!
+//! # Duration of a lease
+//! Each participant measures durations on its own clock. Times of two clocks are never compared.
+//!
+//! | Participant | Start | End |
+//! |---|---|---|
+//! | The leader acts | response of a majority | `ttl − margin` after its **request** |
+//! | The leader holds the lease | response of a majority | `ttl` after its request |
+//! | An acceptor grants the lease to no other node | its acceptance | `ttl · (1 + drift) / (1 − drift) + tick` later |
+//! | A restarted acceptor does not respond | its start | after the time for which it keeps a lease |
+//!
+//! The leader counts from the moment before it sends the request, and the acceptor from its
+//! arrival. The formula also covers the slowest leader clock and the fastest acceptor clock. So the
+//! leader always stops first.
+//!
+//! An acceptor keeps its leases in memory. After a restart, it stays silent for as long as its
+//! earlier leases may last. This is its quarantine. There is none if every candidate lives in the
+//! acceptor's own process, because the crash ended the candidates too.
+//!
+//! A lease is first renewed after a third of the ttl, give or take a tenth of that time. After
+//! that, the leader tries again each tenth of the ttl until a renewal succeeds. If the margin is
+//! above a third of the ttl, the first renewal comes at the latest in the middle of the usable
+//! time.
+//!
+//! If no renewal succeeds, the leader is notified in three steps: at risk at half of the lease,
+//! expiring at the margin, and lost at the end. A renewal that failed, or whose response is
+//! missing, changes nothing: the last lease stays in force.
+//!
+//! # How to choose the times
+//! **`ttl`** sets the time without a leader after a crash. A single candidate gets the lease at the
+//! latest after the time for which an acceptor keeps it, a tenth of the ttl of jitter, and two
+//! round trips. Several candidates can block each other and need another attempt, which costs one
+//! or two tenths of the ttl.
+//!
+//! Make the `ttl` at least ten times as long as two round trips to the slowest acceptor of a
+//! majority take on a bad day, including a slow disk. Otherwise, a tenth of the ttl is too short
+//! for a renewal. More frequent renewals do not make a takeover faster.
+//!
+//! **`margin`** is the time to stop. It has to cover:
+//!
+//! - the longest time for which one poll keeps a worker of the runtime busy
+//! - a pause of the process that you want to survive
+//! - the delivery time of messages that were sent, as far as you know it
+//!
+//! A margin above a third of the ttl leaves less time for renewals. A leader that needs the whole
+//! margin loses nothing. If it needs more, the gate has to reject its late writes.
+//!
+//! **`drift`** is an upper limit, not a measurement. The default of 0.1 costs a fifth of the ttl at
+//! a takeover, and 0.01 costs a fiftieth. If a hypervisor can stop a guest's clock for longer than
+//! the margin, no value of `drift` is safe. Then raise the margin, and use fencing.
+//!
+//! **`tick`** is the coarsest resolution of all clocks that take part.
+//!
+//! # Effects of failures
+//! | Failure | Effect |
+//! |---|---|
+//! | The leader resigns | Its work is dropped and has ended before the lease is released. Waiting nodes are notified, and request the lease in one round trip. They do not wait for the lease to run out. |
+//! | The leader's process crashes, or ends without resigning | The lease runs out at the acceptors ([`Timing::held`]), and the next candidate gets it. If the leader's acceptor crashes too, two candidates may each get half of the remaining votes. They start again a tenth of the ttl later. |
+//! | The leader is paused, or its machine is suspended | When it continues, its first check of the clock ends the term. Work under the term is dropped before it is polled again. The gate rejects the messages that it had sent. |
+//! | The leader is cut off from a majority | It continues until the margin, and then stops. The other side elects a leader when the lease has run out there. |
+//! | The leader is cut off from the resource only | It stays the leader, because a lease does not check the resource. Let the leader resign if its work keeps failing. |
+//! | The leader's executor is blocked | Renewals are late, and the term ends by the clock. An election on its own thread still renews in time. Blocked work is not polled, so it cannot be dropped: the margin and the gate cover this case. |
+//! | A follower crashes | None. |
+//! | An acceptor crashes | None, while a majority is left. The acceptor responds again after its quarantine. |
+//! | A majority of acceptors crashes or is unreachable | The leader stops at its margin. No node leads until a majority is back and its quarantine has ended. |
+//! | All nodes are restarted at once | As above: the first leader is elected after one quarantine. |
+//! | The store of an acceptor fails to write | That acceptor stops permanently and does not respond. Restart it together with its store. |
+//! | The store of an acceptor is lost, or is an old copy | The acceptor must not return under its id, because it may have lost a token. Stop all nodes and wait for one quarantine. Then start with new ids, and with the highest token that the resource has seen as the floor. |
+//! | The resource has seen a higher token than the acceptors | The gate returns `Stale` with the highest token, and the leader is elected again with a larger one. So lost stores do not lock out leaders permanently. |
+//! | The store of the gate fails | No access of a new term is admitted. Terms that were recorded before continue. |
+//!
+//! # Fencing and sealing
+//! Each write of a leader carries its token. The gate admits the highest token that it has seen, or
+//! a higher one, which raises the floor. A durable gate keeps the floor across restarts. A
+//! comparison alone is not enough, because the next leader may start between the comparison and the
+//! write. So the gate returns a permit, which the caller holds until the write is complete.
+//!
+//! A new leader first seals the gate. This raises the floor, so that no older token is admitted,
+//! and waits until all older permits are released. Then the leader reads the data that the gate
+//! protects. Without a seal, a late write of the earlier leader may arrive between that read and
+//! the first write of the new leader. An election can seal before it reports that it was elected.
+//! `FencingLayer` seals with the first request of a term.
+//!
+//! If the data is in a database, let the database compare: keep the highest token in a row, and
+//! check it in the transaction that writes. This is stronger than a separate gate, because the
+//! check and the write are one transaction.
+//!
+//! # How many nodes
+//! Use an odd number of acceptors. Three tolerate one failure, and five tolerate two. An even
+//! number tolerates no more failures than one acceptor less.
+//!
+//! **Two are worse than one.** A majority of two is both, so the failure of either one stops the
+//! election, and there are two that can fail. If one of two were allowed to continue alone, both
+//! would continue when the network between them is cut: two leaders. The third acceptor need not be
+//! a candidate. It responds to two small messages for each renewal, and writes one record for each
+//! term.
+//!
+//! **Several acceptors in one process are no better than one.** They crash together. In that case,
+//! use one acceptor with a durable store. Three acceptors are useful in three processes, on three
+//! machines, with three disks.
+//!
+//! A lock of another system needs fencing too: that of etcd alone does not keep two holders apart
+//! ([Jepsen, etcd 3.4.3](https://jepsen.io/analyses/etcd-3.4.3)).
+#![cfg_attr(doctest, doc = include_str!("../../docs/coordination.md"))]
 
 mod acceptor;
 mod clock;

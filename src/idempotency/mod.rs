@@ -157,6 +157,9 @@
 //!
 //! With [`IdempotencyConfig::at_least_once`], an error frees the key too, and so does a 5xx.
 //!
+//! But if a timeout inside of the layer has stopped the handler, or the body of its response broke
+//! off, its work may still take effect. The key then stays in flight until its lease ends.
+//!
 //! # An outage of the store
 //! A claim without a response may have been granted. So the layer rejects the request, and releases
 //! the key in the background. It retries the release until the store responds, for as long as the
