@@ -46,6 +46,19 @@ type Connect<S> = Box<dyn FnMut(SocketAddr) -> Result<Endpoint<S>, BoxError> + S
 /// # Ok::<(), BoxError>(())
 /// ```
 ///
+/// With TLS, give each address a client that keeps the name:
+///
+/// | Client | For each address |
+/// |---|---|
+/// | reqwest | `Client::builder().resolve(name, address)`, and the name in `Endpoint::url` |
+/// | hyper | `HttpConnector::new_with_resolver` with that one address, and the name in `Endpoint::url` |
+/// | tonic | the address in the URL, the name in `origin` and in `ClientTlsConfig::domain_name` |
+///
+/// `interop/tests/tls.rs` in the repository has the code for hyper and tonic. `send_with` and the
+/// middleware have one client for all endpoints. So they can use `Dns` only with plain `http` URLs.
+///
+/// The timeouts of calls that wait for the first list can open the circuit of the stack.
+///
 /// | Event | Effect |
 /// |---|---|
 /// | no list yet | calls wait, until the timeout of the stack |

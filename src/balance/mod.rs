@@ -100,6 +100,17 @@
 //! - Balancer and stack need classifiers that read the status, such as their defaults. A closure
 //!   does not, and must return the failure itself.
 //!
+//! # Clients
+//! - A retry obeys a `Retry-After` from the last tier, also if another replica of that tier is
+//!   free.
+//! - The retry budget also limits the retries that reach the next tier. If a whole tier hangs, some
+//!   of its calls in flight can fail for that reason.
+//! - With `ReqwestService`, a refused connection does not prove that nothing ran, because reqwest
+//!   follows redirects.
+//! - A check passes through the endpoint's own client, so it counts against a quota there.
+//! - Each weight is a setting of its own: a source changes only the names that it has. In the
+//!   environment it is `STACKS__STOCK__BALANCE__WEIGHTS__CANARY_EU_EXAMPLE=10`.
+//!
 //! # Active checks
 //! With an [`ActiveCheck`], an endpoint that drains leaves before a call fails, and a dead one gets
 //! no probes. There are ready checks for an HTTP path and for `grpc.health.v1`.

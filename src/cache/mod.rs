@@ -2,7 +2,7 @@
 //! result while the service is down.
 //!
 //! Use it for reads that many calls repeat, or for which an old result is better than none.
-//! **A cache belongs to one client.** `docs/caching.md` has the rules for HTTP and for users.
+//! **A cache belongs to one client.** `docs/caching.md` shows how to keep users apart.
 //!
 //! Do **not** use it
 //!
@@ -51,8 +51,75 @@
 //!   priority start a new one.
 //! - If its result cannot be shared, all waiters send their own requests at once. For 10 s, that
 //!   key then makes no call wait.
+//! - A waiter gets a result within `stale_if_error` if the fetch fails, is rejected, or is still
+//!   running at the `soft_timeout` or the caller's deadline.
+//! - The chance of an early refresh is `exp(-time left / time of the last fetch)`. So processes do
+//!   not refresh in step.
 //! - A failure and the response of a fallback are never stored.
 //! - Without HTTP, each fetch frees the results that have been past their stale windows for 1 s.
+//!
+//! # HTTP
+//! | Subject | Rule |
+//! |---|---|
+//! | lifetime | `s-maxage` in a shared cache, `max-age`, `Expires`, less `Age`. Otherwise the `ttl`, only for a 200. It is never guessed. Without a `ttl`, such a 200 is stale at once, and can still answer in the stale windows |
+//! | never stored | 5xx, 1xx, 206, 408, 428, 429, 431, event streams, and the response of a fallback |
+//! | stale responses | the directives `stale-while-revalidate` and `stale-if-error` override the settings. `no-cache` and `must-revalidate` forbid them; in a shared cache also `proxy-revalidate`. There `s-maxage` turns off the settings, but not the directives |
+//! | validation | a fetch sends the stored `ETag` and `Last-Modified`. A 304 never opens a response to further users. The cache answers a caller's own conditions |
+//! | shared fetches | a call that joins a running fetch does not take a response that was already stale for it, as with `no-cache` or `max-age=0`. Such calls share the next fetch |
+//! | requests | `no-cache`, `no-store`, `max-age`, `min-fresh`, `max-stale` and `only-if-cached` apply, also as default headers with `build_with` and `send_with`. HEAD, ranges and `If-Match` pass |
+//! | writes | a response below 400, a 409 or a 412 invalidates the URL for all users. The same holds for its `Location`, its `Content-Location` and the last URL of its redirects, within the origin. After a write without a response, call `invalidate(&url)` |
+//! | redirects | a response that reqwest got from another URL is only for its own call. The same holds if a middleware of `build_with` changes the URL. A transport of your own must not follow redirects |
+//! | bodies | a body is buffered for up to 1 s and 1 MiB. A longer one goes to its own caller, and is not stored. A body that replaces a stored one has no limit of time. The body's type becomes `ReadBody` |
+//! | marks | `Age`, `Cache-Status` (RFC 9211) and the extension `CacheStatus`. A reused response has no other extension but reqwest's URL, and no request id or trace id |
+//!
+//! A failure is an error, a 5xx, a body that breaks off, or a 4xx that a stack would retry, such as
+//! a 429 or a 403 with `Retry-After`. Any other 4xx is an answer: it drops the stored response.
+//! gRPC calls pass, as all POSTs do.
+//!
+//! # Users
+//! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, conditions, or
+//! the trace headers of W3C, B3, Jaeger, Datadog, Sentry, New Relic and other common tracers.
+//! `around_call` and `around_attempt` are both inside of the cache, and a fetch has no task-local
+//! value of its caller.
+//!
+//! Without a scope, the body of a request must be `Bytes`, `String`, `Vec<u8>`, `&str`,
+//! `Full<Bytes>`, or that of reqwest or axum. Any other type bypasses the cache.
+//!
+//! Each key of a `PerKeyLayer` has its own store. But the keys beyond its capacity share one, so
+//! **a key does not separate users.**
+//!
+//! In a [shared](CacheLayer::shared) cache, these responses still need equal headers:
+//!
+//! - those with `private`;
+//! - those for a request with `Authorization`, unless they have `public`, `s-maxage` or
+//!   `must-revalidate`;
+//! - those that vary on `Authorization`, on `Baggage`, or on an `X-` header that the request lacks;
+//! - those without a lifetime of their own;
+//! - those that arrive stale, as with `max-age=0` or `Expires: 0`, unless they have `public`,
+//!   `stale-while-revalidate` or `stale-if-error`.
+//!
+//! An inner layer can make a credential after the cache has read the request. So with
+//! `around_call`, `around_attempt`, `build_with`, or a default `Authorization` with `send_with`,
+//! each request counts as one with `Authorization`. A response for all users may then vary only on
+//! `Accept-Encoding`, the headers of CORS, and the `Accept` headers that the request has.
+//!
+//! # Memory
+//! `capacity` covers the stored responses with their keys and indexes. A write frees the responses
+//! that it invalidates. In a full store, expired responses without a validator go first, and then
+//! the least recently used ones.
+//!
+//! Each running fetch buffers up to `body_max` outside of it: with the defaults, up to 1,000
+//! fetches of 1 MiB. Lower `fetches_max` or `body_max` to bound that. Also outside are 128 KiB of
+//! tables, and the bodies that callers still hold.
+//!
+//! A cache without HTTP counts only `entries`. Each fetch frees its expired results, so a cache
+//! without calls keeps them.
+//!
+//! # reqwest-middleware
+//! `with(stack)` does not compile with a cache: a fetch can outlive its call, but a middleware only
+//! borrows the rest of its chain. In `builder.with(log).build_with(stack, |attempts|
+//! attempts.with(sign))`, `log` runs for each call, and `sign` for each attempt. The result is
+//! complete: a middleware that `from_client` adds to it later would never run.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
@@ -88,7 +155,7 @@
 //! | `mainstay_cache_fetches_total` | fetches that have ended, including refreshes; `outcome` is `ok` or `error` |
 //!
 //! A layer logs two warnings, each once: for the first request that bypasses the cache for a
-//! possible identity, and after many fetches without a hit.
+//! possible identity, and after 1,000 fetches without a hit, or 100 that have a reason.
 //!
 //! # In a stack
 //! Place it outside of retry, bulkhead, breaker and timeout. A hit then needs no permit, the

@@ -11,7 +11,7 @@ use super::{CacheConfig, CacheLayer};
 
 impl CacheLayer<ByUrl, ServerErrors> {
     /// Creates a cache for GET requests that follows RFC 9111. Only requests with equal URLs and
-    /// equal headers share a response; `docs/caching.md` has the rules.
+    /// equal headers share a response; the module has [the rules](super#http).
     ///
     /// # Errors
     /// If a setting is out of range.

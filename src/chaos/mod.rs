@@ -38,6 +38,12 @@
 //!
 //! `Injected` is a transient failure: the retry, the breaker and the fallback react to it.
 //!
+//! # The end of the faults
+//! The time of `lasts` starts again with each change of the table in a settings file, and with each
+//! start of the program. A stack that is built later gets only the rest of the time. Faults that a
+//! handle has stopped stay stopped until the table changes. A call that hangs or is delayed ends
+//! within a second after the faults end.
+//!
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|

@@ -43,12 +43,27 @@
 //! | gRPC | calls of the listed methods without an idempotency key |
 //! | plain | all; none in a stack `without_retry` |
 //!
-//! The layer decides at the head of the response. It does not replace a body that breaks off.
+//! The layer decides at the head of the response. It does not replace a body that breaks off, or a
+//! gRPC status in the trailers. A request with `Cache-Control: only-if-cached` gets no fallback.
 //!
 //! # The response
 //! An HTTP or gRPC response has [`Degraded`](crate::Degraded) in its extensions, the header
 //! `Cache-Control: no-store`, and an `http::FallbackBody`. For other types,
 //! [`Degraded::watch`](crate::Degraded::watch) returns the mark.
+//!
+//! # A second service
+//! The request must be `Clone`. For tonic and other streamed bodies, put `ReplayBodyLayer` around
+//! the stack. If the second service fails too, the caller gets:
+//!
+//! | The first service | The second service | Result |
+//! |---|---|---|
+//! | may have run the request | any failure | the first failure |
+//! | has not run it | was not called: it was not ready, or no time was left | the first failure |
+//! | has not run it | was called | the rejection `SecondServiceFailed` with `Executed::Unknown`; its source is the first failure |
+//!
+//! The `deadline` of the stack limits only the first service, so give the second stack its own. The
+//! caller waits for their sum. A `Deadline` of the task or the request limits both: if the first
+//! service uses it up, the second is not called.
 //!
 //! # Rejections
 //! | Kind | Executed | When |

@@ -57,6 +57,17 @@
 //! The shutdown also begins if a server ends, or if any task fails or panics. A process that has
 //! lost one of its parts then stops taking requests, and its supervisor can restart it.
 //!
+//! # Clients and proxies
+//! A client that watches tonic's own health service keeps its server until the limit. In the future
+//! of [`Shutdown::readiness`], call the reporter's `set_service_status` with `NotServing` for each
+//! name, and then `clear_service_status`, which ends the streams.
+//!
+//! A client that stalls in the head of its request also keeps its server. A proxy in front forwards
+//! only complete heads.
+//!
+//! Behind nginx, a request can meet a connection that the server is closing. If every POST has a
+//! key, set `proxy_next_upstream error non_idempotent`.
+//!
 //! # Keyed handlers
 //! A handler behind an idempotency layer continues when its client leaves, so no server waits for
 //! it. The shutdown does, **if its stack is in the registry** of [`Shutdown::registry`] or

@@ -42,6 +42,84 @@
 //! reason, and shows how to keep the page private.
 //!
 //! **Place in a stack**: none. Add the router outside of all layers that may reject a request.
+//!
+//! # Problems
+//! | Problem | Condition |
+//! |---|---|
+//! | A stack is **failing** | 10 % of its calls in the last minute failed or were rejected, and at least 3 in five minutes. `Health::degraded_at` sets the share. Cancelled calls count if they are more than half |
+//! | A circuit is open | It rejects calls. The page names the last failure of the attempts, such as `status 503`, `timeout`, `no connection` or `error` |
+//! | A stack is **slow** | Its p50 is above twice the p99 that it had before, and 100 ms above it. After 15 minutes, the new durations are the usual ones |
+//! | A part is at its limit | The next call would wait or be rejected |
+//! | A switch is not fully on | It is off, or on for less than 100 % of the users. A planned rollout shows here too |
+//! | Faults are injected | Until they end |
+//! | A key has a problem | One of the above holds for a key of a `PerKeyLayer` |
+//! | Settings are rejected | The last load of a file failed. The page has the error, and the age of the settings that still apply |
+//! | A check fails | The page has its error |
+//!
+//! The start of failing or slow calls is up to 5 s early. A layer with `enabled = false` shows as
+//! off, and is not a problem. Without an idempotency or leader layer, requests are not protected.
+//!
+//! # The figures of a stack
+//! Each card has calls a second, the share that failed, p50 and p99 of the last minute, and charts
+//! of five minutes.
+//!
+//! - A call that a switch rejects is not in these figures.
+//! - A call counts once, as its caller sees it: with all its retries and waits, until the head of
+//!   its response.
+//! - A client's response is a failure if its classifier finds one. A server's response is a failure
+//!   from the status 500, or with a gRPC code such as `INTERNAL`. An error in a body or in trailers
+//!   is not counted.
+//! - Percentiles are within 7 %. They leave out calls that were cancelled or rejected at once.
+//! - The timeout's row has the p99 of single attempts. Set the limit well above it. From three
+//!   quarters of the limit, the row is marked.
+//! - A fallback, a switch and the layers of `around_call` are outside of these figures, so a call
+//!   that a fallback answers counts as failed. A server with neither deadline nor bulkhead counts
+//!   no failed responses.
+//!
+//! A stack counts for the page only after `Health::router` was called for its registry. Each call
+//! then reads the clock up to four more times and adds to atomic counters. It takes no lock for
+//! this.
+//!
+//! # Endpoints
+//! A balancer has a line for each endpoint, and is marked while one is ejected. In the JSON, its
+//! part has `lookup_error` and a list `endpoints`, with `name`, `tier`, `weight`, `ejected`,
+//! `check_error`, `in_flight`, `calls`, `failures` and `latency_seconds`.
+//!
+//! # Limits
+//! - The page lists 50 stacks and the JSON 1,000. Of a `PerKeyLayer`, both list 20 keys. Healthy
+//!   ones are left out first.
+//! - Up to 32 readers get updates, once a second, from one rendering. Further ones get a 503 for
+//!   the updates, and still see the page. The stream of a reader that stops reading keeps no copy
+//!   of the page.
+//! - Above 100 stacks and keys, all requests share one rendering for up to 5 s, and a blocking
+//!   thread makes it.
+//! - An open page does not delay a `Shutdown` with `health`. Any other graceful shutdown waits up
+//!   to 20 s for it.
+//! - The page needs nothing from other servers. Without JavaScript it shows the state at the time
+//!   of loading.
+//! - Names are cut after 200 letters, errors after 500. Control characters are shown as `\u{..}`.
+//!
+//! # JSON
+//! `/state.json` has the same for programs:
+//!
+//! | Field | Contents |
+//! |---|---|
+//! | `status` | `ready`, `starting`, `failing` or `draining` |
+//! | `service`, `instance`, `time`, `uptime_seconds` | the top of the page |
+//! | `checks` | `name`, `essential`, `verdict` (`passes`, `fails` or `unknown`), `error`, and the ages of the last result and change |
+//! | `sources` | of settings: `name`, `applied_seconds_ago`, `rejected_seconds_ago`, `error`, `unused_tables` |
+//! | `stacks_total`, `stacks_degraded` | the numbers of all stacks, listed or not |
+//! | `stacks` | in the order of the registry: `name`, `role`, `degraded`, `recent`; `parts` with the figures and settings of each layer; `keys` of a `PerKeyLayer` |
+//! | `stacks[].recent` | `calls`, `calls_per_second`, `failed`, `reasons`, `p50_seconds`, `p99_seconds`, `attempt_p99_seconds`, `last_attempt_failure`, `failing_for_seconds`, `slow` |
+//! | `changes` | the last ten changes of circuits and checks |
+//!
+//! # Secrets
+//! The page shows no headers and no bodies. Page, JSON and log show the error of a check without:
+//!
+//! - the user, the password, the path and the query of a URL;
+//! - the text after a field such as `password=`, `Pwd=`, `"token":` or `Bearer`, up to the next
+//!   cause of the error;
+//! - words of 20 or more letters and digits that look like a token.
 
 mod board;
 mod card;

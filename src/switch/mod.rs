@@ -31,6 +31,26 @@
 //! larger share removes no user, and two switches select their users independently.
 //! [`SwitchLayer::by_user`] and `by_header` find the user of a request.
 //!
+//! A request without a user, or with an empty header, passes by chance. `run` has no request, so
+//! ask [`Switch::is_on_for`] before it.
+//!
+//! Set the user's header on the request. A default header of reqwest's client counts only with
+//! `send_with` and `build_with`, and only if its value is plain text that is not marked as
+//! sensitive.
+//!
+//! # In a settings file
+//! The table of the stack has `switch = "off"`, `"on"` or `"10%"`. For a switch that is in no
+//! stack, call `registry.add("checkout", [switch.clone().into()])`. Keep the switch: a registry
+//! does not keep it alive.
+//!
+//! - Each of the three forms replaces the value of the code. Deleting the line restores that value.
+//! - A change by the handle stays until this line changes. New stacks, new keys and edits of other
+//!   lines do not undo it.
+//! - If stacks share a switch and their tables differ, the lowest share applies, and a warning is
+//!   logged.
+//! - A table for one key needs a switch for each key: create it in the function that makes the
+//!   stack.
+//!
 //! # Rejections
 //! | Kind | Executed | When |
 //! |---|---|---|

@@ -1,6 +1,6 @@
 //! Random users, headers and directives: each reused response is checked against the rules.
 //!
-//! The model follows RFC 9111 and `docs/caching.md`, and shares no code with the cache.
+//! The model follows RFC 9111 and the docs of `mainstay::cache`, and shares no code with the cache.
 
 use std::fmt::Write;
 use std::sync::{Arc, Mutex};
