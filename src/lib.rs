@@ -220,72 +220,21 @@ pub use context::{Attempt, Deadline, Degraded, Priority};
 pub use error::{ConfigError, Error, Executed, Kind, Rejection, StackError};
 pub use value::{Name, Rate, Ratio, Rng};
 
-/// The README's examples, as tests.
+/// The examples of the README and of the manual, as tests.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+mod manual {
+    macro_rules! pages {
+        ($($page:ident)+) => {$(
+            #[doc = include_str!(concat!("../docs/", stringify!($page), ".md"))]
+            mod $page {}
+        )+};
+    }
 
-/// The same for the page on balancing.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/balancing.md")]
-struct Balancing;
+    #[doc = include_str!("../README.md")]
+    mod readme {}
 
-/// The same for the page on caching.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/caching.md")]
-struct Caching;
-
-/// The same for the page on clients.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/clients.md")]
-struct Clients;
-
-/// The same for the page on degradation.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/degradation.md")]
-struct Degradation;
-
-/// The same for the page on writing layers.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/layers.md")]
-struct Layers;
-
-/// The same for the page on limits.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/limits.md")]
-struct Limits;
-
-/// The same for the page on operations.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/operations.md")]
-struct Operations;
-
-/// The same for the page on health checks.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/status.md")]
-struct Status;
-
-/// The same for the page on servers.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/servers.md")]
-struct Servers;
-
-/// The same for the page on errors.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/errors.md")]
-struct Errors;
-
-/// The same for the page on idempotency keys.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/idempotency.md")]
-struct Keys;
-
-/// The same for the page on other crates.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/migrating.md")]
-struct Migrating;
-
-/// The same for the page on testing.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/testing.md")]
-struct Testing;
+    pages! {
+        balancing breaker bulkhead caching clients degradation errors idempotency layers limits
+        migrating operations retry servers status testing timeout
+    }
+}
