@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 use std::{fmt, future};
 
 use mainstay::Deadline;
@@ -14,6 +15,8 @@ use crate::ms;
 pub(crate) const MISSING: u64 = 1_000_000;
 /// The client panics on this id.
 pub(crate) const PANICS: u64 = 1_000_001;
+/// The service fails on this id with a transient error.
+pub(crate) const CRASHES: u64 = 1_000_002;
 /// The service rejects a whole request with this id or a larger one.
 pub(crate) const BAD: u64 = 2_000_000;
 
@@ -57,6 +60,8 @@ pub(crate) struct Catalog {
     /// The number of next requests that fail.
     pub(crate) failures: usize,
     pub(crate) hangs: bool,
+    /// Each request takes this much longer.
+    pub(crate) delay: Duration,
     /// Each running request has a clone.
     pub(crate) running: Arc<()>,
     pub(crate) most_running: usize,
@@ -97,9 +102,10 @@ impl Api {
         if hangs {
             future::pending::<()>().await;
         }
-        sleep(ms(50)).await;
+        let delay = self.catalog().delay;
+        sleep(ms(50) + delay).await;
         assert!(!ids.contains(&PANICS), "a planned panic");
-        if fails {
+        if fails || ids.contains(&CRASHES) {
             return Err(ApiError::Down);
         } else if user == "expired" {
             return Err(ApiError::Denied);

@@ -10,7 +10,7 @@ use tracing::{Instrument as _, Subscriber, span::Id};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::catalog::{BAD, MISSING, PANICS};
+use super::catalog::{BAD, CRASHES, MISSING, PANICS};
 use crate::ms;
 
 use super::*;
@@ -132,14 +132,36 @@ async fn only_bad_items_take_199_requests_and_open_no_circuit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_users_bad_items_leave_room_for_another_user() {
+async fn one_users_failures_open_no_circuit_for_another_user() {
     let (_, names) = loader();
-    let _bad: Vec<_> = (0..2000).map(|id| spawn(&names, "ann", BAD + id)).collect();
+    for _ in 0..2 {
+        let found = get_all(&names, vec![CRASHES; 2000]).await;
+        assert!(found.iter().all(Result::is_err));
+        assert_named(&names.get(&token("bob"), 1).await, "bob", 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn halving_ends_with_the_last_waiter() {
+    let (api, names) = loader();
+    api.catalog().delay = ms(400);
+    get_all(&names, BAD..BAD + 100).await;
+    sleep(ms(10)).await;
+    assert_eq!(Arc::strong_count(&api.catalog().running), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_items_of_four_users_leave_room_for_another_user() {
+    let (api, names) = loader();
+    let bad = (0..8000).map(|id| spawn(&names, &(id % 4).to_string(), BAD + id));
+    let _bad: Vec<_> = bad.collect();
     for id in 0..20 {
         let start = Instant::now();
         assert_named(&names.get(&token("bob"), id).await, "bob", id);
         assert_eq!(start.elapsed(), ms(52));
     }
+    let most_running = api.catalog().most_running;
+    assert!(most_running <= 4 * 100 + 1, "{most_running}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -364,3 +364,17 @@ fn check(
     assert!(is_subset(confirmed.added & !possible.removed, members));
     assert!(is_subset(members, possible.added & !confirmed.removed));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_value_hides_no_other_node() {
+    let config = RegisterConfig::default().read(1).write(1).eventual();
+    let register = Register::in_process("shop", config).unwrap();
+    let mut here = Node::open(register.clone(), 1).await.unwrap();
+    let mut there = Node::open(register.clone(), 2).await.unwrap();
+    register.write("views/0", b"?".to_vec()).await.unwrap();
+    assert!(there.update(3, "new").await);
+    sleep(ms(1)).await;
+    let error = here.counter.merge().await.unwrap_err();
+    assert_eq!(here.value().0, 3);
+    assert!(error.to_string().starts_with("views/0: "), "{error}");
+}

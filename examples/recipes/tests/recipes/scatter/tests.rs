@@ -136,9 +136,9 @@ async fn a_hung_shard_delays_three_queries_and_then_none() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hung_shard_is_found_under_deadlines_from_100_ms() {
+async fn a_hung_shard_is_found_under_deadlines_from_112_ms() {
     for healthy_queries in [0, 10] {
-        for (limit, expected) in [(99, 30), (100, 5), (200, 3)] {
+        for (limit, expected) in [(110, 30), (112, 5), (200, 3)] {
             let cluster = Cluster::new(&[]).await;
             for query in 0..healthy_queries {
                 cluster.ask(query).await;
@@ -203,7 +203,7 @@ async fn at_most_a_fifth_of_the_calls_are_hedged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recovered_shard_is_included_after_one_probe() {
+async fn a_recovered_shard_is_included_with_its_probe() {
     for fault in [Health::Refuses, Health::Hangs] {
         let cluster = Cluster::new(&[(3, fault)]).await;
         for query in 0..10 {
@@ -211,7 +211,7 @@ async fn a_recovered_shard_is_included_after_one_probe() {
         }
         cluster.world().health[3] = Health::Takes(10);
         sleep(ms(1000)).await;
-        assert_eq!(cluster.ask("probe").await.0, [3]);
+        assert_eq!(cluster.ask("probe").await, (vec![], ms(20)));
         assert_eq!(cluster.ask("next").await, (vec![], ms(20)));
     }
 }
@@ -229,13 +229,48 @@ async fn hung_shards_in_all_slots_end_at_the_deadline() {
 #[tokio::test(start_paused = true)]
 async fn an_earlier_deadline_applies_and_opens_no_circuit() {
     let cluster = Cluster::new(&[]).await;
-    for (limit, answered, sent) in [(0, 0, 0), (5, 0, 10), (15, 10, 20)].repeat(10) {
+    for (limit, answered, sent) in [(0, 0, 0), (10, 0, 10), (20, 10, 20)].repeat(10) {
         cluster.world().requests.clear();
         let asked = Deadline::within(ms(limit)).scope(cluster.ask(0)).await;
-        assert_eq!(asked, ((answered..20).collect(), ms(limit)));
+        assert_eq!(asked, ((answered..20).collect(), ms(limit * 9 / 10)));
         assert_eq!(cluster.world().requests.len(), sent);
     }
     assert_eq!(cluster.ask("patient").await, (vec![], ms(20)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_result_leaves_time_to_respond() {
+    let cluster = Cluster::new(&[(3, Health::Hangs)]).await;
+    let asked = Deadline::within(ms(200)).scope(cluster.ask(0)).await;
+    assert_eq!(asked, (vec![3], ms(180)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn heavy_or_hurried_queries_cut_no_later_query_off() {
+    for (heavy, limit) in [(10_000, 1000), (200, 150)] {
+        for pause in [10, 60_000] {
+            let mut cluster = Cluster::new(&[]).await;
+            cluster.shards.truncate(10);
+            let ask = async || scatter(&cluster.shards, &Query::new()).await.replies.len();
+            cluster.world().health = [Health::Takes(heavy); 20];
+            join_all((0..5).map(|_| Deadline::within(ms(limit)).scope(ask()))).await;
+            cluster.world().health = [Health::Takes(10); 20];
+            sleep(ms(pause)).await;
+            assert_eq!(join_all((0..10).map(|_| ask())).await, [10; 10]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_for_probes_ends_at_the_deadline() {
+    let cluster = Cluster::new(&[]).await;
+    cluster.world().health = [Health::Hangs; 20];
+    for query in 0..40 {
+        let asked = Deadline::within(ms(200)).scope(cluster.ask(query)).await;
+        assert!(asked.1 <= ms(180), "{asked:?}");
+        sleep(ms(300)).await;
+        assert!(query < 39 || cluster.running() == 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,9 +296,9 @@ async fn cancelling_a_query_ends_its_requests_and_hedges() {
 #[tokio::test(start_paused = true)]
 async fn probes_of_a_hung_shard_do_not_pile_up() {
     let cluster = Cluster::new(&[(3, Health::Hangs)]).await;
-    for query in 0..100 {
+    for query in 0..400 {
         cluster.ask(query).await;
-        assert!(cluster.running() <= 2);
+        assert!(cluster.running() <= 40);
     }
     sleep(ms(1000)).await;
     assert_eq!(cluster.running(), 0);
