@@ -3,6 +3,8 @@
 #[path = "../../../tests/support/events.rs"]
 #[expect(clippy::missing_panics_doc, reason = "only tests use this module")]
 pub mod events;
+#[path = "fleet/files.rs"]
+mod files;
 pub mod support;
 
 use std::collections::BTreeMap;

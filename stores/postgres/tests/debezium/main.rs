@@ -367,3 +367,21 @@ async fn serializable_transactions_of_a_service_do_not_conflict() {
         transaction.commit().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn alert_shows_the_wal_that_an_open_transaction_keeps() {
+    let Some((_engine, service)) = Service::start().await else {
+        return;
+    };
+    let mut client = service.pool.get().await.unwrap();
+    let open = client.transaction().await.unwrap();
+    open.batch_execute("CREATE TABLE open ()").await.unwrap();
+    let busy = "CREATE TABLE busy AS SELECT generate_series(1, 100000)";
+    service.run(busy).await;
+    service.run("CHECKPOINT").await;
+    let confirm = "SELECT pg_replication_slot_advance('payments', pg_current_wal_lsn())";
+    service.run(confirm).await;
+    let slot = service.row(blocks("sql")[ALERT]).await.unwrap();
+    assert!(slot.get::<_, i64>("behind_bytes") < 100_000);
+    assert!(slot.get::<_, i64>("kept_bytes") > 1_000_000);
+}
