@@ -296,7 +296,7 @@ impl<Res, Err: StackError> Classify<Res, Err> for ByError {
 #[cfg(feature = "tracing")]
 fn warn_of_http<Res>() {
     static WARNED: std::sync::Once = std::sync::Once::new();
-    if std::any::type_name::<Res>().starts_with("http::response::Response<") {
+    if crate::guess::type_names::is_http_response::<Res>() {
         let mistake =
             "a layer counts every HTTP response as a success; use `http`, or set `classify`";
         WARNED.call_once(|| tracing::warn!(target: "mainstay", "{mistake}"));

@@ -159,6 +159,7 @@ pub mod budget;
 pub mod classify;
 pub mod context;
 pub mod error;
+mod guess;
 mod layer;
 pub mod replay;
 mod settings;

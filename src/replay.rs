@@ -1,6 +1,6 @@
 //! Rules that copy a request for a retry or a hedge, and decide whether it may be sent again.
 
-use std::any::type_name;
+use crate::guess::type_names::clones_share_a_stream;
 
 /// Copies requests for retries and hedges, and decides whether they are safe.
 ///
@@ -53,11 +53,4 @@ impl<Req: Clone> Replay<Req> for ByClone {
     fn is_safe(&self, _request: &Req) -> bool {
         true
     }
-}
-
-/// Returns true for a request type whose clones are known to read from one body, so that a retry
-/// would send an empty one. `Clone` is the only bound on requests, so only the name shows this.
-#[inline]
-pub(crate) fn clones_share_a_stream<Req>() -> bool {
-    type_name::<Req>().starts_with("http::request::Request<octocrab::")
 }

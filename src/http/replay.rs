@@ -3,7 +3,8 @@
 use http::Method;
 use http::header::HeaderName;
 
-use crate::replay::{Replay, clones_share_a_stream};
+use crate::guess::type_names::clones_share_a_stream;
+use crate::replay::Replay;
 
 use super::body::RecordingRef;
 

@@ -2,15 +2,15 @@
 
 use std::mem;
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use ::reqwest::{Body, Client, Error, ResponseBuilderExt};
-use bytes::Bytes;
 use http::header::{IF_MODIFIED_SINCE, IF_NONE_MATCH};
 use http::{Extensions, Request, Response, StatusCode};
 use pin_project::pin_project;
 use tower::{BoxError, Service};
+
+use crate::guess::reqwest::{BodyMark, mark_body};
 
 use super::ReplayBody;
 
@@ -97,28 +97,6 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 }
 
-/// Returns a mark that lives as long as the request's body, if that is in memory. reqwest drops
-/// such a body when it follows a 301, 302 or 303, which may lead to the same URL.
-fn mark_body(request: &mut ::reqwest::Request) -> Option<Weak<()>> {
-    let place = request.body_mut();
-    let body = place.take_if(|body| body.as_bytes().is_some())?;
-    let mark = Arc::new(());
-    let weak = Arc::downgrade(&mark);
-    *place = Some(Bytes::from_owner(MarkedBody { body, _mark: mark }).into());
-    Some(weak)
-}
-
-struct MarkedBody {
-    body: Body,
-    _mark: Arc<()>,
-}
-
-impl AsRef<[u8]> for MarkedBody {
-    fn as_ref(&self) -> &[u8] {
-        self.body.as_bytes().unwrap_or_default()
-    }
-}
-
 /// The response of a [`ReqwestService`].
 #[pin_project]
 #[derive(Debug)]
@@ -126,7 +104,7 @@ pub struct ReqwestFuture {
     #[pin]
     state: State,
     /// The URL and the body's mark of a request that is not safe, to recognise a redirect.
-    write: Option<(::reqwest::Url, Option<Weak<()>>)>,
+    write: Option<(::reqwest::Url, Option<BodyMark>)>,
     /// Only for the fetch of a cache.
     fetch: Option<(Client, Spare)>,
 }
@@ -149,7 +127,7 @@ impl Future for ReqwestFuture {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
         // Read before the poll, because the last poll drops the body in any case.
-        let is_dropped = matches!(&*this.write, Some((_, Some(mark))) if mark.strong_count() == 0);
+        let is_dropped = matches!(&*this.write, Some((_, Some(mark))) if !mark.is_held());
         let mut response = loop {
             let mut response = match this.state.as_mut().project() {
                 StateProjection::Called(call) => ready!(call.poll(cx)),

@@ -7,10 +7,11 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::ConfigError;
+use crate::guess::type_names::is_above_error_layer;
 use crate::sync::ShardedArc;
 use crate::value::{Name, Rng};
 
-use super::execution::{UserContext, Work, is_above_error_layer};
+use super::execution::{UserContext, Work};
 use super::shared::{Parts, Shared};
 use super::{
     By, HasScope, Idempotency, IdempotencyConfig, IdempotencyHandle, SingleTenant, Unscoped,

@@ -1,13 +1,12 @@
 //! The stacks of servers.
 
-use std::any::type_name;
-
 use tower::Layer;
 use tower::layer::util::Identity;
 
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer, UntilResponse};
 use crate::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use crate::error::ErrorLayer;
+use crate::guess::type_names::is_identity;
 use crate::http::{
     ByStatus, CoverBody, RequestBody, RequestBodyConfig, RequestBodyLayer, RequestContext,
     RespondLayer,
@@ -132,7 +131,7 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     /// For several layers, pass a tuple, the outermost first. A second call replaces the layer of
     /// the first, and logs a warning.
     pub fn around_handler<N>(self, layer: N) -> ServerBuilder<R, C, D, Q, K, T, N, E, U> {
-        if type_name::<I>() != type_name::<Identity>() {
+        if !is_identity::<I>() {
             let scope = Scope::new("stack", self.name().clone());
             warning(
                 &scope,

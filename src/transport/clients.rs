@@ -53,6 +53,7 @@ mod hyper {
     use h2::Reason;
 
     use crate::classify::{Failure, Outcome};
+    use crate::guess::error_texts::has_lost_its_connection;
     use crate::transport::{NOT_SENT, stack};
 
     pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
@@ -82,12 +83,6 @@ mod hyper {
             Some(error) => of_h2(error),
             None => Outcome::Failure(Failure::transient()),
         }
-    }
-
-    /// hyper classifies the end of a connection's task as a user error, and has no method to
-    /// recognise it.
-    fn has_lost_its_connection(error: &Error) -> bool {
-        error.to_string() == "dispatch task is gone"
     }
 
     fn of_h2(error: &h2::Error) -> Outcome {
@@ -121,18 +116,10 @@ mod hyper_util {
     use ::hyper_util::client::legacy::Error;
 
     use crate::classify::{Failure, Outcome};
+    use crate::guess::error_texts::{ClientError, client_error};
     use crate::transport::{NOT_SENT, stack};
 
     use super::hyper;
-
-    /// Errors of a connection that belonged to another caller. Their type is private, and so is the
-    /// type of the errors below, so only the text identifies them. An unknown text means a failed
-    /// connection.
-    const LOST_CONNECTION: [&str; 2] =
-        ["request was canceled", "checked out connection was closed"];
-
-    /// Prefixes of the errors that `HttpConnector` and `hyper-rustls` return for an invalid URL.
-    const INVALID_URL: [&str; 3] = ["invalid URL", "unsupported scheme", "missing scheme"];
 
     pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         error.downcast_ref().map(of_client)
@@ -143,16 +130,11 @@ mod hyper_util {
     }
 
     fn of_client(error: &Error) -> Outcome {
-        if error.is_connect() {
-            return of_connect(error.source());
-        }
-        let kind = error.to_string();
-        if kind == "client error (Canceled)" {
-            // The connection closed, and returned the request to the client unsent.
-            return Outcome::Failure(NOT_SENT.with_counted(false));
-        }
-        if kind.starts_with("client error (User") {
-            return Outcome::Ignored;
+        match client_error(error) {
+            ClientError::OfCaller => return Outcome::Ignored,
+            ClientError::LostConnection => return Outcome::Failure(NOT_SENT.with_counted(false)),
+            ClientError::NoConnection => return Outcome::Failure(NOT_SENT),
+            ClientError::Other => {}
         }
         match error.source() {
             // A new connection that closed before its first request: no server is running behind
@@ -166,14 +148,6 @@ mod hyper_util {
     fn is_closed(error: &(dyn StdError + 'static)) -> bool {
         let error = error.downcast_ref::<::hyper::Error>();
         error.is_some_and(::hyper::Error::is_closed)
-    }
-
-    fn of_connect(cause: Option<&(dyn StdError + 'static)>) -> Outcome {
-        let cause = cause.map(ToString::to_string).unwrap_or_default();
-        if INVALID_URL.iter().any(|prefix| cause.starts_with(prefix)) {
-            return Outcome::Ignored;
-        }
-        Outcome::Failure(NOT_SENT.with_counted(!LOST_CONNECTION.contains(&cause.as_str())))
     }
 }
 

@@ -21,6 +21,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("classify", Level::Core),
     ("context", Level::Core),
     ("error", Level::Core),
+    ("guess", Level::Core),
     ("layer", Level::Core),
     ("replay", Level::Core),
     ("settings", Level::Core),

@@ -5,13 +5,7 @@ use std::sync::Arc;
 use http::Extensions;
 
 #[cfg(feature = "reqwest")]
-fn answered(extensions: &Extensions) -> Option<reqwest::Url> {
-    let mut probe = http::Response::new(bytes::Bytes::new());
-    *probe.extensions_mut() = extensions.clone();
-    let probe = reqwest::Response::from(probe);
-    // The conversion takes the URL out of the extensions, if there is one.
-    (probe.extensions().len() < extensions.len()).then(|| probe.url().clone())
-}
+use crate::guess::reqwest::answered;
 
 /// Keeps only the URL. Other extensions belong to one call, and may hold its permits.
 #[cfg(feature = "reqwest")]

@@ -18,6 +18,6 @@ pub(super) use completion::replay;
 pub(super) use guard::{ClaimReply, send_claim};
 pub(super) use handler::is_within;
 pub(super) use permits::{ExecutionPermit, Permits};
-pub(super) use proof::{Proof, is_above_error_layer};
+pub(super) use proof::Proof;
 pub(super) use release::Releases;
 pub(super) use run::run_detached;

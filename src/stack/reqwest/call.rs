@@ -16,6 +16,7 @@ use tower::{BoxError, Service};
 
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError as _};
+use crate::guess;
 use crate::http::{
     BodyLimits, ReplayBody, Spare, TimedBody, UploadBody, at_url, is_fetch, with_url,
 };
@@ -115,16 +116,13 @@ impl Original {
 
     /// Converts the head of an attempt. reqwest's conversion prints and parses the URL, which takes
     /// 7,600 instructions (`benches/server`, table `reqwest`).
-    fn restore(&self, mut head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
+    fn restore(&self, head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
         let convert = |head| reqwest::Request::try_from(http::Request::from_parts(head, ""));
         if head.uri != self.url.as_str() {
             return convert(head);
         }
         if self.has_readers {
-            head.uri = http::Uri::from_static("a:1");
-            let mut request = convert(head)?;
-            request.url_mut().clone_from(&self.url);
-            return Ok(request);
+            return guess::reqwest::request_at(head, &self.url);
         }
         let mut request = reqwest::Request::new(head.method, self.url.clone());
         *request.headers_mut() = head.headers;
@@ -198,28 +196,7 @@ fn downcast(error: BoxError) -> Result<reqwest::Error, BoxError> {
 
 /// Returns reqwest's own error. The error of a user's layer becomes the source of a new one.
 pub(super) fn to_reqwest_error(error: BoxError) -> reqwest::Error {
-    // reqwest has no constructor for errors, but it wraps the error of a body.
-    downcast(error).unwrap_or_else(
-        |other| match poll_now(&mut Body::wrap(Fails(Some(other)))) {
-            Some(Err(error)) => error,
-            _ => unreachable!("the first frame of `Fails` is an error"),
-        },
-    )
-}
-
-/// A body whose only frame is an error.
-struct Fails(Option<BoxError>);
-
-impl http_body::Body for Fails {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        Poll::Ready(self.0.take().map(Err))
-    }
+    downcast(error).unwrap_or_else(guess::reqwest::error_with_source)
 }
 
 /// Adds a source to a body's timeout error, so that reqwest's `is_timeout` returns true.

@@ -2,8 +2,6 @@
 
 mod call;
 mod client_stack;
-#[cfg(feature = "cache")]
-mod client_text;
 #[cfg(feature = "reqwest-middleware")]
 mod middleware;
 mod origin;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use reqwest::Client;
 
+use crate::guess::client_text::ClientText;
 use crate::stack::{Part, StackHandle};
 
 use super::call::Request;
-#[cfg(feature = "cache")]
-use super::client_text;
 
 /// The client of one call, and the request's own timeout.
 #[derive(Default)]
@@ -52,10 +51,8 @@ impl Origin {
         }
     }
 
-    /// A client has no identity. Only its text shows its default headers and its proxies.
-    fn text(&self) -> String {
-        let text = self.client.as_ref().map(|client| format!("{client:?}"));
-        text.unwrap_or_default()
+    fn text(&self) -> ClientText {
+        self.client.as_ref().map(ClientText::of).unwrap_or_default()
     }
 
     /// Adds the description to `request`, if `stack` has a cache.
@@ -64,11 +61,13 @@ impl Origin {
         if stack.parts().iter().any(|part| part.kind() == "cache") {
             let text = self.text();
             add_default(&text, http::header::CACHE_CONTROL, request);
-            let is_ambiguous = !client_text::has_only_known_fields(&text)
-                || (self.id.is_none() && !client_text::shows_all_headers(&text));
-            let adds_credentials = self.id.is_some() || text.contains(r#""authorization": "#);
+            let is_ambiguous = !text.has_only_known_fields()
+                || (self.id.is_none() && !text.shows_all_headers())
+                || (self.timeout.is_some()
+                    && !crate::guess::reqwest::keeps_timeout_in_one_extension());
+            let adds_credentials = self.id.is_some() || text.has_authorization();
             request.extensions_mut().insert(crate::http::Sender {
-                id: self.id.map_or(text, |id| id.to_string()).into(),
+                id: self.id.map_or(text.0, |id| id.to_string()).into(),
                 is_ambiguous,
                 adds_credentials,
                 timeout: self.timeout,
@@ -80,12 +79,9 @@ impl Origin {
     pub(super) const fn describe(&self, _: &StackHandle, _: &mut Request) {}
 }
 
-/// Adds a default header as the client would. Its `text` shows no sensitive or escaped value.
-fn add_default(text: &str, name: HeaderName, request: &mut Request) -> Option<()> {
-    let (_, headers) = text.split_once("default_headers: {")?;
-    let (_, rest) = headers.split_once(&format!("\"{name}\": \""))?;
-    let (value, _) = rest.split_once('"').filter(|it| !it.0.contains('\\'))?;
-    let value = HeaderValue::from_str(value).ok()?;
+/// Adds a default header as the client would.
+fn add_default(text: &ClientText, name: HeaderName, request: &mut Request) -> Option<()> {
+    let value = text.default_header(&name)?;
     let place = request.headers_mut().try_entry(name).ok()?;
     place.or_try_insert(value).ok().map(drop)
 }

@@ -9,29 +9,24 @@
 //!
 //! `docs/decisions/errors.md` has the limits.
 
-use std::error::Error as StdError;
 use std::future::poll_fn;
-use std::iter::successors;
-use std::net::{IpAddr, SocketAddr};
-use std::pin::{Pin, pin};
-use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::net::IpAddr;
+use std::pin::pin;
 
-use bytes::Bytes;
-use http_body::{Body, Frame, SizeHint};
-use pin_project::pin_project;
 use reqwest::{Response, Url};
 use tokio::task::spawn_blocking;
 use tower::BoxError;
 
+use crate::guess::error_texts::failed_address;
+use crate::guess::reqwest::{BodyMark, Marked};
 use crate::http::Redirected;
 use crate::transport::Unsent;
 
 /// Watches one attempt.
 #[derive(Default)]
 pub(super) struct Witness {
-    /// Alive while the request's body is. `None` for a safe request without a body.
-    body: Option<Weak<()>>,
+    /// `None` for a safe request without a body.
+    body: Option<BodyMark>,
     /// The URL of a request with a stream. reqwest drops a stream once it is sent, so only the URL
     /// shows a redirect.
     pub(super) stream_url: Option<Url>,
@@ -40,9 +35,9 @@ pub(super) struct Witness {
 impl Witness {
     /// Wraps the body of the attempt, to learn when it is dropped.
     pub(super) fn mark<B>(&mut self, body: B) -> Marked<B> {
-        let mark = Arc::new(());
-        self.body = Some(Arc::downgrade(&mark));
-        Marked { body, _mark: mark }
+        let (body, mark) = Marked::new(body);
+        self.body = Some(mark);
+        body
     }
 
     /// Starts and runs the attempt. If its request never left, the error is an [`Unsent`]. A
@@ -54,7 +49,7 @@ impl Witness {
         let (mut attempt, mut is_held) = (pin!(start()), true);
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
-            is_held = self.body.as_ref().is_none_or(|it| it.strong_count() > 0);
+            is_held = self.body.as_ref().is_none_or(BodyMark::is_held);
             attempt.as_mut().poll(cx)
         });
         let error = match result.await {
@@ -84,48 +79,4 @@ async fn failed_at_own_address(error: &reqwest::Error) -> Option<bool> {
     }
     let own = spawn_blocking(move || url.socket_addrs(|| None)).await;
     Some(own.ok()?.ok()?.contains(&failed))
-}
-
-/// The connector's error has no public type, so only its text shows the address.
-fn failed_address(error: &reqwest::Error) -> Option<SocketAddr> {
-    let mut causes = successors(error.source(), |cause| StdError::source(*cause));
-    causes.find_map(|cause| {
-        let text = format!("{cause:?}");
-        let rest = text.strip_prefix(r#"ConnectError("tcp connect error", "#)?;
-        rest.split(',').next()?.parse().ok()
-    })
-}
-
-/// A body that a [`Witness`] watches.
-#[pin_project]
-pub(super) struct Marked<B> {
-    #[pin]
-    body: B,
-    _mark: Arc<()>,
-}
-
-impl AsRef<[u8]> for Marked<Bytes> {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
-}
-
-impl<B: Body> Body for Marked<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        self.project().body.poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }

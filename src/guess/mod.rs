@@ -1,0 +1,26 @@
+//! All guesses about private details of other crates.
+//!
+//! Any release of such a crate can make a guess wrong. So each guess has a test against the real
+//! crate, and `.ci/run newest` runs these tests with the newest versions. A guess that no longer
+//! matches takes the safe side:
+//!
+//! | Guess | It decides | If it no longer matches | Test |
+//! |---|---|---|---|
+//! | the names of tower's layers | whether a rejection frees an idempotency key | the key stays claimed | `type_names` |
+//! | the name of octocrab's body | whether a clone is a whole request | the body's public name still matches | `sdks/tests` |
+//! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
+//! | the texts of hyper's and hyper-util's errors | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
+//! | the text of a connector's error | whether a POST never left | the POST is not sent again | `error_texts` |
+//! | the text of reqwest's client | the user of a cache or a switch | the cache is bypassed, and the switch sees no user | `client_text`, `tests/cache/clients.rs` |
+//! | reqwest keeps a timeout in one extension | whether a request has a hidden identity | the cache is bypassed | `reqwest` |
+//! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
+//! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
+//! | reqwest drops a body when it follows a 301, 302 or 303 | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/calls/send_with.rs`, `tests/balance/failover.rs` |
+
+#[cfg(all(feature = "reqwest", feature = "stack"))]
+pub(crate) mod client_text;
+#[cfg(feature = "hyper")]
+pub(crate) mod error_texts;
+#[cfg(all(feature = "reqwest", feature = "http"))]
+pub(crate) mod reqwest;
+pub(crate) mod type_names;

@@ -1,0 +1,182 @@
+//! Uses behaviour of reqwest that its documentation does not promise.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http::Extensions;
+use http_body::{Body as _, Frame, SizeHint};
+use pin_project::pin_project;
+use reqwest::{Body, Request, Url};
+use tower::BoxError;
+
+/// Returns the URL that has answered, from the extensions of a converted response.
+pub(crate) fn answered(extensions: &Extensions) -> Option<Url> {
+    let mut probe = http::Response::new(Bytes::new());
+    *probe.extensions_mut() = extensions.clone();
+    let probe = reqwest::Response::from(probe);
+    // The conversion takes the URL out of the extensions, if there is one.
+    (probe.extensions().len() < extensions.len()).then(|| probe.url().clone())
+}
+
+/// Converts a head with all its extensions. Only the shortest URL is parsed, and then replaced.
+pub(crate) fn request_at(mut head: http::request::Parts, url: &Url) -> reqwest::Result<Request> {
+    head.uri = http::Uri::from_static("a:1");
+    let mut request = Request::try_from(http::Request::from_parts(head, ""))?;
+    request.url_mut().clone_from(url);
+    Ok(request)
+}
+
+/// Creates an error of reqwest. It has no constructor for errors, but it wraps the error of a body.
+pub(crate) fn error_with_source(source: BoxError) -> reqwest::Error {
+    let mut body = Body::wrap(Fails(Some(source)));
+    match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(Some(Err(error))) => error,
+        _ => unreachable!("the first frame of `Fails` is an error"),
+    }
+}
+
+/// A body whose only frame is an error.
+struct Fails(Option<BoxError>);
+
+impl http_body::Body for Fails {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        Poll::Ready(self.0.take().map(Err))
+    }
+}
+
+/// Shows whether reqwest still holds a [`Marked`] body. It drops the body when it follows a 301,
+/// 302 or 303, which may lead to the same URL.
+#[derive(Debug)]
+pub(crate) struct BodyMark(Weak<()>);
+
+impl BodyMark {
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+}
+
+/// Marks the body of a request, if that is in memory.
+pub(crate) fn mark_body(request: &mut Request) -> Option<BodyMark> {
+    let place = request.body_mut();
+    let (body, mark) = Marked::new(place.take_if(|body| body.as_bytes().is_some())?);
+    *place = Some(Bytes::from_owner(body).into());
+    Some(mark)
+}
+
+/// A body that a [`BodyMark`] watches.
+#[pin_project]
+pub(crate) struct Marked<B> {
+    #[pin]
+    body: B,
+    _mark: Arc<()>,
+}
+
+impl<B> Marked<B> {
+    pub(crate) fn new(body: B) -> (Self, BodyMark) {
+        let held = Arc::new(());
+        let mark = BodyMark(Arc::downgrade(&held));
+        (Self { body, _mark: held }, mark)
+    }
+}
+
+impl AsRef<[u8]> for Marked<Bytes> {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl AsRef<[u8]> for Marked<Body> {
+    fn as_ref(&self) -> &[u8] {
+        self.body.as_bytes().unwrap_or_default()
+    }
+}
+
+impl<B: http_body::Body> http_body::Body for Marked<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        self.project().body.poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Returns true if reqwest keeps the timeout of a request in exactly one extension. Otherwise the
+/// cache must not take an unknown extension for it.
+pub(crate) fn keeps_timeout_in_one_extension() -> bool {
+    static COUNT: std::sync::LazyLock<Option<usize>> = std::sync::LazyLock::new(|| {
+        let mut request = Request::new(http::Method::GET, "http://a".parse().ok()?);
+        *request.timeout_mut() = Some(std::time::Duration::MAX);
+        Some(
+            http::Request::<Body>::try_from(request)
+                .ok()?
+                .extensions()
+                .len(),
+        )
+    });
+    *COUNT == Some(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error as _;
+    use std::io;
+
+    use reqwest::ResponseBuilderExt as _;
+
+    use super::*;
+
+    fn url() -> Url {
+        "http://shop.test/orders?page=2".parse().unwrap()
+    }
+
+    #[test]
+    fn url_is_found_among_the_extensions_of_a_response() {
+        let response = || http::Response::builder().extension(7_u8);
+        let found = |response: http::response::Builder| answered(response.extensions_ref()?);
+        assert_eq!(found(response().url(url())), Some(url()));
+        assert_eq!(found(response()), None);
+    }
+
+    #[test]
+    fn converted_head_has_its_url_and_its_extensions() {
+        let (head, ()) = http::Request::put("/")
+            .extension(7_u8)
+            .body(())
+            .unwrap()
+            .into_parts();
+        let request = request_at(head, &url()).unwrap();
+        assert_eq!(request.url(), &url());
+        let request = http::Request::<Body>::try_from(request).unwrap();
+        assert_eq!(request.extensions().get(), Some(&7_u8));
+    }
+
+    #[test]
+    fn created_error_has_its_source() {
+        let error = error_with_source(io::Error::other("no signature").into());
+        assert!(error.source().unwrap().is::<io::Error>());
+    }
+
+    #[test]
+    fn timeout_is_one_extension() {
+        assert!(keeps_timeout_in_one_extension());
+    }
+}

@@ -1,0 +1,111 @@
+//! Recognises types by their names, where no bound can.
+
+use std::any::type_name;
+
+use tower::layer::util::Identity;
+
+use crate::error::ErrorService;
+
+/// The layers of tower that forward errors of their inner service, or fail before they call it.
+const FORWARDING_TOWER_LAYERS: [&str; 4] = [
+    "tower::limit::concurrency::service::ConcurrencyLimit",
+    "tower::limit::rate::service::RateLimit",
+    "tower::load_shed::LoadShed",
+    "tower::timeout::Timeout",
+];
+
+/// Returns true if `S` contains `error::layer()`, and above it only layers that are known to
+/// forward errors.
+///
+/// Rust shows nothing but the name of an unknown type. That name is meant for people, and its
+/// format may change with the compiler. Then nothing is recognised, no rejection is trusted, and a
+/// test fails. No other format can make the layer trust a wrong rejection.
+pub(crate) fn is_above_error_layer<S>() -> bool {
+    let wrapper = type_name::<ErrorService<()>>();
+    let wrapper = wrapper.trim_end_matches("<()>");
+    let Some((ours, _)) = wrapper.split_once("::") else {
+        return false;
+    };
+    let mut name = type_name::<S>();
+    // In the name of a layer, the first type in angle brackets is its inner service.
+    while let Some((outer, inner)) = name.split_once('<') {
+        let module = outer.split("::").next().unwrap_or(outer);
+        if outer == wrapper {
+            return true;
+        }
+        if module != ours && module != "tower_http" && !FORWARDING_TOWER_LAYERS.contains(&outer) {
+            return false;
+        }
+        name = inner;
+    }
+    false
+}
+
+/// Returns true for a request type whose clones are known to read from one body, so that a retry
+/// would send an empty one. Either the paths or the body's public name are enough.
+#[inline]
+pub(crate) fn clones_share_a_stream<Req>() -> bool {
+    let name = type_name::<Req>();
+    name.starts_with("http::request::Request<octocrab::") || name.ends_with("::OctoBody>")
+}
+
+pub(crate) fn is_http_response<Res>() -> bool {
+    type_name::<Res>().starts_with("http::response::Response<")
+}
+
+pub(crate) fn is_identity<L>() -> bool {
+    type_name::<L>() == type_name::<Identity>()
+}
+
+#[cfg(test)]
+mod tests {
+    use tower::limit::{ConcurrencyLimit, RateLimit};
+    use tower::load_shed::LoadShed;
+    use tower::util::{BoxCloneSyncService, MapErr};
+
+    use super::*;
+
+    type Wrapped = ErrorService<BoxCloneSyncService<u8, u8, u8>>;
+    struct Ours<S>(std::marker::PhantomData<S>);
+
+    #[test]
+    fn error_layer_is_found_below_forwarding_layers() {
+        assert!(is_above_error_layer::<Wrapped>());
+        assert!(is_above_error_layer::<Ours<Wrapped>>());
+        assert!(is_above_error_layer::<
+            LoadShed<ConcurrencyLimit<Ours<Wrapped>>>,
+        >());
+        assert!(is_above_error_layer::<
+            RateLimit<tower::timeout::Timeout<Wrapped>>,
+        >());
+    }
+
+    #[test]
+    fn error_layer_elsewhere_is_ignored() {
+        // Inside the client of a handler. A type of another crate stands for the
+        // handler.
+        type Handler<C> = std::cell::Cell<C>;
+        assert!(!is_above_error_layer::<Handler<Wrapped>>());
+        assert!(!is_above_error_layer::<Ours<Handler<Wrapped>>>());
+        // Below a layer that can unwrap the error again.
+        assert!(!is_above_error_layer::<MapErr<Wrapped, fn(u8) -> u8>>());
+        // In a type that does not show the layer, or without the layer.
+        assert!(!is_above_error_layer::<BoxCloneSyncService<u8, u8, Wrapped>>());
+        assert!(!is_above_error_layer::<Ours<u8>>());
+        assert!(!is_above_error_layer::<(Wrapped, u8)>());
+        assert!(!is_above_error_layer::<&Wrapped>());
+    }
+
+    #[test]
+    fn body_of_octocrab_is_recognised_in_any_path() {
+        struct OctoBody;
+        assert!(clones_share_a_stream::<http::Request<OctoBody>>());
+        assert!(!clones_share_a_stream::<http::Request<String>>());
+    }
+
+    #[test]
+    fn response_and_identity_are_recognised() {
+        assert!(is_http_response::<http::Response<()>>() && !is_http_response::<u16>());
+        assert!(is_identity::<Identity>() && !is_identity::<(Identity,)>());
+    }
+}
