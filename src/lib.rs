@@ -168,6 +168,7 @@ pub mod telemetry;
 mod time;
 pub mod transport;
 mod value;
+mod verdict;
 
 #[cfg(feature = "balance")]
 pub mod balance;

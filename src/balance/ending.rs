@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::time::Instant;
+use crate::verdict::has_hung;
 
 use super::capacity::Capacity;
 use super::member::{Member, Sample, State};
@@ -10,10 +11,7 @@ use super::policy::{Policy, Ticket};
 use super::tier::Tier;
 
 /// A call has hung once it has taken this multiple of its tier's latency.
-const CLEARLY_LATE: f64 = 3.0;
-
-/// A call that is cancelled sooner has not hung, however quick the others are.
-const HUNG_AFTER: Duration = Duration::from_millis(100);
+const CLEARLY_LATE: u32 = 3;
 
 /// One call can raise an endpoint's mean latency by at most a tenth of this multiple.
 const SLOWEST_SAMPLE: f64 = 20.0;
@@ -77,13 +75,13 @@ struct Effects {
     is_of_caller: bool,
 }
 
-/// Returns the effects of an ending. `slowness` is its duration as a multiple of the usual one.
+/// Returns the effects of an ending in this tier.
 #[rustfmt::skip]
-fn effects(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Effects {
+fn effects(ending: Ending, tier: &Tier, elapsed: Duration) -> Effects {
     use {Ending as E, Evidence::{Hung, Nothing, Own, Quick, Works}, Sample as S};
 
-    let took = |times| slowness.is_none_or(|slowness| slowness >= times);
-    let has_hung = took(CLEARLY_LATE) && elapsed >= HUNG_AFTER;
+    let took = |times: u32| tier.slowness(elapsed).is_none_or(|it| it >= times.into());
+    let has_hung = || has_hung(elapsed, Duration::try_from_secs_f64(tier.latency).ok(), CLEARLY_LATE);
     let (sample, evidence, shows_room, is_of_caller) = match ending {
         E::Success                        => (S::Served,        Works,   false, false),
         E::ErrorResponse                  => (S::ErrorResponse, Works,   false, false),
@@ -93,8 +91,8 @@ fn effects(ending: Ending, slowness: Option<f64>, elapsed: Duration) -> Effects 
         E::Overload(_)                    => (S::Failed,        Quick,   true,  false),
         E::Limited(_)                     => (S::Failed,        Quick,   false, true),
         E::TimedOut if took(CLEARLY_LATE) => (S::Failed,        Hung,    true,  false),
-        E::TimedOut if took(1.0)          => (S::Failed,        Quick,   true,  false),
-        E::Cancelled if has_hung          => (S::Failed,        Own,     true,  true),
+        E::TimedOut if took(1)            => (S::Failed,        Quick,   true,  false),
+        E::Cancelled if has_hung()        => (S::Failed,        Own,     true,  true),
         E::TimedOut | E::Cancelled        => (S::Unfinished,    Nothing, false, false),
     };
     Effects { sample, evidence, shows_room, is_of_caller }
@@ -125,7 +123,7 @@ impl Policy {
         let (last, eject_after) = (self.last, self.config.eject_after);
         let (member, tier) = self.at(index)?;
         let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
-        let effects = effects(ending, slowness, elapsed);
+        let effects = effects(ending, tier, elapsed);
         // Retries are a biased sample. An endpoint that loses the comparisons gets few other calls,
         // and would be ejected for the requests that fail everywhere.
         let is_biased = ticket.is_retry

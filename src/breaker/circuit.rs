@@ -18,7 +18,7 @@ use crate::error::ConfigError;
 use crate::layer::StackDeadline;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
-use crate::time::{self, Instant};
+use crate::time::Instant;
 use crate::value::{Name, Rng};
 
 use super::config::BreakerConfig;
@@ -26,7 +26,7 @@ use super::evidence::Failed;
 use super::half_open::{ProbeId, ProbeResult};
 use super::hung_calls::Cancellation;
 use super::open_duration::BadResult;
-use super::permit::{Age, Permit, Role};
+use super::permit::{Permit, Role};
 use super::policy::Policy;
 use super::report::Reports;
 use super::shards::Shards;
@@ -61,7 +61,7 @@ impl Circuit {
         config.validate()?;
         let policy = Policy::new(config);
         Ok(Self {
-            shards: Shards::new(policy.config(), policy.phase(), now),
+            shards: Shards::new(&policy.config, policy.phase(), now),
             policy: Lock::new(policy),
             rng: Lock::new(Rng::thread()),
             stale: AtomicU64::new(0),
@@ -107,19 +107,14 @@ impl Circuit {
         let (admission, admitted) = policy.admit(now);
         let epoch = policy.phase().epoch;
         self.publish(policy, [opened.or(expired), admitted]);
-        let (epoch, role) = match admission? {
-            AdmittedAs::Call => (epoch, Role::Call(self.shards.begin(epoch))),
-            AdmittedAs::Companion => (epoch.previous(), Role::Call(None)),
+        let role = match admission? {
+            AdmittedAs::Call => Role::Call(self.shards.begin(epoch)),
             AdmittedAs::Probe(probe) => {
                 self.reports.probe_began();
-                (epoch, Role::Probe(probe))
+                Role::Probe(probe)
             }
         };
-        Ok(Permit {
-            epoch,
-            role,
-            age: Age::Started(self.shards.nanos(now)),
-        })
+        Ok(Permit::new(epoch, role, self.shards.nanos(now)))
     }
 
     #[cold]
@@ -168,8 +163,8 @@ impl Circuit {
         }
         let mut policy = self.policy.lock();
         policy.evidence.observe(self.shards.take_activity());
-        let mean = policy.evidence.mean_success;
-        let is_failure = how.is_failure(policy.config(), self.age(permit, now), mean);
+        let usual = policy.evidence.results.usual_duration();
+        let is_failure = how.is_failure(&policy.config, self.age(permit, now), usual);
         drop(policy);
         if is_failure {
             self.settle(permit, Some(Failure::transient()), now);
@@ -187,7 +182,7 @@ impl Circuit {
         let draw = self.draw();
         let mut policy = self.policy.lock();
         let expired = policy.expire(now, draw);
-        let is_slot_free = policy.release(permit.epoch, probe, now);
+        let is_slot_free = policy.release(permit.epoch, probe);
         self.publish(policy, [expired, None]);
         if is_slot_free {
             self.reports.wake();
@@ -197,8 +192,7 @@ impl Circuit {
     /// Fixes the age of a call at its response, which does not settle the call yet. The call
     /// can no longer become slow.
     pub(super) fn defer_settlement(&self, permit: &mut Permit, now: Instant) {
-        let age = permit.age(self.shards.nanos(now));
-        permit.age = Age::Fixed(time::nanos(age));
+        permit.respond(self.shards.nanos(now));
         if let Role::Call(Some(period)) = permit.role {
             self.shards.respond(permit.epoch, period);
             permit.role = Role::Call(None);
@@ -223,16 +217,13 @@ impl Circuit {
         let draw = self.draw();
         let mut policy = self.policy.lock();
         let (failure, failed) = failure.unzip();
-        match failed {
-            Some(failed) if permit.epoch == policy.phase().epoch => {
-                policy.evidence.record_failure(failed, now);
-            }
-            Some(_) => {}
-            None => policy.evidence.mean_success.record(1, time::nanos(took)),
+        if let Some(failed) = failed.filter(|_| policy.is_probing_since(permit.epoch)) {
+            policy.evidence.record_failure(failed, now);
         }
-        let bad = BadResult::new(failure, policy.config().is_slow(took));
+        let bad = BadResult::new(failure, policy.config.is_slow(took));
         let expired = policy.expire(now, draw);
-        let (result, settled) = policy.settle(permit.epoch, probe, bad, now, draw);
+        let held = permit.held(self.shards.nanos(now));
+        let (result, settled) = policy.settle(permit.epoch, probe, bad, held, now, draw);
         self.publish(policy, [expired, settled]);
         if result == ProbeResult::Late {
             self.count_stale();
@@ -242,8 +233,8 @@ impl Circuit {
     /// Records the result of an ordinary call of an earlier epoch.
     #[cold]
     fn settle_late(&self, permit: &Permit, is_success: bool, now: Instant) {
-        // The start of a stream is not known.
-        if is_success && matches!(permit.age, Age::Started(_)) {
+        // A stream may have begun long before its end.
+        if is_success && permit.took.is_none() {
             let mut policy = self.policy.lock();
             if let Some(closed) = policy.succeed_late(self.age(permit, now), now) {
                 return self.publish(policy, [None, Some(closed)]);
@@ -277,7 +268,7 @@ impl Circuit {
     ) -> Option<Transition> {
         let is_closed = matches!(policy.phase().mode, Mode::Closed | Mode::Disabled);
         if is_closed && self.shards.next_period(now) && self.shards.slow_in_flight() > 0 {
-            self.evaluate_locked(policy, BadResult::Slow, now, draw)
+            self.evaluate_locked(policy, BadResult::default(), now, draw)
         } else {
             None
         }
@@ -347,7 +338,7 @@ impl Circuit {
     }
 
     pub(super) fn config(&self) -> BreakerConfig {
-        self.policy.lock().config().clone()
+        self.policy.lock().config.clone()
     }
 
     pub(super) fn reconfigure(&self, config: BreakerConfig) {
@@ -376,8 +367,8 @@ impl Circuit {
             consecutive_failures: stats.consecutive_failures,
             time_left,
             probes_in_flight: policy.probes_in_flight(),
-            failed_probations: policy.failed_probations(),
-            last_cause: policy.last_cause(),
+            failed_probations: policy.failed_probations,
+            last_cause: policy.last_cause,
             // Ordering: Relaxed suffices; the counter is independent of other data.
             stale: self.stale.load(Ordering::Relaxed),
         };

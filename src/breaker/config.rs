@@ -53,6 +53,22 @@ pub struct BreakerConfig {
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
     pub(crate) enabled: bool,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub(super) rule: Option<Rule>,
+}
+
+/// The evidence that opens a circuit once its [`failure_ratio`](BreakerConfig::failure_ratio) is
+/// reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+pub enum Rule {
+    /// The ratio is enough, and only probes close the circuit. It also stops the calls to a service
+    /// that partly works.
+    Ratio,
+    /// The service must also be [down](super#outages), and any sign of life closes the circuit.
+    Outage,
 }
 
 /// How to count a call that was cancelled before its response arrived.
@@ -97,7 +113,7 @@ pub(super) const CONSECUTIVE_MAX: u32 = 16_777_215;
 /// recover long before a longer time ends.
 const PUSHBACK_MAX: Duration = Duration::from_secs(10);
 
-/// From this ratio up, the circuit opens only for an outage.
+/// From this ratio up, the default rule is [`Rule::Outage`].
 const OUTAGE_RATIO: Ratio = Ratio::hundredths(90);
 
 impl Default for BreakerConfig {
@@ -121,6 +137,7 @@ impl Default for BreakerConfig {
             cancelled: Cancelled::default(),
             overdue_factor: 5,
             enabled: true,
+            rule: None,
         }
     }
 }
@@ -133,6 +150,10 @@ impl BreakerConfig {
         /// The minimum number of calls in the window before a ratio can open the circuit. Default:
         /// 20. Range: at least 1.
         pub const fn min_calls(calls: u32) = Defaulted::set;
+
+        /// The evidence that opens the circuit. Default: [`Rule::Outage`] from a `failure_ratio` of
+        /// 90 % up, and [`Rule::Ratio`] below. It needs a `failure_ratio`.
+        pub const fn rule(rule: Rule) = Some;
     }
 
     /// Former name of [`min_calls`](Self::min_calls).
@@ -144,8 +165,8 @@ impl BreakerConfig {
     /// The share of failed calls that opens the circuit. Default: 90 %. Range: above 0; `None`
     /// turns it off.
     ///
-    /// From 90 % up, the circuit opens only [for an outage](super#outages), because a service that
-    /// answers some calls helps its callers more than an open circuit does.
+    /// From 90 % up, the circuit opens only for an outage, unless you set a [`rule`](Self::rule). A
+    /// service that answers some calls helps its callers more than an open circuit does.
     pub fn failure_ratio(mut self, ratio: impl Into<Option<Ratio>>) -> Self {
         self.failure_ratio = ratio.into();
         self
@@ -252,14 +273,17 @@ impl BreakerConfig {
         is_used.then_some(self.window)
     }
 
-    /// Returns true if the failure ratio opens the circuit only with the evidence of an outage.
-    pub(super) fn detects_outages(&self) -> bool {
-        self.failure_ratio >= Some(OUTAGE_RATIO)
+    pub(super) fn chosen_rule(&self) -> Rule {
+        match self.rule {
+            Some(rule) => rule,
+            None if self.failure_ratio >= Some(OUTAGE_RATIO) => Rule::Outage,
+            None => Rule::Ratio,
+        }
     }
 
     /// Returns true if no setting asks for more than one sign of life to end an outage.
     pub(super) fn closes_at_first_sign(&self) -> bool {
-        self.detects_outages() && self.probe_successes == 1 && self.slow_ratio.is_none()
+        self.chosen_rule() == Rule::Outage && self.probe_successes == 1 && self.slow_ratio.is_none()
     }
 
     /// Returns true if a call of this duration is slow.
@@ -305,6 +329,10 @@ impl BreakerConfig {
             if ratio == Some(Ratio::ZERO) {
                 return Err(ConfigError::new(field, Ratio::ZERO, "above 0"));
             }
+        }
+        if self.rule.is_some() && self.failure_ratio.is_none() {
+            let allowed = "above 0, because a rule is set";
+            return Err(ConfigError::new("failure_ratio", "off", allowed));
         }
         let failures = self.consecutive_failures.map_or(0, NonZeroU32::get);
         if failures > CONSECUTIVE_MAX {

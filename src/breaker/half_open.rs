@@ -1,72 +1,51 @@
 //! The probes of a half-open circuit.
 //!
 //! # Invariants
-//! - P1: the probes in flight and the settled probes together never exceed `probes`. A probe that
-//!   has run for as long as the circuit was open no longer counts, so hung probes do not block
-//!   others.
+//! - P1: the probes in flight and the settled probes together never exceed `probes`, except after a
+//!   pause. A probe that has run for as long as the circuit was open no longer counts, so hung
+//!   probes do not block others.
 //! - P2: a probe is settled once, by its result or by the end of its lease. A result after that is
 //!   late.
-//! - P3: only the probe in a slot can free it. So two running probes never have the same id, and a
-//!   late result is never attributed to another probe.
+//! - P3: no two probes have the same id, so a late result is never attributed to another probe.
 //! - P4: the half-open state ends with the success or failure that decides it, not later.
 
 use std::time::Duration;
 
 use crate::time::{self, Instant};
 
+use super::config::BreakerConfig;
+use super::open_duration::small_part;
+
 pub(super) const PROBES_MAX: u8 = 64;
-
-/// Limits the slots, because hung probes keep theirs while new probes are admitted.
-const SLOTS_MAX: usize = 255;
-
-/// Above this number of probes in flight, the time between probes doubles with every 16 of them.
-/// So the slots last for half an hour of a hang, and not only for a minute.
-const CROWDED: usize = 112;
 
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
 pub(super) struct HalfOpen {
-    slots: Vec<Slot>,
+    /// The oldest probe is the first.
+    running: Vec<Probe>,
+    next_id: u32,
     allowed: u8,
     needed: u8,
-    /// The age at which a running probe stops blocking others.
+    /// The age at which a running probe stops blocking others, and the age at which it fails.
     hang_after: Duration,
-    successes: u8,
+    lease: Duration,
+    pub(super) successes: u8,
     failures: u8,
+    /// The time from which the next probe is welcome. `None` means never, here and below.
+    due: Option<Instant>,
+    /// Every call is a probe until then.
+    unlimited_until: Option<Instant>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Slot {
-    Free,
-    InFlight(Running),
-    Settled,
-}
-
-/// A probe in flight.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Running {
-    pub(super) id: ProbeId,
+#[derive(Clone, Copy, Debug)]
+struct Probe {
+    id: ProbeId,
     started: Instant,
-    /// The probe blocks others until then, and fails at `lease_ends`. `None` means no limit.
     blocks_until: Option<Instant>,
-    lease_ends: Option<Instant>,
 }
 
-impl Running {
-    /// Returns the age of the probe, or `None` if its lease has ended.
-    pub(super) fn age(&self, now: Instant) -> Option<Duration> {
-        let has_lease = self.lease_ends.is_none_or(|ends| now < ends);
-        has_lease.then(|| now.saturating_duration_since(self.started))
-    }
-}
-
-/// The index of a probe's slot. It is reused after the slot was released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ProbeId(pub(super) u8);
-
-/// No slot is free. Holds the time at which the first slot stops blocking, if known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Full(pub(super) Option<Instant>);
+pub(super) struct ProbeId(u32);
 
 /// The effect of a probe's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,124 +60,101 @@ pub(super) enum ProbeResult {
 }
 
 impl HalfOpen {
-    pub(super) fn new(probes: u8, needed: u8, hang_after: Duration) -> Self {
+    /// Begins the state of a circuit that was open for `hang_after`, until `due`.
+    pub(super) fn new(config: &BreakerConfig, hang_after: Duration, due: Instant) -> Self {
         Self {
-            slots: vec![Slot::Free; usize::from(probes)],
-            allowed: probes,
-            needed,
+            running: Vec::new(),
+            next_id: 0,
+            allowed: *config.probes,
+            needed: config.probe_successes,
             hang_after,
+            lease: *config.probe_lease,
             successes: 0,
             failures: 0,
+            due: Some(due),
+            unlimited_until: Some(due),
         }
     }
 
-    /// Admits a call as a probe.
-    pub(super) fn admit(&mut self, now: Instant, lease: Duration) -> Result<ProbeId, Full> {
+    /// After a pause without calls, admits all calls for as long as the pause. The next call may be
+    /// the first of a burst, and the last failure is old evidence.
+    ///
+    /// A pause is longer than the open duration, and than a small part of the time that the outage
+    /// has `lasted`.
+    pub(super) fn make_up_for_pause(&mut self, lasted: Duration, now: Instant) {
+        let pause = now.saturating_duration_since(self.due.unwrap_or(now));
+        if pause > self.hang_after.max(small_part(lasted)) {
+            self.unlimited_until = time::after(now, pause);
+        }
+    }
+
+    /// Admits a call as a probe, or returns the time at which one is admitted, if known.
+    pub(super) fn admit(&mut self, now: Instant) -> Result<ProbeId, Option<Instant>> {
         self.would_admit(now)?;
-        let free = self.slots.iter().position(|slot| *slot == Slot::Free);
-        let number = free.unwrap_or(self.slots.len());
-        let id = u8::try_from(number).map(ProbeId).map_err(|_| Full(None))?;
-        let in_flight = Slot::InFlight(Running {
+        // In a long hang the probes become rarer, so that a few hundred are in flight at most.
+        let oldest = self.age_of(0, now).unwrap_or_default();
+        let blocks = self.hang_after.max(small_part(oldest)).min(self.lease);
+        let id = ProbeId(self.next_id);
+        self.next_id = self.next_id.wrapping_add(1);
+        self.due = time::after(now, blocks);
+        self.running.push(Probe {
             id,
             started: now,
-            blocks_until: time::after(now, self.blocks().min(lease)),
-            lease_ends: time::after(now, lease),
+            blocks_until: self.due,
         });
-        match self.slots.get_mut(number) {
-            Some(slot) => *slot = in_flight,
-            None => self.slots.push(in_flight),
-        }
         Ok(id)
     }
 
     /// Returns whether a call would be admitted as a probe.
-    pub(super) fn would_admit(&self, now: Instant) -> Result<(), Full> {
-        let blocks_until = |slot: &Slot| match slot {
-            Slot::Free => None,
-            Slot::Settled => Some(None),
-            Slot::InFlight(probe) => {
-                let until = probe.blocks_until;
-                until.is_none_or(|until| now < until).then_some(until)
-            }
-        };
-        let taken = self.slots.iter().filter_map(blocks_until);
-        let (count, earliest) = taken.fold((0, None), |(count, earliest), until| {
-            (u8::saturating_add(count, 1), time::sooner(earliest, until))
-        });
-        let has_slot = self.slots.len() < SLOTS_MAX || self.slots.contains(&Slot::Free);
-        if count < self.allowed && has_slot {
+    pub(super) fn would_admit(&self, now: Instant) -> Result<(), Option<Instant>> {
+        let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
+        let settled = self.successes.saturating_add(self.failures);
+        let places = usize::from(self.allowed.saturating_sub(settled));
+        let newest = self.running.iter().rev().take(places);
+        let blocking = newest.map(|probe| probe.blocks_until).filter(is_ahead);
+        if is_ahead(&self.unlimited_until) || blocking.clone().count() < places {
             return Ok(());
         }
-        Err(Full(earliest))
+        Err(blocking.fold(None, time::sooner))
     }
 
     /// Records the result of a probe.
     pub(super) fn settle(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
-        let Some(slot @ Slot::InFlight(_)) = self.slots.get_mut(usize::from(probe.0)) else {
-            return ProbeResult::Late;
-        };
-        *slot = Slot::Settled;
-        self.count(success)
+        if self.release(probe) {
+            self.count(success)
+        } else {
+            ProbeResult::Late
+        }
     }
 
-    /// Ends a probe without a result. Returns true if this released its slot.
+    /// Ends a probe without a result. Returns true if it was still running.
     #[must_use]
     pub(super) fn release(&mut self, probe: ProbeId) -> bool {
-        match self.slots.get_mut(usize::from(probe.0)) {
-            Some(slot @ Slot::InFlight(_)) => {
-                *slot = Slot::Free;
-                true
-            }
-            _ => false,
-        }
+        let index = self.running.iter().position(|each| each.id == probe);
+        index.map(|index| self.running.remove(index)).is_some()
     }
 
     /// Counts probes as failed if their lease has ended. If this fails the half-open state, returns
     /// the end of the last of these leases.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
-        let mut last = None;
-        let mut expired = 0_u8;
-        for slot in &mut self.slots {
-            match *slot {
-                Slot::InFlight(Running {
-                    lease_ends: Some(lease_ends),
-                    ..
-                }) if lease_ends <= now => {
-                    *slot = Slot::Settled;
-                    expired = expired.saturating_add(1);
-                    last = last.max(Some(lease_ends));
-                }
-                _ => {}
-            }
-        }
-        let mut failed = false;
-        for _ in 0..expired {
-            failed |= self.count(false) == ProbeResult::Failed;
-        }
-        last.filter(|_| failed)
+        let lease = self.lease;
+        let end = |probe: &Probe| time::after(probe.started, lease).filter(|end| *end <= now);
+        let count = self.running.partition_point(|probe| end(probe).is_some());
+        let last = self.running.drain(..count).next_back()?;
+        let failed = (0..count).any(|_| self.count(false) == ProbeResult::Failed);
+        end(&last).filter(|_| failed)
     }
 
     /// Returns the number of probes in flight.
     pub(super) fn in_flight(&self) -> usize {
-        self.running().count()
+        self.running.len()
     }
 
-    pub(super) fn running(&self) -> impl Iterator<Item = Running> {
-        self.slots.iter().filter_map(|slot| match slot {
-            Slot::InFlight(probe) => Some(*probe),
-            Slot::Free | Slot::Settled => None,
-        })
-    }
-
-    /// Returns the time for which a new probe blocks others.
-    pub(super) fn blocks(&self) -> Duration {
-        let doublings = self.in_flight().saturating_sub(CROWDED) / 16;
-        self.hang_after.saturating_mul(1 << doublings)
-    }
-
-    pub(super) const fn successes(&self) -> u8 {
-        self.successes
+    /// Returns the age of the probe in flight that has `older` ones before it.
+    pub(super) fn age_of(&self, older: usize, now: Instant) -> Option<Duration> {
+        let probe = self.running.get(older)?;
+        Some(now.saturating_duration_since(probe.started))
     }
 
     fn count(&mut self, success: bool) -> ProbeResult {
@@ -226,14 +182,22 @@ mod tests {
 
     const LEASE: Duration = Duration::from_secs(30);
 
+    fn half_open(probes: u8, needed: u8, hang_after: Duration, lease: Duration) -> HalfOpen {
+        let config = BreakerConfig::default()
+            .probes(probes)
+            .probe_successes(needed);
+        let long_ago = time::now() - Duration::from_secs(1);
+        HalfOpen::new(&config.probe_lease(lease), hang_after, long_ago)
+    }
+
     fn admit(half_open: &mut HalfOpen, now: Instant) -> ProbeId {
-        half_open.admit(now, LEASE).expect("a free slot")
+        half_open.admit(now).expect("a free slot")
     }
 
     #[test]
     fn closes_with_the_last_required_success_p4() {
         let now = time::now();
-        let mut half_open = HalfOpen::new(5, 3, Duration::MAX);
+        let mut half_open = half_open(5, 3, Duration::MAX, LEASE);
         let probes = [(); 5].map(|()| admit(&mut half_open, now));
         assert_eq!(half_open.settle(probes[0], true), ProbeResult::Undecided);
         assert_eq!(half_open.settle(probes[1], false), ProbeResult::Undecided);
@@ -245,7 +209,7 @@ mod tests {
     fn fails_once_required_successes_are_impossible_p4() {
         let now = time::now();
         for (probes, needed, failures) in [(5, 3, 3), (1, 1, 1), (64, 64, 1), (64, 1, 64)] {
-            let mut half_open = HalfOpen::new(probes, needed, Duration::MAX);
+            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
             for nth in 1..=failures {
                 let probe = admit(&mut half_open, now);
                 let result = half_open.settle(probe, false);
@@ -261,18 +225,18 @@ mod tests {
     #[test]
     fn settled_and_running_probes_share_one_limit_p1() {
         let now = time::now();
-        let mut half_open = HalfOpen::new(2, 2, Duration::MAX);
+        let mut half_open = half_open(2, 2, Duration::MAX, LEASE);
         let first = admit(&mut half_open, now);
         assert_eq!(half_open.settle(first, true), ProbeResult::Undecided);
         admit(&mut half_open, now);
         let lease_ends = time::after(now, LEASE);
-        assert_eq!(half_open.admit(now, LEASE), Err(Full(lease_ends)));
+        assert_eq!(half_open.admit(now), Err(lease_ends));
     }
 
     #[test]
     fn released_probe_frees_its_slot_once_p3() {
         let now = time::now();
-        let mut half_open = HalfOpen::new(1, 1, Duration::MAX);
+        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
         let first = admit(&mut half_open, now);
         assert!(half_open.release(first));
         let second = admit(&mut half_open, now);
@@ -283,7 +247,7 @@ mod tests {
     #[test]
     fn result_after_the_lease_is_late_p2() {
         let now = time::now();
-        let mut half_open = HalfOpen::new(1, 1, Duration::MAX);
+        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
         let probe = admit(&mut half_open, now);
         let nano = Duration::from_nanos(1);
         assert_eq!(half_open.expire(now + LEASE - nano), None);
@@ -297,12 +261,9 @@ mod tests {
     fn hung_probe_blocks_its_slot_for_limited_time_p1() {
         let now = time::now();
         let hang_after = Duration::from_secs(1);
-        let mut half_open = HalfOpen::new(1, 1, hang_after);
+        let mut half_open = half_open(1, 1, hang_after, LEASE);
         let first = admit(&mut half_open, now);
-        assert_eq!(
-            half_open.admit(now, LEASE),
-            Err(Full(Some(now + hang_after)))
-        );
+        assert_eq!(half_open.admit(now), Err(Some(now + hang_after)));
         let second = admit(&mut half_open, now + hang_after);
         assert!(half_open.would_admit(now + hang_after).is_err());
         assert_ne!(first, second);
@@ -314,25 +275,23 @@ mod tests {
     }
 
     #[test]
-    fn slots_of_hung_probes_last_long_and_are_used_again() {
+    fn probes_of_a_long_hang_become_rarer() {
         let start = time::now();
         let mut now = start;
-        let mut half_open = HalfOpen::new(1, 1, Duration::from_millis(250));
-        while half_open.admit(now, Duration::MAX).is_ok() {
-            now = half_open.would_admit(now).unwrap_err().0.unwrap();
+        let mut half_open = half_open(1, 1, Duration::from_millis(250), Duration::MAX);
+        while now - start < Duration::from_secs(1800) {
+            admit(&mut half_open, now);
+            now = half_open.would_admit(now).unwrap_err().unwrap();
         }
-        assert_eq!(half_open.in_flight(), SLOTS_MAX);
-        assert!(now - start > Duration::from_secs(1800));
-        assert!(half_open.release(ProbeId(7)));
-        assert_eq!(half_open.admit(now, Duration::MAX), Ok(ProbeId(7)));
+        assert_eq!(half_open.in_flight(), 530);
     }
 
     #[test]
     fn lease_of_max_duration_never_ends() {
         let now = time::now();
-        let mut half_open = HalfOpen::new(1, 1, Duration::MAX);
-        assert!(half_open.admit(now, Duration::MAX).is_ok());
-        assert_eq!(half_open.admit(now, Duration::MAX), Err(Full(None)));
+        let mut half_open = half_open(1, 1, Duration::MAX, Duration::MAX);
+        assert!(half_open.admit(now).is_ok());
+        assert_eq!(half_open.admit(now), Err(None));
         let ages = Duration::from_secs(10_000_000_000);
         assert_eq!(half_open.expire(now + ages), None);
     }
@@ -344,13 +303,13 @@ mod tests {
             steps in proptest::collection::vec((0_u8..5, any::<usize>()), 1..200),
         ) {
             let mut now = time::now();
-            let mut half_open = HalfOpen::new(probes, needed, Duration::MAX);
+            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
             let mut held = Vec::new();
             for (step, pick) in steps {
                 let taken = (!held.is_empty()).then(|| pick % held.len().max(1));
                 let decided = match (step, taken) {
                     (0 | 1, _) => {
-                        held.extend(half_open.admit(now, LEASE));
+                        held.extend(half_open.admit(now));
                         false
                     }
                     (2, Some(index)) => {

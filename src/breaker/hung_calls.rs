@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::time::nanos;
+use crate::verdict::has_hung;
 
 use super::config::{BreakerConfig, Cancelled};
 
@@ -67,13 +68,11 @@ impl InFlight {
     }
 }
 
-/// Younger calls are never overdue, because a fast service may pause briefly.
-const OVERDUE_MIN: Duration = Duration::from_millis(100);
 /// A call that is dropped at this age or later is taken for a long poll. A caller that expects a
 /// quick response leaves sooner.
 const LONG_POLL: Duration = Duration::from_secs(8);
-/// Above this number of calls the sums are halved, so that recent calls dominate the mean.
-const SAMPLES_MAX: u64 = 1000;
+/// One part in this many of a stack's deadline may pass before the attempt starts.
+const DEADLINE_PARTS: u32 = 10;
 
 /// The way in which a caller ended its call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,11 +86,10 @@ pub(super) enum Cancellation {
 }
 
 impl Cancellation {
-    /// Returns true if a call that ended at this age had all the time that its stack allows. A
-    /// tenth may be missing, because the deadline starts before the attempt.
+    /// Returns true if a call that ended at this age had all the time that its stack allows.
     pub(super) fn is_timeout(self, age: Duration, total: Duration) -> bool {
-        let tenth = total.checked_div(10).unwrap_or_default();
-        self != Self::Responded && age >= total.saturating_sub(tenth)
+        let missing = total.checked_div(DEADLINE_PARTS).unwrap_or_default();
+        self != Self::Responded && age >= total.saturating_sub(missing)
     }
 
     /// Returns true if a call that was cancelled at this age counts as a failure.
@@ -99,49 +97,17 @@ impl Cancellation {
         self,
         config: &BreakerConfig,
         age: Duration,
-        mean: MeanDuration,
+        usual: Option<Duration>,
     ) -> bool {
         match (config.cancelled, self) {
             (Cancelled::Failure, _) => true,
             (Cancelled::FailureAfter(least), _) => least != Duration::MAX && age >= least,
             (Cancelled::Ignore, Self::Responded) => false,
             (Cancelled::Ignore, Self::Dropped) if age >= LONG_POLL => false,
-            (Cancelled::Ignore, _) => mean.is_overdue(config.overdue_factor, age),
+            (Cancelled::Ignore, _) => {
+                config.overdue_factor != 0 && has_hung(age, usual, config.overdue_factor)
+            }
         }
-    }
-}
-
-/// The mean duration of recent successful calls.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MeanDuration {
-    successes: u64,
-    /// Their total duration in nanoseconds.
-    took: u64,
-}
-
-impl MeanDuration {
-    /// Adds successful calls and their total duration in nanoseconds.
-    pub(super) fn record(&mut self, successes: u64, took: u64) {
-        self.successes = self.successes.saturating_add(successes);
-        self.took = self.took.saturating_add(took);
-        while self.successes > SAMPLES_MAX {
-            self.successes /= 2;
-            self.took /= 2;
-        }
-    }
-
-    /// Returns `None` before the first success.
-    pub(super) fn get(self) -> Option<Duration> {
-        self.took
-            .checked_div(self.successes)
-            .map(Duration::from_nanos)
-    }
-
-    /// Returns true if `age` is at least `factor` times the mean. Before the first success, only
-    /// the minimum age applies, because the service may hang from the start.
-    fn is_overdue(self, factor: u32, age: Duration) -> bool {
-        let limit = self.get().unwrap_or_default().saturating_mul(factor);
-        factor != 0 && age >= limit.max(OVERDUE_MIN)
     }
 }
 
@@ -175,33 +141,5 @@ mod tests {
         assert_eq!(here.slow() + there.slow(), 1);
         there.end(call);
         assert_eq!(here.slow() + there.slow(), 0);
-    }
-
-    const MS: u64 = 1_000_000;
-
-    fn after(calls: u64, millis: u64) -> MeanDuration {
-        let mut mean_duration = MeanDuration::default();
-        mean_duration.record(calls, calls * millis * MS);
-        mean_duration
-    }
-
-    #[test]
-    fn call_is_overdue_after_factor_times_the_mean() {
-        let is_overdue = |mean_duration: MeanDuration, millis| {
-            mean_duration.is_overdue(5, Duration::from_millis(millis))
-        };
-        assert!(!is_overdue(after(0, 0), 99) && is_overdue(after(0, 0), 100));
-        assert!(!is_overdue(after(1, 200), 999) && is_overdue(after(1, 200), 1000));
-        assert!(!is_overdue(after(1, 0), 99) && is_overdue(after(1, 0), 100));
-        assert!(!after(1, 200).is_overdue(0, Duration::MAX));
-    }
-
-    #[test]
-    fn mean_follows_recent_calls() {
-        let mut mean_duration = after(1000, 10);
-        mean_duration.record(10_000, 10_000 * 100 * MS);
-        assert!(mean_duration.successes <= SAMPLES_MAX);
-        let mean = mean_duration.took / mean_duration.successes / MS;
-        assert!((90..=100).contains(&mean), "{mean}");
     }
 }

@@ -11,7 +11,7 @@ use crate::classify::Failure;
 use crate::time::{self, Instant};
 
 use super::circuit::Circuit;
-use super::permit::{Age, Permit, Role};
+use super::permit::{Permit, Role};
 use super::policy::Policy;
 use super::shards::Shards;
 use super::state::{Epoch, Mode, Phase};
@@ -188,11 +188,7 @@ fn shards(config: &BreakerConfig, now: Instant) -> Arc<Shards> {
 
 /// Records a success. Returns false if it was stale.
 fn succeed(shards: &Shards, epoch: Epoch, role: Role, now: Instant) -> bool {
-    let permit = Permit {
-        epoch,
-        role,
-        age: Age::Started(0),
-    };
+    let permit = Permit::new(epoch, role, 0);
     shards.record(&permit, false, now).is_some()
 }
 

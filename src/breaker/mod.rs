@@ -82,8 +82,8 @@
 //!   counted, such as a rejection by an inner layer.
 //! - An [uncounted](crate::Failure::with_counted) failure, such as an exhausted quota, counts as a
 //!   success if there was a response.
-//! - Calls in flight that are older than a failure count as not failed. So the quick failures of a
-//!   burst of slow calls do not open the circuit.
+//! - With [`Rule::Ratio`], calls in flight that are older than a failure count as not failed. So
+//!   the quick failures of a burst of slow calls do not open the circuit.
 //!
 //! **Open.** Calls are rejected for `min(open_base · 2^f, open_max)`, less the jitter. Here `f` is
 //! the number of half-open states that failed since the circuit was last closed.
@@ -96,8 +96,8 @@
 //! **Half-open.** The circuit admits `probes` calls, and `probe_successes` of them must succeed.
 //!
 //! - A probe that is dropped or has an ignored outcome releases its slot for another call.
-//! - A probe that hangs blocks its slot for one more open duration. It counts as failed when its
-//!   lease ends.
+//! - A probe that hangs blocks its slot for one more open duration, or for a hundredth of the
+//!   oldest probe's age if that is longer. It counts as failed when its lease ends.
 //! - A probe that succeeds within its lease counts, even if quicker probes have failed meanwhile.
 //!
 //! So neither hung nor dropped probes can keep the circuit half-open without admitting calls.
@@ -106,27 +106,26 @@
 //! %, so that the recovered service does not get the full load at once.
 //!
 //! # Outages
-//! With a `failure_ratio` of 90 % or more, as by default, the circuit opens only if the service is
-//! down. A lower ratio opens it without further evidence. The failures since the last success must
+//! With [`Rule::Outage`], the default, the circuit opens only if the service is down. Besides
+//! reaching the ratio, the failures since the last success must
 //!
-//! - be more than bad luck gives at the usual share of failures. A healthy service needs only
-//!   `min_calls`; one that answers 5 % of its calls needs about 400, and none needs over 500.
-//! - be 50 times the calls in flight that may still succeed. This applies for one `probe_lease`.
-//! - have lasted ten times as long as it will take to notice the recovery. That time is the mean
+//! - be more than bad luck gives: about twenty times the usual number between two successes, and
+//!   more while few successes are known. This never needs more than 500.
+//! - be 50 times the calls in flight that may still succeed. This applies for one `probe_lease`,
+//!   and not after a timeout.
+//! - have lasted ten times as long as it will take to notice the recovery. That time is the usual
 //!   duration of a success, or four times that of a failure if this is shorter.
-//! - include a call that began after the latest successful one.
+//! - end with a call that began after the latest successful one.
 //!
-//! Unless `probe_successes` or a `slow_ratio` is set, the circuit also soon admits calls again:
+//! Unless `probe_successes` or a `slow_ratio` is set, any sign of life then ends the outage:
 //!
-//! - It closes at the success of any call that began during the outage.
-//! - It closes if three probes have run four times as long as a failure, and a success may take
-//!   that long.
-//! - If no call came for a fiftieth of the outage, and for one open duration, a burst passes beside
-//!   the next probe. The limit is twice the calls that were in flight when the service failed.
-//! - If that pause also exceeds 10 s, the outage has expired, and the next call closes the circuit.
-//!   A service that is still down opens it again, by the same evidence as the first time.
-//! - Unless `open_max` is set, a time that the service requests is cut to a fiftieth of the outage,
-//!   or to 1 s if that is longer. The retry layer still waits for the whole time.
+//! - The circuit closes at the success of any call that began during the outage.
+//! - It closes if three probes have run four times as long as a failure.
+//! - If a probe is due and no call comes for one more open duration, the last failure is old
+//!   evidence. Every call is then a probe, for as long as that pause. In a long outage, the pause
+//!   must exceed a hundredth of its time.
+//! - Unless `open_max` is set, a time that the service requests is cut to a hundredth of the
+//!   outage, or to 1 s if that is longer. The retry layer still waits for the whole time.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
@@ -151,7 +150,8 @@
 //!
 //! - The same applies if an inner layer ended the call because the caller's
 //!   [`Deadline`](crate::Deadline) passed.
-//! - A timeout *below* the breaker in the stack is always a failure.
+//! - A timeout *below* the breaker in the stack is always a failure. So is an attempt that ends
+//!   after nine tenths of its stack's deadline.
 //! - A response future that is dropped before its first poll also counts as cancelled, because the
 //!   inner service was called.
 //! - A panic of the inner service propagates to the caller and counts as a failure, whatever its
@@ -202,6 +202,7 @@
 //! | [`window`](BreakerConfig::window) | 10 s in 10 buckets | from 1 ms, 1 to 120 buckets; or 1 to 100 000 calls |
 //! | [`min_calls`](BreakerConfig::min_calls) | 20 | from 1; at most the size of a window by count |
 //! | [`failure_ratio`](BreakerConfig::failure_ratio) | 90 % | above 0, or off |
+//! | [`rule`](BreakerConfig::rule) | [`Outage`](Rule::Outage) from a `failure_ratio` of 90 % up, otherwise [`Ratio`](Rule::Ratio) | needs a `failure_ratio` |
 //! | [`slow_ratio`](BreakerConfig::slow_ratio) | off | above 0 |
 //! | [`slow_duration`](BreakerConfig::slow_duration) | 5 s | above zero |
 //! | [`consecutive_failures`](BreakerConfig::consecutive_failures) | off | 1 to 16 777 215 |
@@ -269,8 +270,7 @@
 // the `window`.
 //
 // For all other calls, `circuit` asks `policy`. It opens by `opening`, `evidence` and `hung_calls`,
-// and closes by `open_duration`, `half_open`, `late_probes`, `outage` and `ramp`. `report` writes
-// metrics and events.
+// and closes by `open_duration`, `half_open` and `ramp`. `report` writes metrics and events.
 
 mod circuit;
 mod config;
@@ -279,11 +279,9 @@ mod evidence;
 mod future;
 mod half_open;
 mod hung_calls;
-mod late_probes;
 mod layer;
 mod open_duration;
 mod opening;
-mod outage;
 mod permit;
 mod policy;
 #[cfg(feature = "http")]
@@ -302,7 +300,7 @@ mod model_tests;
 #[cfg(test)]
 mod policy_tests;
 
-pub use config::{BreakerConfig, Cancelled, OnPushback};
+pub use config::{BreakerConfig, Cancelled, OnPushback, Rule};
 pub use future::{AtResponse, ResponseFuture, Settle, Unsettled};
 pub use layer::{BreakerHandle, BreakerLayer};
 pub use report::StateWatch;

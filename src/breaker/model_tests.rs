@@ -1,6 +1,7 @@
 //! Random schedules that compare the circuit with a simple model. A failure prints its seed, and
 //! `MAINSTAY_SEED=<seed>` runs that schedule alone.
 
+mod history;
 mod model;
 mod probes;
 
@@ -16,7 +17,7 @@ use crate::breaker::hung_calls::Cancellation;
 use crate::breaker::permit::Permit;
 use crate::breaker::policy::Policy;
 use crate::breaker::state::Transition;
-use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State, Window};
+use crate::breaker::{BreakerConfig, Cancelled, OnPushback, Rule, State, Window};
 
 use model::{Call, Mode, Model};
 
@@ -49,6 +50,7 @@ fn random_schedules_match_the_model() {
     let only = std::env::var("MAINSTAY_SEED").ok();
     let only = only.map(|seed| seed.parse::<u64>().expect("a number"));
     let seeds = only.map_or(0..SCHEDULES, |seed| seed..seed + 1);
+    let mut in_outage = 0;
     let mut states = std::collections::HashMap::<State, u64>::new();
     for seed in seeds {
         let named = Seed(seed);
@@ -56,6 +58,7 @@ fn random_schedules_match_the_model() {
         for _ in 0..STEPS {
             run.step();
             *states.entry(run.model.state()).or_default() += 1;
+            in_outage += u64::from(run.model.probing.is_some_and(|it| it.is_outage));
         }
         run.check_that_a_call_is_admitted_eventually();
         drop(named);
@@ -66,6 +69,7 @@ fn random_schedules_match_the_model() {
             State::ALL.iter().all(|state| states[state] > SCHEDULES),
             "{states:?}"
         );
+        assert!(in_outage > SCHEDULES, "{in_outage}");
     }
 }
 
@@ -153,6 +157,7 @@ impl Run {
         };
         let failure = failed.map(|pushback| Failure::transient().with_pushback(pushback));
         self.circuit.settle(&permit, failure, self.now);
+        self.model.circuit_opened = self.circuit.state() == State::Open;
         self.model.settle(call, failed);
     }
 
@@ -160,6 +165,7 @@ impl Run {
         if let Some((permit, call)) = self.take() {
             self.circuit
                 .cancel(&permit, Cancellation::Dropped, self.now);
+            self.model.circuit_opened = self.circuit.state() == State::Open;
             self.model.cancel(call);
         }
     }
@@ -224,7 +230,7 @@ impl Run {
         let never = match &self.model.mode {
             Mode::Forced => true,
             Mode::Open(until) => *until > self.model.now + SECOND.as_nanos() * 1_000_000_000,
-            Mode::HalfOpen(half_open) => half_open.live.iter().any(|(.., ends)| *ends == u128::MAX),
+            Mode::HalfOpen(half_open) => half_open.live.iter().any(|it| it.ends == u128::MAX),
             Mode::Closed(_) | Mode::Disabled => false,
         };
         if never || waits.contains(&Duration::MAX) {
@@ -256,6 +262,11 @@ fn random_config(rng: &Rng) -> BreakerConfig {
     let below = |end: u64| rng.bits() % end;
     let small = |end: u64| u8::try_from(below(end)).unwrap();
     let ratio = |most| Ratio::percent(1 + small(most)).unwrap();
+    if below(3) == 0 {
+        // The defaults, except that a short schedule reaches `min_calls`.
+        let default = BreakerConfig::default().min_calls(1 + u32::from(small(3)));
+        return default.jitter(Ratio::ZERO).overdue_factor(0);
+    }
     let window = if below(2) == 0 {
         Window::Count {
             calls: 5 + u32::try_from(below(20)).unwrap(),
@@ -271,11 +282,19 @@ fn random_config(rng: &Rng) -> BreakerConfig {
     let limit = NonZeroU32::new(1 + u32::try_from(below(6)).unwrap());
     let ramp = (below(3) == 0).then(|| random_duration(rng));
     let floor = Ratio::percent(small(101)).unwrap();
-    BreakerConfig::default()
+    let config = match below(4) {
+        0 => BreakerConfig::default().failure_ratio(None),
+        1 => BreakerConfig::default().failure_ratio(ratio(100)),
+        2 => BreakerConfig::default()
+            .failure_ratio(ratio(100))
+            .rule(Rule::Ratio),
+        _ => BreakerConfig::default()
+            .failure_ratio(ratio(100))
+            .rule(Rule::Outage),
+    };
+    config
         .window(window)
         .min_calls(1 + u32::try_from(below(5)).unwrap())
-        // Higher ratios also need the evidence of an outage, which is statistical.
-        .failure_ratio((below(4) > 0).then(|| ratio(89)))
         .slow_ratio((below(3) == 0).then(|| ratio(100)))
         .slow_duration(random_duration(rng))
         .consecutive_failures(limit.filter(|_| below(3) == 0))

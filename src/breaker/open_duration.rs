@@ -6,56 +6,57 @@ use crate::classify::{Failure, Pushback};
 
 use super::config::{BreakerConfig, OnPushback};
 
-/// A result that counts against the service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BadResult {
-    /// The call failed. `retry_after` is the time that the service asked callers to wait, if any.
-    Failure { retry_after: Option<Duration> },
-    /// The call succeeded but was slow.
-    Slow,
+/// The breaker accepts to lose one part in this many of the time that a service has been down.
+const PARTS: u32 = 100;
+
+/// A service may always ask for this open duration, the shortest that `Retry-After` can state.
+const PUSHBACK_MIN: Duration = Duration::from_secs(1);
+
+pub(super) fn small_part(time: Duration) -> Duration {
+    time.checked_div(PARTS).unwrap_or_default()
+}
+
+/// A call that failed or was slow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct BadResult {
+    /// The time that the service asked callers to wait.
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl BadResult {
     /// Returns `None` if the result is good.
     pub(super) fn new(failure: Option<Failure>, is_slow: bool) -> Option<Self> {
-        match failure.map(Failure::requested_pushback) {
-            Some(Pushback::After(wait)) => Some(Self::Failure {
-                retry_after: Some(wait),
-            }),
-            Some(Pushback::None | Pushback::Never) => Some(Self::Failure { retry_after: None }),
-            None => is_slow.then_some(Self::Slow),
-        }
-    }
-
-    /// Returns the open duration that the service requested, within the limits of `config`.
-    fn requested_duration(self, config: &BreakerConfig) -> Option<Duration> {
-        match self {
-            Self::Failure { retry_after } => {
-                retry_after.map(|wait| wait.min(config.pushback_max()))
-            }
-            Self::Slow => None,
-        }
+        let retry_after = match failure.map(Failure::requested_pushback) {
+            Some(Pushback::After(wait)) => Some(wait),
+            Some(Pushback::None | Pushback::Never) | None => None,
+        };
+        (failure.is_some() || is_slow).then_some(Self { retry_after })
     }
 }
 
 /// Returns the requested open duration if [`OnPushback::Trip`] opens the circuit for it.
 pub(super) fn trip_duration(config: &BreakerConfig, bad: BadResult) -> Option<Duration> {
-    let requested = bad.requested_duration(config);
-    requested.filter(|wait| config.pushback == OnPushback::Trip && !wait.is_zero())
+    let requested = bad.retry_after?.min(config.pushback_max());
+    (config.pushback == OnPushback::Trip && !requested.is_zero()).then_some(requested)
 }
 
-/// Returns the open duration after `bad` and `failed` half-open states.
+/// Returns the open duration after `bad` and `failed` half-open states. `outage` is the time that
+/// an outage has lasted.
 pub(super) fn open_duration(
     config: &BreakerConfig,
     failed: u32,
     bad: BadResult,
+    outage: Option<Duration>,
     draw: u64,
 ) -> Duration {
-    let backoff = jittered_duration(config, failed, draw);
-    match bad.requested_duration(config) {
-        Some(requested) if config.pushback == OnPushback::Extend => backoff.max(requested),
-        _ => backoff,
-    }
+    let limit = match outage {
+        _ if config.pushback != OnPushback::Extend => Duration::ZERO,
+        // Many services ask for the same time in every response, whenever they will be back.
+        Some(lasted) if config.open_max.is_none() => small_part(lasted).max(PUSHBACK_MIN),
+        _ => Duration::MAX,
+    };
+    let requested = bad.retry_after.unwrap_or_default().min(limit);
+    jittered_duration(config, failed, draw).max(requested.min(config.pushback_max()))
 }
 
 /// Returns `open_base · 2^failed`, limited by the configured maximum.

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use crate::value::Ratio;
 
-use super::config::BreakerConfig;
+use super::config::{BreakerConfig, Rule};
 use super::evidence::Evidence;
 use super::state::Cause;
 use super::window::Counts;
@@ -33,13 +33,13 @@ pub(super) fn cause(
     let reached = |ratio: Option<Ratio>, part, whole| {
         ratio.is_some_and(|ratio| ratio.is_reached(part, whole))
     };
-    let began = match config.overdue_factor {
-        0 => ended,
-        _ => evidence.with_pending(ended, config.window, *config.probe_lease),
+    let lease = *config.probe_lease;
+    let (calls, is_proven) = match config.chosen_rule() {
+        Rule::Outage => (ended.calls, evidence.is_outage(lease)),
+        Rule::Ratio if config.overdue_factor == 0 => (ended.calls, true),
+        Rule::Ratio => (evidence.with_pending(ended, config.window, lease), true),
     };
-    if reached(config.failure_ratio, began.failures, began.calls)
-        && (!config.detects_outages() || evidence.is_outage(*config.probe_lease))
-    {
+    if is_proven && reached(config.failure_ratio, ended.failures, calls) {
         return Some(Cause::FailureRatio);
     }
     reached(config.slow_ratio, ended.slow, ended.calls).then_some(Cause::SlowRatio)

@@ -1,5 +1,6 @@
 //! The record that an admitted call carries until it ends.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::half_open::ProbeId;
@@ -11,7 +12,10 @@ use super::state::Epoch;
 pub(super) struct Permit {
     pub(super) epoch: Epoch,
     pub(super) role: Role,
-    pub(super) age: Age,
+    /// In nanoseconds since the circuit's origin.
+    pub(super) started: u64,
+    /// The nanoseconds until the response, if that has arrived and the call is not settled yet.
+    pub(super) took: Option<NonZeroU64>,
 }
 
 /// The role of an admitted call.
@@ -23,30 +27,35 @@ pub(super) enum Role {
     Probe(ProbeId),
 }
 
-/// The age of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Age {
-    /// The call is running. It started at this time, in nanoseconds since the circuit's origin.
-    Started(u64),
-    /// The response arrived after this many nanoseconds.
-    Fixed(u64),
-}
-
 impl Permit {
-    /// Returns the start of the call. A stream counts as begun just before its end.
-    pub(super) const fn began(&self, now: u64) -> u64 {
-        match self.age {
-            Age::Started(at) => at,
-            Age::Fixed(nanos) => now.saturating_sub(nanos),
+    pub(super) const fn new(epoch: Epoch, role: Role, started: u64) -> Self {
+        Self {
+            epoch,
+            role,
+            started,
+            took: None,
         }
+    }
+
+    /// Fixes the age of the call at its response.
+    pub(super) fn respond(&mut self, now: u64) {
+        self.took = NonZeroU64::new(now.saturating_sub(self.started).max(1));
+    }
+
+    /// Returns the start of the call. A stream counts as begun just before its end.
+    pub(super) fn began(&self, now: u64) -> u64 {
+        self.took
+            .map_or(self.started, |took| now.saturating_sub(took.get()))
     }
 
     /// Returns the age of the call at `now`, or its duration if the response has arrived.
     pub(super) fn age(&self, now: u64) -> Duration {
-        Duration::from_nanos(match self.age {
-            Age::Started(at) => now.saturating_sub(at),
-            Age::Fixed(nanos) => nanos,
-        })
+        Duration::from_nanos(now.saturating_sub(self.began(now)))
+    }
+
+    /// Returns the time since the call was admitted, also after its response.
+    pub(super) const fn held(&self, now: u64) -> Duration {
+        Duration::from_nanos(now.saturating_sub(self.started))
     }
 }
 
@@ -56,18 +65,13 @@ mod tests {
 
     #[test]
     fn age_grows_until_it_is_fixed() {
-        let permit = |age| Permit {
-            epoch: Epoch::FIRST,
-            role: Role::Call(None),
-            age,
-        };
-        let nanos = |permit: Permit, now| permit.age(now).as_nanos();
-        assert_eq!(nanos(permit(Age::Started(3)), 5), 2);
+        let mut permit = Permit::new(Epoch::FIRST, Role::Call(None), 3);
+        assert_eq!(permit.age(5).as_nanos(), 2);
+        assert_eq!(permit.age(2).as_nanos(), 0, "an earlier clock reading");
+        permit.respond(13);
         assert_eq!(
-            nanos(permit(Age::Started(3)), 2),
-            0,
-            "an earlier clock reading"
+            [permit.age(50), permit.held(50)].map(|it| it.as_nanos()),
+            [10, 47]
         );
-        assert_eq!(nanos(permit(Age::Fixed(10)), 5), 10);
     }
 }

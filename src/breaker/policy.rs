@@ -4,7 +4,7 @@
 //! - B1: every transition begins a new epoch. Results of other epochs never open a circuit.
 //!   They close it only if they are successes from the same outage, and the handle was not used.
 //! - B2: an open circuit admits nothing before its open duration ends. The first admitted call is a
-//!   probe, unless the outage has expired.
+//!   probe.
 //! - B3: the open duration starts at `open_base` after closing, doubles each time the probes fail,
 //!   and never exceeds `open_max`. A time that the service requests replaces it. A duration set by
 //!   the handle is not limited.
@@ -23,29 +23,39 @@ use crate::time::Instant;
 
 use super::config::BreakerConfig;
 use super::evidence::Evidence;
-use super::half_open::{Full, HalfOpen, ProbeId, ProbeResult};
-use super::late_probes::LateProbes;
-use super::open_duration::{BadResult, backoff_duration, trip_duration};
+use super::half_open::{HalfOpen, ProbeId, ProbeResult};
+use super::open_duration::{BadResult, trip_duration};
 use super::opening::{self, CallStats};
-use super::outage::Outage;
-use super::ramp::{Ramp, RampDecision};
+use super::ramp::Ramp;
 use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, Transition};
+
+/// The probes that must outlive the failures to end an outage. One or two may be slow failures.
+const SURVIVORS: usize = 3;
 
 /// Decides transitions and admissions. It owns no clock, lock or random source.
 ///
 /// The `draw` arguments are 64 random bits, for the jitter.
 #[derive(Debug)]
 pub(super) struct Policy {
-    config: BreakerConfig,
+    pub(super) config: BreakerConfig,
     epoch: Epoch,
     state: CircuitState,
-    failed_probations: u32,
-    last_cause: Option<Cause>,
+    pub(super) failed_probations: u32,
+    pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
     pub(super) evidence: Evidence,
-    late_probes: LateProbes,
-    /// `Some` while the circuit is open for an outage, which any sign of life ends.
-    outage: Option<Outage>,
+    /// `Some` while the circuit goes back and forth between open and half-open.
+    probing: Option<Probing>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Probing {
+    since: Epoch,
+    /// The successes of probes whose half-open state had failed. A failure is often quicker than a
+    /// success, so a slow service with a few failures would otherwise never get its circuit closed.
+    late_successes: u8,
+    /// True if any sign of life closes the circuit.
+    is_outage: bool,
 }
 
 #[derive(Debug)]
@@ -73,8 +83,7 @@ impl Policy {
             last_cause: None,
             opened_by: CallStats::default(),
             evidence: Evidence::default(),
-            late_probes: LateProbes::default(),
-            outage: None,
+            probing: None,
         }
     }
 
@@ -94,73 +103,54 @@ impl Policy {
         &mut self,
         now: Instant,
     ) -> (Result<AdmittedAs, Rejected>, Option<Transition>) {
-        let has_expired = self.has_outage_expired(now);
-        if has_expired {
-            // Otherwise the run would count as usual failures, and delay the next opening.
-            self.evidence.forget_run();
-        }
-        if has_expired || (self.outage.is_some() && self.do_probes_survive(now)) {
-            let transition = self.close(now);
-            return (self.admit(now).0, Some(transition));
-        }
-        let epoch = self.epoch;
-        let reject = |until| Err(Rejected::until(until, epoch, now));
-        let admission = match &mut self.state {
-            CircuitState::Closed(None) | CircuitState::Disabled => Ok(AdmittedAs::Call),
-            CircuitState::ForcedOpen => reject(None),
-            CircuitState::Closed(Some(ramp)) => match ramp.admit(now) {
-                RampDecision::Rejected(until) => reject(until),
-                RampDecision::Admitted => Ok(AdmittedAs::Call),
-                RampDecision::Over => {
-                    self.state = CircuitState::Closed(None);
-                    Ok(AdmittedAs::Call)
-                }
-            },
-            CircuitState::HalfOpen(half_open) => {
-                let outage = self.outage.as_mut();
-                match half_open.admit(now, *self.config.probe_lease) {
-                    Ok(probe) => {
-                        if let Some(outage) = outage {
-                            outage.probe(&self.evidence, half_open.blocks(), now);
-                        }
-                        Ok(AdmittedAs::Probe(probe))
-                    }
-                    Err(Full(until)) => match outage.map(|it| it.admit_companion(now)) {
-                        Some(true) => Ok(AdmittedAs::Companion),
-                        Some(false) | None => reject(until),
-                    },
-                }
+        let transition = match self.state {
+            CircuitState::Open(Some(until)) if until <= now => Some(self.begin_probation(until)),
+            _ if self.do_probes_survive(now) => {
+                self.evidence.forget_run();
+                Some(self.close(now))
             }
-            CircuitState::Open(until) if until.is_some_and(|until| until <= now) => {
-                let transition = self.begin_probation();
-                return (self.admit(now).0, Some(transition));
-            }
-            CircuitState::Open(until) => reject(*until),
+            _ => None,
         };
-        (admission, None)
+        let (epoch, is_outage) = (self.epoch, self.is_outage());
+        let admission = match &mut self.state {
+            CircuitState::Closed(ramp) => {
+                ramp.take_if(|ramp| ramp.is_over(now));
+                let admission = ramp.as_mut().map_or(Ok(()), |ramp| ramp.admit(now));
+                admission.map(|()| AdmittedAs::Call)
+            }
+            CircuitState::HalfOpen(half_open) => {
+                if is_outage {
+                    half_open.make_up_for_pause(self.evidence.lasted(), now);
+                }
+                half_open.admit(now).map(AdmittedAs::Probe)
+            }
+            CircuitState::Open(until) => Err(*until),
+            CircuitState::ForcedOpen => Err(None),
+            CircuitState::Disabled => Ok(AdmittedAs::Call),
+        };
+        let admission = admission.map_err(|until| Rejected::until(until, epoch, now));
+        (admission, transition)
     }
 
     /// Returns whether a call would be admitted.
     pub(super) fn would_admit(&self, now: Instant) -> Result<(), Rejected> {
-        let until = match &self.state {
-            CircuitState::Closed(_) | CircuitState::Disabled => return Ok(()),
-            CircuitState::Open(until) if until.is_some_and(|until| until <= now) => return Ok(()),
-            CircuitState::Open(until) => *until,
-            CircuitState::ForcedOpen => None,
-            CircuitState::HalfOpen(half_open) => match half_open.would_admit(now) {
-                Ok(()) => return Ok(()),
-                Err(_) if self.outage.iter().any(|it| it.would_admit_companion(now)) => {
-                    return Ok(());
-                }
-                Err(Full(until)) => until,
-            },
-        };
-        Err(Rejected::until(until, self.epoch, now))
+        match &self.state {
+            CircuitState::HalfOpen(half_open) if !self.do_probes_survive(now) => {
+                let reject = |until| Rejected::until(until, self.epoch, now);
+                half_open.would_admit(now).map_err(reject)
+            }
+            _ => self.phase().check(|| now).unwrap_or(Ok(())),
+        }
     }
 
     /// Returns true if results of calls of `epoch` may open the circuit.
     pub(super) fn may_open(&self, epoch: Epoch) -> bool {
         self.epoch == epoch && matches!(self.state, CircuitState::Closed(_))
+    }
+
+    /// Returns true if the circuit has only been open and half-open since `epoch`.
+    pub(super) fn is_probing_since(&self, epoch: Epoch) -> bool {
+        self.probing.is_some_and(|probing| probing.since <= epoch)
     }
 
     /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the
@@ -177,34 +167,35 @@ impl Policy {
             return None;
         }
         let transition = if let Some(retry_after) = trip_duration(&self.config, bad) {
-            self.open(now, Some(retry_after), Cause::Pushback)
+            self.open(now, retry_after, Cause::Pushback)
         } else {
             let cause = opening::cause(&self.config, stats, &self.evidence)?;
             let is_outage = cause == Cause::FailureRatio && self.config.closes_at_first_sign();
-            self.outage = is_outage.then(Outage::default);
-            let duration = self.open_duration(bad, draw);
-            self.open(now, Some(duration), cause)
+            self.begin_probing(is_outage);
+            self.open(now, self.open_duration(bad, draw), cause)
         };
         self.opened_by = stats;
         Some(transition)
     }
 
-    /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded.
+    /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded. It
+    /// `took` the time since its admission.
     pub(super) fn settle(
         &mut self,
         epoch: Epoch,
         probe: ProbeId,
         bad: Option<BadResult>,
+        took: Duration,
         now: Instant,
         draw: u64,
     ) -> (ProbeResult, Option<Transition>) {
         let Some(half_open) = self.half_open(epoch) else {
-            return self.settle_late(epoch, probe, bad.is_none(), now);
+            return self.settle_late(epoch, bad.is_none(), took, now);
         };
         let result = half_open.settle(probe, bad.is_none());
         let trips = bad.is_some_and(|bad| trip_duration(&self.config, bad).is_some());
         let transition = match result {
-            ProbeResult::Passed => Some(self.close(now)),
+            ProbeResult::Passed => Some(self.recover(took, now)),
             ProbeResult::Failed => Some(self.reopen(now, bad, draw)),
             ProbeResult::Undecided if trips => Some(self.reopen(now, bad, draw)),
             ProbeResult::Undecided | ProbeResult::Late => None,
@@ -214,13 +205,12 @@ impl Policy {
 
     /// Records the success of an ordinary call of an earlier epoch.
     pub(super) fn succeed_late(&mut self, took: Duration, now: Instant) -> Option<Transition> {
-        (self.outage.is_some() && self.evidence.began_in_run(took, now)).then(|| self.close(now))
+        (self.is_outage() && self.evidence.began_in_run(took, now)).then(|| self.recover(took, now))
     }
 
     /// Ends a probe of `epoch` without a result. Returns true if this released its slot.
     #[must_use]
-    pub(super) fn release(&mut self, epoch: Epoch, probe: ProbeId, now: Instant) -> bool {
-        self.late_probes.end(epoch, probe, now);
+    pub(super) fn release(&mut self, epoch: Epoch, probe: ProbeId) -> bool {
         self.half_open(epoch)
             .is_some_and(|half_open| half_open.release(probe))
     }
@@ -242,13 +232,13 @@ impl Policy {
     /// Closes the circuit and resets the open duration to `open_base`.
     pub(super) fn reset(&mut self) -> Transition {
         self.failed_probations = 0;
-        self.evidence.reset();
+        self.evidence = Evidence::default();
         self.enter(CircuitState::Closed(None), None)
     }
 
     /// Opens the circuit for `duration`.
     pub(super) fn open_for(&mut self, duration: Duration, now: Instant) -> Transition {
-        self.open(now, Some(duration), Cause::Handle)
+        self.open(now, duration, Cause::Handle)
     }
 
     /// Replaces the settings. An open duration, half-open state or ramp that has begun keeps the
@@ -261,10 +251,6 @@ impl Policy {
             (false, true) => Some(self.reset()),
             (true, true) | (false, false) => None,
         }
-    }
-
-    pub(super) fn config(&self) -> &BreakerConfig {
-        &self.config
     }
 
     pub(super) fn phase(&self) -> Phase {
@@ -302,10 +288,6 @@ impl Policy {
         }
     }
 
-    pub(super) const fn failed_probations(&self) -> u32 {
-        self.failed_probations
-    }
-
     /// Returns the statistics that opened the circuit, until it closes again.
     pub(super) fn opened_by(&self) -> Option<CallStats> {
         let is_open = matches!(
@@ -315,10 +297,6 @@ impl Policy {
         is_open.then_some(self.opened_by)
     }
 
-    pub(super) const fn last_cause(&self) -> Option<Cause> {
-        self.last_cause
-    }
-
     fn half_open(&mut self, epoch: Epoch) -> Option<&mut HalfOpen> {
         match &mut self.state {
             CircuitState::HalfOpen(half_open) if self.epoch == epoch => Some(half_open),
@@ -326,42 +304,36 @@ impl Policy {
         }
     }
 
+    fn is_outage(&self) -> bool {
+        self.probing.is_some_and(|probing| probing.is_outage)
+    }
+
     fn settle_late(
         &mut self,
         epoch: Epoch,
-        probe: ProbeId,
         is_good: bool,
+        took: Duration,
         now: Instant,
     ) -> (ProbeResult, Option<Transition>) {
-        if !(self.late_probes.end(epoch, probe, now) && is_good) {
+        let counts = is_good && took < *self.config.probe_lease && self.is_probing_since(epoch);
+        let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
+        let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
             return (ProbeResult::Late, None);
-        }
-        let current = self.half_open(self.epoch).map_or(0, |it| it.successes());
-        if self.late_probes.count_success().saturating_add(current) < self.config.probe_successes {
+        };
+        probing.late_successes = probing.late_successes.saturating_add(1);
+        if probing.late_successes.saturating_add(current) < self.config.probe_successes {
             return (ProbeResult::Undecided, None);
         }
-        (ProbeResult::Passed, Some(self.close(now)))
+        (ProbeResult::Passed, Some(self.recover(took, now)))
     }
 
-    fn has_outage_expired(&self, now: Instant) -> bool {
-        self.outage.as_ref().is_some_and(|outage| {
-            let open = backoff_duration(&self.config, self.failed_probations);
-            outage.has_expired(&self.evidence, open, now)
-        })
-    }
-
-    /// Returns true if several probes have outlived the failures, and do not seem to hang. Their
-    /// successes may take minutes, in which all other calls would be rejected.
+    /// Returns true if several probes have outlived the failures of an outage. Their successes may
+    /// take minutes, in which all other calls would be rejected.
     fn do_probes_survive(&self, now: Instant) -> bool {
-        let current = match &self.state {
-            CircuitState::HalfOpen(half_open) => Some(half_open.running()),
-            _ => None,
+        let CircuitState::HalfOpen(half_open) = &self.state else {
+            return false;
         };
-        let probes = self
-            .late_probes
-            .running()
-            .chain(current.into_iter().flatten());
-        let ages = probes.filter_map(|probe| probe.age(now));
-        self.evidence.do_calls_survive(ages)
+        let age = half_open.age_of(SURVIVORS - 1, now);
+        self.is_outage() && age > Some(self.evidence.slow_failure())
     }
 }

@@ -15,10 +15,10 @@ use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, State, Transition};
 use super::window::Counts;
 
 const SECOND: Duration = Duration::from_secs(1);
-const FAILED: BadResult = BadResult::Failure { retry_after: None };
+const FAILED: BadResult = BadResult { retry_after: None };
 
 fn asks(wait: Duration) -> BadResult {
-    BadResult::Failure {
+    BadResult {
         retry_after: Some(wait),
     }
 }
@@ -83,7 +83,9 @@ impl Fixture {
     fn settle(&mut self, bad: Option<BadResult>) -> Option<Transition> {
         let probe = self.probe();
         let (epoch, now) = (self.epoch(), self.now);
-        self.policy.settle(epoch, probe, bad, now, 0).1
+        self.policy
+            .settle(epoch, probe, bad, Duration::ZERO, now, 0)
+            .1
     }
 
     /// Ends the open duration and fails the probes.
@@ -129,11 +131,11 @@ fn opens_only_at_min_calls_and_failure_ratio() {
 fn slow_calls_open_circuit_only_with_slow_ratio() {
     let all_slow = counts(20, 0, 20);
     let mut off = Fixture::new(config());
-    assert_eq!(off.evaluate(BadResult::Slow, all_slow), None);
+    assert_eq!(off.evaluate(BadResult::default(), all_slow), None);
     let mut on = Fixture::new(config().slow_ratio(Ratio::ONE));
-    assert_eq!(on.evaluate(BadResult::Slow, counts(20, 0, 19)), None);
+    assert_eq!(on.evaluate(BadResult::default(), counts(20, 0, 19)), None);
     assert_eq!(
-        opened(on.evaluate(BadResult::Slow, all_slow)).cause,
+        opened(on.evaluate(BadResult::default(), all_slow)).cause,
         Cause::SlowRatio
     );
 }
@@ -217,7 +219,9 @@ fn hung_probe_reopens_circuit_from_the_end_of_its_lease_b4() {
     let noticed = began + 3600 * SECOND;
     assert!(fixture.policy.expire(noticed, 0).is_some());
     assert_eq!(fixture.open_until(), Some(began + 40 * SECOND));
-    let (result, transition) = fixture.policy.settle(epoch, probe, None, noticed, 0);
+    let (result, transition) = fixture
+        .policy
+        .settle(epoch, probe, None, 3600 * SECOND, noticed, 0);
     assert_eq!((result, transition), (ProbeResult::Late, None));
     fixture.now = noticed;
     fixture.probe();
@@ -286,7 +290,7 @@ fn probe_with_trip_pushback_reopens_at_once() {
     fixture.now = fixture.open_until().unwrap();
     let opened = opened(fixture.settle(Some(asks(42 * SECOND))));
     assert_eq!(opened.duration, Some(42 * SECOND));
-    assert_eq!(fixture.policy.failed_probations(), 1);
+    assert_eq!(fixture.policy.failed_probations, 1);
 }
 
 #[test]

@@ -20,17 +20,6 @@ pub(super) struct Ramp {
     credit: u32,
 }
 
-/// The decision of the ramp about a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
-pub(super) enum RampDecision {
-    Admitted,
-    /// The call is rejected. From this instant on, all calls are admitted.
-    Rejected(Option<Instant>),
-    /// The ramp has ended, and all calls are admitted.
-    Over,
-}
-
 impl Ramp {
     /// Creates a ramp. It admits the first call, whatever the floor.
     pub(super) fn new(started: Instant, length: Duration, floor: Ratio) -> Self {
@@ -42,30 +31,28 @@ impl Ramp {
         }
     }
 
-    /// Decides whether to admit a call.
-    pub(super) fn admit(&mut self, now: Instant) -> RampDecision {
-        let elapsed = now.saturating_duration_since(self.started);
-        if elapsed >= self.length {
-            return RampDecision::Over;
-        }
-        let credit = self.credit.saturating_add(self.share(elapsed));
-        if let Some(rest) = credit.checked_sub(WHOLE) {
-            self.credit = rest;
-            return RampDecision::Admitted;
-        }
-        self.credit = credit;
-        RampDecision::Rejected(time::after(self.started, self.length))
+    pub(super) fn is_over(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.started) >= self.length
+    }
+
+    /// Admits a call, or returns the time from which all calls are admitted.
+    pub(super) fn admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
+        let share = self.share(now.saturating_duration_since(self.started));
+        self.credit = self.credit.saturating_add(share);
+        let rest = self.credit.checked_sub(WHOLE);
+        self.credit = rest.ok_or_else(|| time::after(self.started, self.length))?;
+        Ok(())
     }
 
     /// Returns the current share in millionths.
     fn share(&self, elapsed: Duration) -> u32 {
         let floor = self.floor.millionths();
         let missing = u128::from(WHOLE.saturating_sub(floor));
-        let backoff_duration = missing
+        let grown = missing
             .saturating_mul(elapsed.as_nanos())
             .checked_div(self.length.as_nanos())
             .unwrap_or(missing);
-        floor.saturating_add(u32::try_from(backoff_duration).unwrap_or(WHOLE))
+        floor.saturating_add(u32::try_from(grown).unwrap_or(WHOLE))
     }
 }
 
@@ -76,7 +63,7 @@ mod tests {
     const LENGTH: Duration = Duration::from_secs(10);
 
     fn admitted(ramp: &mut Ramp, now: Instant, calls: u32) -> u32 {
-        let admitted = (0..calls).filter(|_| ramp.admit(now) == RampDecision::Admitted);
+        let admitted = (0..calls).filter(|_| ramp.admit(now).is_ok());
         u32::try_from(admitted.count()).unwrap()
     }
 
@@ -98,7 +85,7 @@ mod tests {
     fn admitted_calls_are_spread_evenly() {
         let start = time::now();
         let mut ramp = Ramp::new(start, LENGTH, Ratio::hundredths(25));
-        let pattern = [(); 8].map(|()| ramp.admit(start) == RampDecision::Admitted);
+        let pattern = [(); 8].map(|()| ramp.admit(start).is_ok());
         let (yes, no) = (true, false);
         assert_eq!(pattern, [yes, no, no, no, yes, no, no, no]);
     }
@@ -107,12 +94,9 @@ mod tests {
     fn rejection_carries_the_end_of_the_ramp() {
         let start = time::now();
         let mut ramp = Ramp::new(start, LENGTH, Ratio::ZERO);
-        assert_eq!(ramp.admit(start), RampDecision::Admitted);
-        assert_eq!(
-            ramp.admit(start),
-            RampDecision::Rejected(Some(start + LENGTH))
-        );
-        assert_eq!(ramp.admit(start + LENGTH), RampDecision::Over);
+        assert_eq!(ramp.admit(start), Ok(()));
+        assert_eq!(ramp.admit(start), Err(Some(start + LENGTH)));
+        assert!(!ramp.is_over(start) && ramp.is_over(start + LENGTH));
     }
 
     #[test]
@@ -123,7 +107,7 @@ mod tests {
         let mut long = Ramp::new(start, Duration::MAX, Ratio::hundredths(50));
         let later = start + Duration::from_secs(1_000_000_000);
         assert_eq!(admitted(&mut long, later, 100), 50);
-        assert_eq!(long.admit(later), RampDecision::Admitted);
-        assert_eq!(long.admit(later), RampDecision::Rejected(None));
+        assert_eq!(long.admit(later), Ok(()));
+        assert_eq!(long.admit(later), Err(None));
     }
 }

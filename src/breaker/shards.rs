@@ -13,7 +13,7 @@ use super::config::{BreakerConfig, CONSECUTIVE_MAX};
 use super::evidence::Activity;
 use super::hung_calls::{InFlight, Period};
 use super::opening::CallStats;
-use super::permit::{Age, Permit, Role};
+use super::permit::{Permit, Role};
 use super::state::{Epoch, Phase, Rejected};
 use super::window::{CountWindow, Counts, Sample, TimeWindow, Window};
 
@@ -80,11 +80,10 @@ impl Shards {
         let mut shard = self.by_thread.mine().lock();
         match shard.phase.check(|| now)? {
             Ok(()) if shard.is_period_over(nanos) => None,
-            Ok(()) => Some(Ok(Permit {
-                epoch: shard.phase.epoch,
-                role: Role::Call(shard.begin()),
-                age: Age::Started(nanos),
-            })),
+            Ok(()) => {
+                let role = Role::Call(shard.begin());
+                Some(Ok(Permit::new(shard.phase.epoch, role, nanos)))
+            }
             Err(rejected) => Some(Err(rejected)),
         }
     }
@@ -190,8 +189,11 @@ impl Shards {
 
     /// Returns the calls since the last invocation.
     pub(super) fn take_activity(&self) -> Activity {
-        let shards = self.by_thread.iter();
-        Activity::sum(shards.map(|shard| shard.lock().activity.take()))
+        let mut sum = Activity::default();
+        for shard in self.by_thread.iter() {
+            sum.take_from(&mut shard.lock().activity);
+        }
+        sum
     }
 
     /// Begins the next period if the current one is over. Returns true if it did.
@@ -317,11 +319,7 @@ mod tests {
 
     /// Records a call and returns the number of consecutive failures.
     fn record(shards: &Shards, epoch: Epoch, failed: bool) -> u32 {
-        let permit = Permit {
-            epoch,
-            role: Role::Call(None),
-            age: Age::Started(0),
-        };
+        let permit = Permit::new(epoch, Role::Call(None), 0);
         shards.record(&permit, failed, shards.origin);
         shards.stats(shards.origin).consecutive_failures
     }

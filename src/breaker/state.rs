@@ -207,10 +207,6 @@ pub(super) struct Epoch(pub(super) u64);
 impl Epoch {
     pub(super) const FIRST: Self = Self(0);
 
-    pub(super) const fn previous(self) -> Self {
-        Self(self.0.saturating_sub(1))
-    }
-
     pub(super) const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -241,8 +237,6 @@ pub(super) enum Mode {
 pub(super) enum AdmittedAs {
     Call,
     Probe(ProbeId),
-    /// A call beside a probe. Like a late call, it counts only if it succeeds.
-    Companion,
 }
 
 /// The circuit rejects calls.

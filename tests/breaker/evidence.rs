@@ -1,7 +1,7 @@
 //! The evidence that opens a circuit with the default settings, and the signs that close it.
 
 use futures::future::join_all;
-use mainstay::breaker::State;
+use mainstay::breaker::{Rule, State};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Failure, Outcome, Pushback};
 use tokio::time::{sleep, timeout};
@@ -165,68 +165,83 @@ async fn success_that_began_during_the_outage_closes_circuit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn probes_that_outlive_failures_close_unless_they_hang() {
-    for (usual, state) in [(20 * SECOND, State::Closed), (20 * MS, State::HalfOpen)] {
+async fn three_probes_that_outlive_failures_close_circuit() {
+    for (failure, state) in [(20 * MS, State::Closed), (200 * MS, State::HalfOpen)] {
         let (service, handle) = default_breaker();
-        calls(&service, 1, Act::answer().after(usual)).await;
-        calls(&service, 100, Act::fail().after(20 * MS)).await;
+        calls(&service, 20, Act::fail().after(failure)).await;
         assert_eq!(handle.state(), State::Open);
         for _ in 0..4 {
             advance(250 * MS).await;
             begin(&service, Act::hang()).await;
         }
-        assert_eq!(handle.state(), state, "successes take {usual:?}");
+        assert_eq!(handle.state(), state, "failures take {failure:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn burst_after_a_pause_passes_if_bursts_are_usual() {
-    let quick = |_| Act::answer().after(MS);
-    let (service, handle) = default_breaker();
-    burst(&service, 100, |_| Act::fail().after(MS)).await;
-    assert_eq!(handle.state(), State::Open);
-    sleep(5 * SECOND).await;
-    assert_eq!(burst(&service, 100, quick).await, 100);
-
-    let (service, _) = default_breaker();
-    calls(&service, 20, Act::fail()).await;
-    sleep(5 * SECOND).await;
-    assert_eq!(burst(&service, 100, quick).await, 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn outage_expires_after_a_pause_unless_settings_object() {
-    let default = BreakerConfig::default;
+async fn burst_after_a_pause_passes_unless_settings_object() {
+    let default = || BreakerConfig::default().jitter(Ratio::ZERO);
     let half = default().failure_ratio(Ratio::percent(50).unwrap());
     for (config, pause, answers) in [
-        (default(), 10, 1),
-        (default(), 11, 100),
-        (default().open_base(60 * SECOND), 100, 1),
-        (default().open_base(60 * SECOND), 121, 100),
-        (half, 600, 1),
+        (default(), 500 * MS, 1),
+        (default(), 501 * MS, 100),
+        (default().open_base(60 * SECOND), 120 * SECOND, 1),
+        (default().open_base(60 * SECOND), 121 * SECOND, 100),
+        (half, 600 * SECOND, 1),
     ] {
         let (service, _) = breaker(config);
         calls(&service, 20, Act::fail()).await;
-        sleep(pause * SECOND).await;
+        sleep(pause).await;
         let answered = burst(&service, 100, |_| Act::answer().after(3 * SECOND)).await;
+        assert_eq!(answered, answers, "after {pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_outage_needs_a_longer_pause() {
+    for (pause, answers) in [(5, 1), (7, 100)] {
+        let (service, _) = default_breaker();
+        calls(&service, 20, Act::fail()).await;
+        sleep(600 * SECOND).await;
+        calls(&service, 1, Act::fail()).await;
+        sleep(pause * SECOND).await;
+        let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
         assert_eq!(answered, answers, "after {pause} s");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn expired_outage_opens_again_at_min_calls() {
+async fn first_failure_after_a_pause_opens_again() {
     let (service, handle) = default_breaker();
-    for _ in 0..3 {
-        calls(&service, 19, Act::fail()).await;
-        assert_eq!(handle.state(), State::Closed);
-        calls(&service, 1, Act::fail()).await;
-        assert_eq!(handle.state(), State::Open);
-        sleep(600 * SECOND).await;
-    }
+    calls(&service, 20, Act::fail()).await;
+    sleep(600 * SECOND).await;
+    calls(&service, 1, Act::fail()).await;
+    assert_eq!(handle.state(), State::Open);
+
     handle.open_for(SECOND);
     sleep(600 * SECOND).await;
     let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
-    assert_eq!(answered, 1, "an opening by the handle does not expire");
+    assert_eq!(answered, 1, "an opening by the handle is no outage");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_follows_the_ratio_unless_it_is_set() {
+    let at = |percent| BreakerConfig::default().failure_ratio(Ratio::percent(percent).unwrap());
+    for (config, opens) in [
+        (at(89), true),
+        (at(90), false),
+        (at(90).rule(Rule::Ratio), true),
+        (at(50).rule(Rule::Outage), false),
+    ] {
+        let (service, handle) = breaker(config.clone());
+        for _ in 0..10 {
+            calls(&service, 1, Act::answer()).await;
+            calls(&service, 15, Act::fail()).await;
+        }
+        assert_eq!(handle.snapshot().epoch() > 0, opens, "{config:?}");
+    }
+    let wrong = at(50).rule(Rule::Ratio).failure_ratio(None).validate();
+    assert_eq!(wrong.unwrap_err().field(), "failure_ratio");
 }
 
 #[tokio::test(start_paused = true)]

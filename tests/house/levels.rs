@@ -30,6 +30,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("time", Level::Core),
     ("transport", Level::Core),
     ("value", Level::Core),
+    ("verdict", Level::Core),
     ("test_util", Level::TestKit),
     ("grpc", Level::Adapter),
     ("http", Level::Adapter),

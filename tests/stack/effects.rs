@@ -95,6 +95,7 @@ breaker.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls
 breaker.window                  count_window_keeps_only_latest_calls                        {count={calls=5}}
 breaker.min_calls               count_window_keeps_only_latest_calls                        5
 breaker.failure_ratio           set_ratio_opens_in_steady_traffic_of_slow_successes         "50%"
+breaker.rule                    rule_follows_the_ratio_unless_it_is_set                     "ratio"
 breaker.slow_ratio              slow_calls_open_circuit_only_with_slow_ratio                "50%"
 breaker.slow_duration           slow_probe_fails_with_slow_ratio                            "1s"
 breaker.consecutive_failures    consecutive_failures_open_circuit_below_min_calls           5

@@ -1,12 +1,15 @@
 //! A simple model of the breaker. It keeps every call, counts whole lists, and has no locks, shards
 //! or packed words. The random schedules compare the circuit with it.
 
+mod limits;
+
 use std::time::Duration;
 
-use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State, Window};
-use crate::{Pushback, Ratio};
+use crate::Pushback;
+use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State};
 
-use super::probes::{HalfOpen, Late, Ramp};
+use super::history::History;
+use super::probes::{HalfOpen, Probing, Ramp};
 
 /// Nanoseconds since the start.
 pub(super) type Time = u128;
@@ -24,7 +27,12 @@ pub(super) struct Model {
     /// The calls, failures, slow calls and consecutive failures that opened the circuit.
     opened_by: ((u64, u64, u64), u32),
     kept: Vec<Kept>,
-    late: Late,
+    pub(super) probing: Option<Probing>,
+    history: History,
+    in_flight: usize,
+    /// True if the circuit has opened for the current result. The model follows it only where
+    /// statistics decide.
+    pub(super) circuit_opened: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -63,7 +71,10 @@ impl Model {
             consecutive_failures: 0,
             opened_by: Default::default(),
             kept: Vec::new(),
-            late: Late::default(),
+            probing: None,
+            history: History::default(),
+            in_flight: 0,
+            circuit_opened: false,
         }
     }
 
@@ -85,53 +96,34 @@ impl Model {
         }
     }
 
-    /// Returns the number of calls, failures and slow calls in the window.
-    fn counts(&self) -> (u64, u64, u64) {
-        let recent: Vec<_> = match self.config.window {
-            Window::Count { calls } => {
-                let calls = calls as usize;
-                self.kept.iter().rev().take(calls).collect()
-            }
-            Window::Time { length, buckets } => {
-                let nanos = length.as_nanos().min(u128::from(u64::MAX));
-                let width = nanos.div_ceil(u128::from(buckets));
-                let fresh = |kept: &&Kept| kept.at / width + u128::from(buckets) > self.now / width;
-                self.kept.iter().filter(fresh).collect()
-            }
-        };
-        let count = |of: fn(&Kept) -> bool| recent.iter().filter(|kept| of(kept)).count() as u64;
-        (
-            count(|_| true),
-            count(|kept| kept.failed),
-            count(|kept| kept.slow),
-        )
-    }
-
     pub(super) fn expire(&mut self) {
         let now = self.now;
         let Mode::HalfOpen(half_open) = &mut self.mode else {
             return;
         };
-        let expired: Vec<_> = half_open
-            .live
-            .iter()
-            .filter(|(_, _, ends)| *ends <= now)
-            .copied()
-            .collect();
-        half_open.live.retain(|(_, _, ends)| *ends > now);
+        let (expired, live): (Vec<_>, _) = half_open.live.iter().partition(|it| it.ends <= now);
+        half_open.live = live;
         half_open.failures += expired.len();
-        if half_open.failures > half_open.allowed - half_open.needed {
-            let last = expired.iter().map(|(_, _, ends)| *ends).max();
-            if let Some(last) = last {
-                self.reopen(last, None);
-            }
+        let has_failed = half_open.failures > half_open.allowed - half_open.needed;
+        if let Some(last) = expired.last().filter(|_| has_failed) {
+            self.reopen(last.ends, None);
         }
     }
 
     pub(super) fn admit(&mut self, id: u64) -> Option<Call> {
         self.expire();
         let now = self.now;
-        let mut probe = false;
+        let (is_outage, slow_failure) = (self.is_outage(), self.history.slow_failure());
+        if let (Mode::HalfOpen(half_open), true) = (&self.mode, is_outage) {
+            let survivors = half_open
+                .live
+                .iter()
+                .filter(|it| now - it.started > slow_failure);
+            if survivors.count() >= 3 {
+                self.history.run.clear();
+                self.close();
+            }
+        }
         match &mut self.mode {
             Mode::Closed(None) | Mode::Disabled | Mode::HalfOpen(_) => {}
             Mode::Forced => return None,
@@ -143,9 +135,12 @@ impl Model {
                 }
             }
             Mode::Open(until) if *until > now => return None,
-            Mode::Open(_) => {
+            &mut Mode::Open(due) => {
                 let hang_after = self.open_duration(None);
                 self.enter(Mode::HalfOpen(HalfOpen {
+                    due,
+                    unlimited_until: 0,
+                    lease: *self.config.probe_lease,
                     hang_after,
                     allowed: usize::from(*self.config.probes),
                     needed: usize::from(self.config.probe_successes),
@@ -155,16 +150,12 @@ impl Model {
                 }));
             }
         }
+        let probe = matches!(self.mode, Mode::HalfOpen(_));
         if let Mode::HalfOpen(half_open) = &mut self.mode {
-            if half_open.taken(now) >= half_open.allowed {
-                return None;
-            }
-            let ends = later(now, *self.config.probe_lease);
-            half_open
-                .live
-                .push((id, later(now, half_open.hang_after), ends));
-            probe = true;
+            let lasted = is_outage.then(|| self.history.lasted());
+            half_open.admit(id, lasted, now).then_some(())?;
         }
+        self.in_flight += usize::from(!probe);
         Some(Call {
             id,
             epoch: self.epoch,
@@ -186,12 +177,25 @@ impl Model {
         let trips = retry_after.is_some_and(|retry_after| !retry_after.is_zero())
             && self.config.pushback == OnPushback::Trip;
         if call.probe {
+            if failed.is_some() && self.probing.is_some_and(|it| it.since <= call.epoch) {
+                self.history.run.push((call.started, self.now));
+            }
             self.expire();
             return self.settle_probe(call, failed.is_none() && !slow, retry_after, trips);
         }
         if call.epoch != self.epoch {
+            if failed.is_none() && self.is_outage() && call.started >= self.history.began() {
+                return self.recover(call);
+            }
             self.stale += 1;
             return;
+        }
+        self.in_flight -= 1;
+        if failed.is_none() {
+            self.history.succeed(took);
+            self.history.latest_success = self.history.latest_success.max(call.started);
+        } else if matches!(self.mode, Mode::Closed(_)) {
+            self.history.run.push((call.started, self.now));
         }
         if self.config.failure_ratio.is_some() || self.config.slow_ratio.is_some() {
             self.kept.push(Kept {
@@ -208,50 +212,55 @@ impl Model {
             };
         }
         if (failed.is_some() || slow) && matches!(self.mode, Mode::Closed(_)) {
-            let stats = (self.counts(), self.consecutive_failures);
-            if trips {
-                self.enter(Mode::Open(later(self.now, retry_after.unwrap_or_default())));
-                self.opened_by = stats;
-            } else if self.exceeds_limits() {
-                self.enter(Mode::Open(later(self.now, self.open_duration(retry_after))));
-                self.opened_by = stats;
-            }
+            self.evaluate(retry_after, trips);
         }
     }
 
-    fn settle_probe(&mut self, call: Call, good: bool, retry_after: Option<Duration>, trips: bool) {
-        let now = self.now;
-        let epoch = self.epoch;
-        if self.late.end(call.id, good, now) {
-            let current = match &self.mode {
-                Mode::HalfOpen(half_open) => half_open.successes,
-                _ => 0,
-            };
-            if self.late.successes + current >= self.config.probe_successes.into() {
-                self.close();
-            }
-            return;
-        }
-        let Mode::HalfOpen(half_open) = &mut self.mode else {
-            self.stale += 1;
+    fn evaluate(&mut self, retry_after: Option<Duration>, trips: bool) {
+        let stats = (self.counts(), self.consecutive_failures);
+        let time = if trips {
+            self.begin_probing(false);
+            retry_after.unwrap_or_default()
+        } else if let Some(is_outage) = self.exceeded_limit() {
+            self.begin_probing(is_outage);
+            self.open_duration(retry_after)
+        } else {
             return;
         };
-        let index = half_open.live.iter().position(|(id, ..)| *id == call.id);
-        let Some(index) = index.filter(|_| epoch == call.epoch) else {
+        self.enter(Mode::Open(later(self.now, time)));
+        self.opened_by = stats;
+    }
+
+    fn settle_probe(&mut self, call: Call, good: bool, retry_after: Option<Duration>, trips: bool) {
+        let current = match &mut self.mode {
+            Mode::HalfOpen(half_open) => Some(half_open),
+            _ => None,
+        };
+        let successes = current.as_ref().map_or(0, |it| it.successes);
+        let Some(half_open) = current.filter(|_| call.epoch == self.epoch) else {
+            let has_lease = later(call.started, *self.config.probe_lease) > self.now;
+            let probing = self.probing.as_mut().filter(|it| it.since <= call.epoch);
+            let Some(probing) = probing.filter(|_| good && has_lease) else {
+                self.stale += 1;
+                return;
+            };
+            probing.late_successes += 1;
+            if probing.late_successes + successes >= self.config.probe_successes.into() {
+                self.recover(call);
+            }
+            return;
+        };
+        let Some(index) = half_open.live.iter().position(|it| it.id == call.id) else {
             self.stale += 1;
             return;
         };
         half_open.live.remove(index);
-        if good {
-            half_open.successes += 1;
-            if half_open.successes == half_open.needed {
-                self.close();
-            }
-            return;
-        }
-        half_open.failures += 1;
-        if trips || half_open.failures > half_open.allowed - half_open.needed {
-            self.reopen(now, retry_after);
+        half_open.successes += usize::from(good);
+        half_open.failures += usize::from(!good);
+        if half_open.successes == half_open.needed {
+            self.recover(call);
+        } else if trips || half_open.failures > half_open.allowed - half_open.needed {
+            self.reopen(self.now, retry_after);
         }
     }
 
@@ -259,8 +268,9 @@ impl Model {
         if call.probe {
             self.expire();
         }
+        self.in_flight -= usize::from(!call.probe && call.epoch == self.epoch);
         if let Mode::HalfOpen(half_open) = &mut self.mode {
-            half_open.live.retain(|(id, ..)| *id != call.id);
+            half_open.live.retain(|it| it.id != call.id);
         }
     }
 
@@ -288,10 +298,12 @@ impl Model {
 
     pub(super) fn reset(&mut self) {
         self.failed_probations = 0;
+        self.history.run.clear();
         self.enter(Mode::Closed(None));
     }
 
     pub(super) fn open_for(&mut self, time: Duration) {
+        self.begin_probing(false);
         self.enter(Mode::Open(later(self.now, time)));
     }
 
@@ -309,22 +321,21 @@ impl Model {
         self.config = config;
     }
 
-    fn exceeds_limits(&self) -> bool {
-        let config = &self.config;
-        if config
-            .consecutive_failures
-            .is_some_and(|limit| self.consecutive_failures >= limit.get())
-        {
-            return true;
-        }
-        let (calls, failures, slow) = self.counts();
-        let over = |part: u64, ratio: Option<Ratio>| {
-            ratio.is_some_and(|ratio| {
-                u128::from(part) * 1_000_000 >= u128::from(calls) * u128::from(ratio.millionths())
-            })
-        };
-        calls >= u64::from(*config.min_calls)
-            && (over(failures, config.failure_ratio) || over(slow, config.slow_ratio))
+    fn is_outage(&self) -> bool {
+        self.probing.is_some_and(|it| it.is_outage)
+    }
+
+    fn begin_probing(&mut self, is_outage: bool) {
+        self.probing = Some(Probing {
+            since: self.epoch + 1,
+            late_successes: 0,
+            is_outage,
+        });
+    }
+
+    fn recover(&mut self, call: Call) {
+        self.history.succeed(self.now - call.started);
+        self.close();
     }
 
     fn close(&mut self) {
@@ -344,14 +355,10 @@ impl Model {
         let backoff = self.open_duration(retry_after);
         let trips = self.config.pushback == OnPushback::Trip;
         let time = backoff.max(retry_after.filter(|_| trips).unwrap_or_default());
-        let mut late = std::mem::take(&mut self.late);
-        if let Mode::HalfOpen(half_open) = &self.mode {
-            late.live.extend(&half_open.live);
+        if trips && retry_after.is_some_and(|wait| !wait.is_zero()) {
+            self.begin_probing(false);
         }
         self.enter(Mode::Open(later(at, time)));
-        if !(trips && retry_after.is_some_and(|wait| !wait.is_zero())) {
-            self.late = late;
-        }
     }
 
     /// Returns the open duration without jitter, which has tests of its own.
@@ -363,6 +370,11 @@ impl Model {
         time = time.min(self.config.backoff_max());
         match retry_after {
             Some(retry_after) if self.config.pushback == OnPushback::Extend => {
+                let hundredth =
+                    Duration::from_nanos((self.history.lasted() / 100).try_into().unwrap());
+                if self.is_outage() && self.config.open_max.is_none() {
+                    return time.max(retry_after.min(hundredth.max(Duration::from_secs(1))));
+                }
                 time.max(retry_after)
             }
             _ => time,
@@ -373,9 +385,10 @@ impl Model {
         if !matches!(self.mode, Mode::Open(_) | Mode::HalfOpen(_)) {
             self.opened_by = Default::default();
         }
-        if !matches!(mode, Mode::HalfOpen(_)) {
-            self.late = Late::default();
+        if !matches!(mode, Mode::Open(_) | Mode::HalfOpen(_)) {
+            self.probing = None;
         }
+        self.in_flight = 0;
         self.mode = mode;
         self.epoch += 1;
         self.kept.clear();
@@ -383,7 +396,7 @@ impl Model {
     }
 }
 
-fn later(from: Time, wait: Duration) -> Time {
+pub(super) fn later(from: Time, wait: Duration) -> Time {
     if wait == Duration::MAX {
         return NEVER;
     }

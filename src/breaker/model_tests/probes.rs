@@ -4,41 +4,63 @@ use std::time::Duration;
 
 use crate::Ratio;
 
-use super::model::Time;
+use super::model::{Time, later};
 
 pub(super) struct HalfOpen {
     pub(super) allowed: usize,
     pub(super) needed: usize,
-    /// For each probe: its id, the end of its blocking time, and the end of its lease.
-    pub(super) live: Vec<(u64, Time, Time)>,
+    pub(super) live: Vec<Probe>,
     pub(super) hang_after: Duration,
+    pub(super) lease: Duration,
     pub(super) successes: usize,
     pub(super) failures: usize,
+    /// The time from which a probe was welcome, and the time until which all calls are probes.
+    pub(super) due: Time,
+    pub(super) unlimited_until: Time,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Probe {
+    pub(super) id: u64,
+    pub(super) started: Time,
+    blocks_until: Time,
+    pub(super) ends: Time,
 }
 
 impl HalfOpen {
-    /// Returns the number of probes that block others.
-    pub(super) fn taken(&self, now: Time) -> usize {
-        let fresh = self.live.iter().filter(|(_, until, _)| *until > now);
-        fresh.count() + self.successes + self.failures
+    /// Returns true if the call is admitted. `lasted` is `Some` in an outage.
+    pub(super) fn admit(&mut self, id: u64, lasted: Option<Time>, now: Time) -> bool {
+        let pause = now.saturating_sub(self.due);
+        if lasted.is_some_and(|lasted| pause > (lasted / 100).max(self.hang_after.as_nanos())) {
+            self.unlimited_until = now + pause;
+        }
+        let places = self.allowed - self.successes - self.failures;
+        let newest = &self.live[self.live.len().saturating_sub(places)..];
+        let blocking = newest.iter().filter(|probe| probe.blocks_until > now);
+        if now >= self.unlimited_until && blocking.count() == places {
+            return false;
+        }
+        let oldest = self.live.first().map_or(0, |probe| now - probe.started);
+        let ends = later(now, self.lease);
+        self.due = later(now, self.hang_after)
+            .max(now + oldest / 100)
+            .min(ends);
+        self.live.push(Probe {
+            id,
+            started: now,
+            blocks_until: self.due,
+            ends,
+        });
+        true
     }
 }
 
-/// The probes of half-open states that have failed.
-#[derive(Default)]
-pub(super) struct Late {
-    pub(super) live: Vec<(u64, Time, Time)>,
-    pub(super) successes: usize,
-}
-
-impl Late {
-    /// Ends a probe. Returns true if it counts as a success.
-    pub(super) fn end(&mut self, id: u64, is_good: bool, now: Time) -> bool {
-        let counts = is_good && self.live.iter().any(|it| it.0 == id && it.2 > now);
-        self.live.retain(|it| it.0 != id);
-        self.successes += usize::from(counts);
-        counts
-    }
+/// The time in which a circuit goes back and forth between open and half-open.
+#[derive(Clone, Copy)]
+pub(super) struct Probing {
+    pub(super) since: u64,
+    pub(super) late_successes: usize,
+    pub(super) is_outage: bool,
 }
 
 pub(super) struct Ramp {

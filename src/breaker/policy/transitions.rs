@@ -3,27 +3,37 @@
 use std::time::Duration;
 
 use crate::breaker::half_open::HalfOpen;
-use crate::breaker::late_probes::LateProbes;
 use crate::breaker::open_duration::{BadResult, backoff_duration, open_duration, trip_duration};
 use crate::breaker::opening::CallStats;
-use crate::breaker::outage;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
 use crate::time::{self, Instant};
 
-use super::{CircuitState, Policy};
+use super::{CircuitState, Policy, Probing};
 
 impl Policy {
-    pub(super) fn begin_probation(&mut self) -> Transition {
-        let config = &self.config;
-        let hang_after = backoff_duration(config, self.failed_probations);
-        let half_open = HalfOpen::new(*config.probes, config.probe_successes, hang_after);
+    pub(super) const fn begin_probing(&mut self, is_outage: bool) {
+        self.probing = Some(Probing {
+            since: self.epoch.next(),
+            late_successes: 0,
+            is_outage,
+        });
+    }
+
+    pub(super) fn begin_probation(&mut self, due: Instant) -> Transition {
+        let hang_after = backoff_duration(&self.config, self.failed_probations);
+        let half_open = HalfOpen::new(&self.config, hang_after, due);
         self.enter(CircuitState::HalfOpen(half_open), None)
+    }
+
+    /// Closes the circuit after a success of this duration.
+    pub(super) fn recover(&mut self, took: Duration, now: Instant) -> Transition {
+        self.evidence.record_successes(1, took);
+        self.close(now)
     }
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
         self.failed_probations = 0;
-        self.evidence.end_run(1);
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
         self.enter(CircuitState::Closed(ramp), None)
@@ -31,35 +41,25 @@ impl Policy {
 
     pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
         self.failed_probations = self.failed_probations.saturating_add(1);
-        if let CircuitState::HalfOpen(half_open) = &self.state {
-            self.late_probes.keep(self.epoch, half_open.running(), now);
-        }
-        let bad = bad.unwrap_or(BadResult::Failure { retry_after: None });
+        let bad = bad.unwrap_or_default();
         let duration = self.open_duration(bad, draw);
         match trip_duration(&self.config, bad) {
             // A short requested time must not shorten the doubled open duration.
-            Some(retry_after) => self.open(now, Some(duration.max(retry_after)), Cause::Pushback),
-            None => self.open(now, Some(duration), Cause::Probation),
+            Some(retry_after) => self.open(now, duration.max(retry_after), Cause::Pushback),
+            None => self.open(now, duration, Cause::Probation),
         }
     }
 
-    pub(super) fn open_duration(&self, mut bad: BadResult, draw: u64) -> Duration {
-        if self.outage.is_some() && self.config.open_max.is_none() {
-            bad = outage::limit_pushback(bad, &self.evidence);
-        }
-        open_duration(&self.config, self.failed_probations, bad, draw)
+    pub(super) fn open_duration(&self, bad: BadResult, draw: u64) -> Duration {
+        let outage = self.is_outage().then(|| self.evidence.lasted());
+        open_duration(&self.config, self.failed_probations, bad, outage, draw)
     }
 
-    pub(super) fn open(
-        &mut self,
-        now: Instant,
-        duration: Option<Duration>,
-        cause: Cause,
-    ) -> Transition {
-        let until = duration.and_then(|duration| time::after(now, duration));
-        let duration = duration.filter(|_| until.is_some());
-        if let Some(outage) = &mut self.outage {
-            outage.open(until);
+    pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
+        let until = time::after(now, duration);
+        let duration = until.map(|_| duration);
+        if matches!(cause, Cause::Pushback | Cause::Handle) {
+            self.begin_probing(false);
         }
         self.enter(CircuitState::Open(until), Some(Opened { cause, duration }))
     }
@@ -70,10 +70,8 @@ impl Policy {
             self.opened_by = CallStats::default();
         }
         let cause = opened.map(|opened| opened.cause);
-        let is_probing = matches!(state, CircuitState::HalfOpen(_));
-        if !is_probing && !matches!(cause, Some(Cause::FailureRatio | Cause::Probation)) {
-            self.late_probes = LateProbes::default();
-            self.outage = None;
+        if !matches!(state, CircuitState::Open(_) | CircuitState::HalfOpen(_)) {
+            self.probing = None;
         }
         self.state = state;
         self.epoch = self.epoch.next();

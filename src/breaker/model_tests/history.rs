@@ -1,0 +1,47 @@
+//! The model's view of an outage: the calls that have ended.
+
+use super::model::Time;
+
+#[derive(Default)]
+pub(super) struct History {
+    /// The start and the end of each failure since the last success.
+    pub(super) run: Vec<(Time, Time)>,
+    /// True if a failure came before a success.
+    is_flaky: bool,
+    longest_success: Time,
+    pub(super) latest_success: Time,
+}
+
+impl History {
+    pub(super) fn succeed(&mut self, took: Time) {
+        self.is_flaky |= !std::mem::take(&mut self.run).is_empty();
+        self.longest_success = self.longest_success.max(took);
+    }
+
+    pub(super) fn began(&self) -> Time {
+        self.run.first().map_or(Time::MAX, |first| first.0)
+    }
+
+    pub(super) fn lasted(&self) -> Time {
+        self.run.last().map_or(0, |last| last.1 - self.began())
+    }
+
+    pub(super) fn slow_failure(&self) -> Time {
+        let sum: Time = self.run.iter().map(|(began, ended)| ended - began).sum();
+        4 * (sum / self.run.len().max(1) as Time)
+    }
+
+    /// Returns whether the service is down, or `None` if only statistics can decide that.
+    pub(super) fn is_outage(&self, in_flight: usize) -> Option<bool> {
+        if self
+            .run
+            .last()
+            .is_none_or(|last| last.0 < self.latest_success)
+        {
+            return Some(false);
+        }
+        // The circuit computes with floats, so the longest success gets a margin.
+        let delay = self.slow_failure().min(2 * self.longest_success);
+        (!self.is_flaky && in_flight == 0 && self.lasted() >= 10 * delay).then_some(true)
+    }
+}

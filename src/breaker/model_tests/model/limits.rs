@@ -1,0 +1,62 @@
+//! The model's window, and the limits at which it opens.
+
+use crate::Ratio;
+use crate::breaker::{Rule, Window};
+
+use super::{Kept, Model};
+
+impl Model {
+    /// Returns the number of calls, failures and slow calls in the window.
+    pub(super) fn counts(&self) -> (u64, u64, u64) {
+        let recent: Vec<_> = match self.config.window {
+            Window::Count { calls } => {
+                let calls = calls as usize;
+                self.kept.iter().rev().take(calls).collect()
+            }
+            Window::Time { length, buckets } => {
+                let nanos = length.as_nanos().min(u128::from(u64::MAX));
+                let width = nanos.div_ceil(u128::from(buckets));
+                let fresh = |kept: &&Kept| kept.at / width + u128::from(buckets) > self.now / width;
+                self.kept.iter().filter(fresh).collect()
+            }
+        };
+        let count = |of: fn(&Kept) -> bool| recent.iter().filter(|kept| of(kept)).count() as u64;
+        (
+            count(|_| true),
+            count(|kept| kept.failed),
+            count(|kept| kept.slow),
+        )
+    }
+
+    /// Returns `Some` if the circuit opens, with true if any sign of life will close it.
+    pub(super) fn exceeded_limit(&self) -> Option<bool> {
+        let config = &self.config;
+        if config
+            .consecutive_failures
+            .is_some_and(|limit| self.consecutive_failures >= limit.get())
+        {
+            return Some(false);
+        }
+        let (calls, failures, slow) = self.counts();
+        let over = |part: u64, ratio: Option<Ratio>| {
+            ratio.is_some_and(|ratio| {
+                calls >= u64::from(*config.min_calls)
+                    && u128::from(part) * 1_000_000
+                        >= u128::from(calls) * u128::from(ratio.millionths())
+            })
+        };
+        let by_ratio = config.failure_ratio >= Some(Ratio::hundredths(90));
+        let needs_outage = config.rule.map_or(by_ratio, |rule| rule == Rule::Outage);
+        let is_outage = || {
+            self.history
+                .is_outage(self.in_flight)
+                .unwrap_or(self.circuit_opened)
+        };
+        if over(failures, config.failure_ratio) && (!needs_outage || is_outage()) {
+            return Some(
+                needs_outage && config.probe_successes == 1 && config.slow_ratio.is_none(),
+            );
+        }
+        over(slow, config.slow_ratio).then_some(false)
+    }
+}

@@ -1,0 +1,112 @@
+//! Two questions that several layers ask about a service: is it down, and did a call hang?
+
+use std::time::Duration;
+
+/// No younger call has hung, because a fast service may pause this long for its garbage collector.
+const HANG_MIN: Duration = Duration::from_millis(100);
+
+/// The usual share of failures follows this number of successes. A service that has recovered is
+/// therefore trusted again after about a hundred.
+const MEMORY: f64 = 16.0;
+
+/// Bad luck explains a run of failures if it is more probable than this. A busy client has a
+/// million runs a day.
+const BAD_LUCK: f64 = 1e-6;
+
+/// This run is always an outage. A service that answers 3 % of its calls almost never has one.
+const RUN_MAX: f64 = 500.0;
+
+/// Returns true if a call of this age has taken `factor` times the usual duration. Without a usual
+/// duration, the service may hang from the start.
+pub(crate) fn has_hung(age: Duration, usual: Option<Duration>, factor: u32) -> bool {
+    age >= HANG_MIN.max(usual.unwrap_or_default().saturating_mul(factor))
+}
+
+/// The recent results of a service. Each success makes the earlier results weigh less.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Results {
+    /// The number of failures since the last success.
+    run: u32,
+    successes: f64,
+    /// The failures between the successes.
+    failures: f64,
+    /// The total duration of the successes, in seconds.
+    took: f64,
+}
+
+impl Results {
+    /// Records successes of this mean duration, which end the run of failures.
+    pub(crate) fn record_successes(&mut self, count: u32, took: Duration) {
+        let kept = (1.0 - 1.0 / MEMORY).powf(count.into());
+        let added = MEMORY * (1.0 - kept);
+        self.failures = (self.failures + f64::from(std::mem::take(&mut self.run))) * kept;
+        self.successes = self.successes * kept + added;
+        self.took = self.took * kept + added * took.as_secs_f64();
+    }
+
+    pub(crate) const fn record_failure(&mut self) {
+        self.run = self.run.saturating_add(1);
+    }
+
+    pub(crate) const fn forget_run(&mut self) {
+        self.run = 0;
+    }
+
+    pub(crate) const fn run(&self) -> u32 {
+        self.run
+    }
+
+    /// Returns the usual duration of a success, or `None` before the first one.
+    pub(crate) fn usual_duration(&self) -> Option<Duration> {
+        Duration::try_from_secs_f64(self.took / self.successes).ok()
+    }
+
+    /// Returns true if the run of failures is longer than the usual failures explain.
+    ///
+    /// After `s` successes and `f` failures, a run of `r` has a chance of about `(f / (f + r))^s`.
+    /// Unlike `share^r`, this allows for the error of a share that few calls have shown.
+    pub(crate) fn is_down(&self) -> bool {
+        let by_bad_luck = self.failures * (BAD_LUCK.powf(-1.0 / self.successes.max(1.0)) - 1.0);
+        f64::from(self.run) >= by_bad_luck.clamp(1.0, RUN_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn call_has_hung_after_factor_times_the_usual() {
+        for (usual, limit) in [(None, 100), (Some(MS), 100), (Some(200 * MS), 1000)] {
+            assert!(!has_hung((limit - 1) * MS, usual, 5) && has_hung(limit * MS, usual, 5));
+        }
+        assert!(!has_hung(1000 * MS, Some(Duration::MAX), u32::MAX));
+    }
+
+    #[test]
+    fn usual_duration_follows_recent_calls() {
+        let mut results = Results::default();
+        assert_eq!(results.usual_duration(), None);
+        results.record_successes(1, 10 * MS);
+        assert_eq!(results.usual_duration(), Some(10 * MS));
+        results.record_successes(100, 100 * MS);
+        assert!((99 * MS..=100 * MS).contains(&results.usual_duration().unwrap()));
+    }
+
+    #[test]
+    fn outage_needs_twenty_times_the_usual_run() {
+        for (usual, needed) in [(0, 1), (1, 21), (19, 391), (99, 500)] {
+            let mut results = Results::default();
+            for _ in 0..200 {
+                (0..usual).for_each(|_| results.record_failure());
+                results.record_successes(1, MS);
+            }
+            while !results.is_down() {
+                results.record_failure();
+            }
+            assert_eq!(results.run(), needed);
+        }
+    }
+}
