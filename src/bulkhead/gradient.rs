@@ -4,19 +4,19 @@
 //! duration is compared with the baseline: the duration of calls that did not queue.
 //!
 //! A lower limit rejects calls, so slow calls lower it only with a sign of a queue. Without one,
-//! they may be a new mix of calls. While the limit rejects calls, it is enough that all are slow.
+//! they may be a new mix of calls. Each fall is a test: fewer calls in flight must be faster.
 //!
-//! If fewer calls in flight are not faster, the service has become slower, or other clients keep
-//! its queue full. One client cannot see which. So the duration is only excused, until it grows.
-//! All clients see that growth and lower their limits together, which empties a shared queue.
+//! If they are not, the service has become slower, or other clients keep its queue full. One client
+//! cannot see which. So the duration is only excused, until it grows. All clients see that growth
+//! and lower their limits together, which empties a shared queue.
 //!
 //! # Invariants
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
 //!   maximum after [`CALM`] windows.
-//! - I4: the baseline grows only after [`LASTING`] consecutive windows above the tolerance,
-//!   and after a test with a lower limit.
+//! - I4: the baseline grows only after [`LASTING`] consecutive slow windows, which began
+//!   with a test.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
 //! - I6: an upload that times out is no overload if a later call got its response without delay.
 //!
@@ -33,23 +33,35 @@ use std::time::Duration;
 
 use growth::Growth;
 pub(super) use window::Sample;
-use window::Window;
+use window::{HALF_CALLS, Window};
 
-/// The limit is steady when calls take this multiple of the baseline.
+/// The limit is steady when calls take this multiple of the baseline. At 2, the random gaps of a
+/// short queue leave workers idle.
 const TOLERANCE: f64 = 2.5;
-/// Two durations differ if one is more than this multiple of the other.
+/// The limit changes by at most this factor in one window, as the window of TCP does.
+const STEP: f64 = 2.0;
+/// Two means differ if one is more than this multiple of the other.
 const MARGIN: f64 = 1.1;
-/// The number of slow windows after which the service itself must have become slower.
-const LASTING: u32 = 150;
-/// A call that takes less than this share of the usual duration has not waited in a queue.
+/// A test ends at this share of the calls in flight. In a queue, they are then clearly faster.
+const TEST_SHARE: f64 = 0.65;
+/// A test without a sign of a queue needs this number of calls for each call in flight. It then
+/// rejects less than 1 % of them.
+const TEST_PRICE: f64 = 600.0;
+/// A limit that holds grows by this share of its square root, half of the step of Netflix' rule.
+/// Otherwise a service that is just at the tolerance would keep a low limit.
+const PROBE: f64 = 0.5;
+/// The weight of one window in a duration that falls. One lucky window must not set the baseline.
+const WEIGHT: f64 = 0.1;
+/// A call that takes less than this share of the mean duration has not waited in a queue.
 const UNDELAYED: f64 = 0.05;
 /// After this number of windows below the limit, it returns to its maximum. Longer calls then find
 /// room.
 const CALM: u32 = 20;
-/// The number of calls that pays for one call that a test without a sign of a queue may reject.
-const TEST_PRICE: f64 = 400.0;
-/// A window with fewer results changes nothing.
-const MIN_RESULTS: u32 = 10;
+/// After this number of slow windows, the service itself must have become slower. Several clients
+/// empty a shared queue sooner.
+const LASTING: u32 = 150;
+/// The new baseline is this share of the shortest of these windows, which may include a queue.
+const RELEARNED: f64 = 0.6;
 
 /// The limit, and the measurements from which it follows. Times count from any fixed instant.
 #[derive(Debug)]
@@ -57,27 +69,42 @@ pub(super) struct Gradient {
     min: f64,
     max: f64,
     limit: f64,
+    state: State,
     /// In seconds, as all durations that are an `f64`.
     baseline: Option<f64>,
-    /// A duration above the tolerance that a lower limit did not shorten.
-    excused: Option<f64>,
+    growth: Growth,
     /// The number of consecutive slow windows, and the shortest of their durations.
     slow_run: Option<(u32, f64)>,
-    /// The state before the limit began to fall.
-    trial: Option<Trial>,
-    growth: Growth,
     /// The number of consecutive windows in which the calls stayed below the limit.
     calm: u32,
-    /// True from a fall of the limit until its reason has passed.
-    is_limiting: bool,
-    /// True if the calls have reached the maximum, or most have met an overload. The service may
-    /// then have a queue that its fast calls do not use.
+    /// True if the calls have reached the maximum, or have met overloads. The service may then have
+    /// a queue that its fast calls do not use.
     was_exhausted: bool,
-    /// The number of calls since the limit last began to fall.
+    /// The number of calls since the last test.
     untested_calls: u32,
     /// The start of the last call that succeeded within the tolerance.
     last_undelayed: Duration,
     window: Window,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum State {
+    /// There is no sign of a queue. The limit grows quickly.
+    Free,
+    /// The limit falls.
+    Testing(Before),
+    /// The limit keeps a queue short. It grows slowly.
+    Limiting,
+    /// A lower limit did not shorten this duration. The limit grows slowly.
+    Excused(f64),
+}
+
+/// The values before a test.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Before {
+    limit: f64,
+    in_flight: f64,
+    latency: f64,
 }
 
 /// The end of a call.
@@ -90,13 +117,6 @@ pub(super) enum Signal {
     Other,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Trial {
-    limit: f64,
-    in_flight: f64,
-    latency: f64,
-}
-
 impl Gradient {
     /// Starts at `max`, so that a healthy service gets every call from the first second.
     pub(super) fn new(min: u32, max: u32) -> Self {
@@ -104,13 +124,11 @@ impl Gradient {
             min: min.min(max).into(),
             max: max.into(),
             limit: max.into(),
+            state: State::Free,
             baseline: None,
-            excused: None,
+            growth: Growth::default(),
             slow_run: None,
-            trial: None,
-            growth: Growth::at_start(),
             calm: 0,
-            is_limiting: false,
             was_exhausted: false,
             untested_calls: 0,
             last_undelayed: Duration::ZERO,
@@ -136,7 +154,7 @@ impl Gradient {
 
     /// Doubles the limit without a measurement.
     pub(super) fn widen(&mut self) {
-        self.set_limit(2.0 * self.limit);
+        self.set_limit(STEP * self.limit);
     }
 
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
@@ -149,12 +167,9 @@ impl Gradient {
 
     /// Records the end of a call.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
+        let tolerated = TOLERANCE * self.baseline.unwrap_or(f64::MAX);
         let signal = match signal {
-            Signal::Success
-                if self
-                    .baseline
-                    .is_none_or(|it| sample.seconds(now) <= TOLERANCE * it) =>
-            {
+            Signal::Success if sample.seconds(now) <= tolerated => {
                 self.last_undelayed = self.last_undelayed.max(sample.began());
                 signal
             }
@@ -177,21 +192,22 @@ impl Gradient {
     }
 
     fn decide(&mut self, window: &Window) {
-        let results = window.successes.saturating_add(window.overloads);
-        if results < MIN_RESULTS {
+        let Some(share) = window.share_of_successes() else {
             return;
-        }
+        };
         self.record_use(window);
-        // Below 1 if most calls meet an overload. A lower threshold would let one route that hangs
-        // take the permits of all others.
-        let by_overloads = 2.0 * f64::from(window.successes) / f64::from(results);
-        let factor = self.factor_by_latency(window).min(by_overloads).max(0.5);
+        let by_latency = window.latency().map_or(1.0, |it| self.judge(window, it));
+        // Below 1 only if most calls meet an overload. Otherwise one route that hangs would take
+        // the permits of all others.
+        let factor = by_latency.min(STEP * share).max(1.0 / STEP);
         let used = f64::from(window.most_in_flight);
-        if factor < 1.0 {
-            (self.calm, self.is_limiting) = (0, true);
-            self.set_limit(self.limit.min(used) * factor);
-        } else {
-            self.set_limit(self.limit.max(used * factor));
+        if factor >= 1.0 {
+            return self.set_limit(self.limit.max(used * factor));
+        }
+        self.set_limit(self.limit.min(used) * factor);
+        self.calm = 0;
+        if self.state == State::Free {
+            self.state = State::Limiting;
         }
     }
 
@@ -203,116 +219,82 @@ impl Gradient {
         } else {
             self.calm.saturating_add(1)
         };
-        if self.calm == CALM {
-            (self.limit, self.trial, self.is_limiting) = (self.max, None, false);
+        if self.calm >= CALM {
+            self.limit = self.max;
+            if !matches!(self.state, State::Excused(_)) {
+                self.state = State::Free;
+            }
         }
         if self.limit >= self.max {
             self.was_exhausted = was_full;
         }
-        self.was_exhausted |= window.overloads > window.successes;
+        self.was_exhausted |= window.has_overloads();
         for half in &window.halves {
             self.growth.record(half);
         }
     }
 
-    /// Returns the factor for the limit that the durations ask for.
-    fn factor_by_latency(&mut self, window: &Window) -> f64 {
-        let Some([low, latency, high]) = window.latency() else {
-            return 1.0;
-        };
-        // If the queue already grew during the first window, only its early calls are normal.
-        self.baseline = self
-            .baseline
-            .or(window.early_latency().filter(|early| low > 1.5 * early));
+    /// Moves to the next state, and returns the factor for the limit that the durations ask for.
+    fn judge(&mut self, window: &Window, [low, latency, high]: [f64; 3]) -> f64 {
         let tolerated = TOLERANCE * self.update_baseline(high);
-        let is_slow = low > tolerated;
-        let in_flight = window.mean_in_flight();
-        let has_fast_calls = window
-            .halves
-            .iter()
-            .all(|half| half.has_call_within(UNDELAYED * latency));
-        if is_slow && has_fast_calls && !self.was_exhausted {
-            (self.trial, self.is_limiting) = (None, false);
-            return 2.0;
-        }
-        if !self.is_limiting {
-            self.trial = None;
-            if !is_slow || !self.suspects_queue(window, tolerated, low) {
-                return 2.0;
-            }
-            (self.growth, self.untested_calls) = (Growth::default(), 0);
-            self.excused
-                .take_if(|old| self.limit >= self.max && low <= MARGIN * *old);
-        }
-        let outgrown = self.excused.take_if(|excused| low > MARGIN * *excused);
-        if let Some(excused) = outgrown.filter(|_| is_slow) {
-            self.trial = Some(Trial {
-                limit: self.limit * excused / low,
-                in_flight,
-                latency: excused,
-            });
-            return 0.5;
-        }
-        let ended = self
-            .trial
-            .take_if(|trial| in_flight <= 0.65 * trial.in_flight);
-        if let Some(trial) = ended.filter(|trial| latency >= 0.8 * trial.latency) {
-            // A third fewer calls were not faster.
-            self.excused = Some(high);
-            self.set_limit(trial.limit);
-        } else if is_slow && in_flight <= self.min {
-            self.excused.get_or_insert(high);
-        }
-        // An old excuse must not cover the next overload.
-        self.excused = self.excused.map(|excused| approach(excused, high));
-        if is_slow && self.excused.is_none() {
-            let limit = self.limit;
-            self.trial.get_or_insert(Trial {
+        let (is_slow, in_flight) = (low > tolerated, window.mean_in_flight());
+        let testing = |limit, latency| {
+            State::Testing(Before {
                 limit,
                 in_flight,
                 latency,
-            });
-            return tolerated / low;
+            })
+        };
+        let is_over = |test: Before| in_flight <= TEST_SHARE * test.in_flight;
+        let has_no_queue = window.has_calls_within(UNDELAYED * latency) && !self.was_exhausted;
+        self.state = match self.state {
+            _ if is_slow && has_no_queue => State::Free,
+            State::Free if !is_slow || !self.suspects_queue(window, tolerated) => State::Free,
+            State::Excused(excused) if is_slow && low > MARGIN * excused => {
+                self.state = testing(self.limit * excused / low, excused);
+                return 1.0 / STEP;
+            }
+            // An old excuse must not cover the next overload.
+            State::Excused(excused) if excused > tolerated => {
+                State::Excused(approach(excused, high))
+            }
+            State::Testing(test) if is_over(test) && MARGIN * latency >= test.latency => {
+                self.set_limit(test.limit);
+                State::Excused(high)
+            }
+            _ if is_slow && in_flight <= self.min => State::Excused(high),
+            State::Testing(test) if is_slow && !is_over(test) => self.state,
+            _ if is_slow => testing(self.limit, latency),
+            _ => State::Limiting,
+        };
+        match self.state {
+            State::Free => STEP,
+            State::Testing(_) => {
+                (self.growth, self.untested_calls) = (Growth::default(), 0);
+                tolerated / low
+            }
+            _ => (tolerated / latency).max(1.0) + PROBE / in_flight.sqrt(),
         }
-        if high <= tolerated || self.excused.is_some() {
-            self.trial = None;
-        }
-        // Without the last term, a service that is just at the tolerance would keep a low limit.
-        (tolerated / latency).max(1.0) + 0.5 / in_flight.sqrt()
     }
 
     /// Returns true if the slow calls of a window are worth a test with a lower limit.
-    fn suspects_queue(&self, window: &Window, tolerated: f64, latency: f64) -> bool {
-        if self.growth.shows_queue() || self.was_exhausted {
-            return true;
-        }
-        if window
-            .halves
-            .iter()
-            .any(|half| half.has_call_within(tolerated))
-        {
-            return false;
-        }
-        // A queue stops growing if its calls time out, or if each caller waits for its last call.
-        let price = TEST_PRICE * (1.5 * window.mean_in_flight() + 50.0);
-        let is_due = match self.excused {
-            Some(excused) => latency > MARGIN * excused,
-            None => f64::from(self.untested_calls) >= price,
-        };
-        is_due || window.overloads >= window.calls / 10
+    fn suspects_queue(&self, window: &Window, tolerated: f64) -> bool {
+        // A queue does not grow if each caller waits for its last call.
+        let price = TEST_PRICE * (window.mean_in_flight() + f64::from(HALF_CALLS));
+        let is_paid = f64::from(self.untested_calls) >= price;
+        let are_all_slow = !window.halves.iter().any(|it| it.has_call_within(tolerated));
+        self.growth.shows_queue() || self.was_exhausted || (is_paid && are_all_slow)
     }
 
     /// Records the duration of a window, and returns the new baseline.
     fn update_baseline(&mut self, latency: f64) -> f64 {
         let mut baseline = approach(self.baseline.unwrap_or(latency), latency);
-        let (windows, shortest) = self.slow_run.unwrap_or((0, latency));
-        let is_tested = self.is_limiting || self.excused.is_some();
+        let is_tested = self.state != State::Free || self.slow_run.is_some();
         let is_slow = is_tested && latency > MARGIN * TOLERANCE * baseline;
+        let (windows, shortest) = self.slow_run.unwrap_or((0, latency));
         self.slow_run = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
         if let Some((_, shortest)) = self.slow_run.take_if(|(windows, _)| *windows >= LASTING) {
-            // Even the shortest duration may include a queue, so it gets a smaller tolerance.
-            baseline = 0.6 * shortest;
-            self.excused = None;
+            baseline = RELEARNED * shortest;
         }
         *self.baseline.insert(baseline)
     }
@@ -322,7 +304,7 @@ impl Gradient {
     }
 }
 
-/// Moves a duration a tenth of the way to a shorter one.
+/// Moves a duration a part of the way to a shorter one.
 fn approach(old: f64, new: f64) -> f64 {
-    old + 0.1 * (new - old).min(0.0)
+    old + WEIGHT * (new - old).min(0.0)
 }

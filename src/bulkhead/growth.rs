@@ -6,14 +6,19 @@
 //!
 //! This file uses nothing of the crate; see `gradient.rs`.
 
+use super::window::MIN_RESULTS;
+
 /// In a long queue, even the fastest call takes this share of the mean duration.
 const DELAYED: f64 = 0.3;
-/// The number of rises that shows a queue.
+/// The fastest of a few calls varies by chance, by this share of their mean duration less its own.
+const NOISE: f64 = 0.25;
+/// A smaller relative change of the fastest call, or of the calls in flight, is none.
+const LEAST_CHANGE: f64 = 0.05;
+/// The number of rises that shows a queue. A new mix of calls causes one.
 const RISES: u32 = 2;
-/// The rises are forgotten after this number of batches without one.
+/// The rises are forgotten after this number of batches without one. Otherwise the changes of a mix
+/// would add up.
 const QUIET: u32 = 6;
-/// A batch with fewer successes is ignored.
-const MIN_SUCCESSES: u32 = 10;
 
 /// The successes among calls that began one after the other. Durations are in seconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,22 +64,13 @@ impl Batch {
         let count = f64::from(self.successes);
         Some(Point {
             in_flight: self.sum_in_flight / count,
-            fastest: self.fastest.filter(|_| self.successes >= MIN_SUCCESSES)?,
+            fastest: self.fastest.filter(|_| self.successes >= MIN_RESULTS)?,
             mean: self.sum_seconds / count,
         })
     }
 }
 
 impl Growth {
-    /// Creates the state before the first call. A queue may begin before the first batch, which
-    /// hides its rises.
-    pub(super) fn at_start() -> Self {
-        Self {
-            rises: RISES,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn record(&mut self, batch: &Batch) {
         let Some(new) = batch.point() else {
             return;
@@ -82,13 +78,10 @@ impl Growth {
         let old = *self.anchor.get_or_insert(new);
         self.delays_all = new.fastest > DELAYED * new.mean;
         self.quiet = self.quiet.saturating_add(1);
-        // The fastest of a few calls varies by chance, with the spread of their durations.
-        let noise = 0.25 * (new.mean - new.fastest) + 0.05 * new.fastest;
+        let noise = NOISE * (new.mean - new.fastest) + LEAST_CHANGE * new.fastest;
         let has_risen = new.fastest > old.fastest + noise;
         if has_risen || new.fastest < old.fastest - noise || self.quiet >= QUIET {
-            // In a queue, the duration is proportional to the calls in flight.
-            let (longer, fuller) = (new.mean / old.mean, new.in_flight / old.in_flight);
-            let follows_load = fuller > 1.03 && longer < 1.5 * fuller;
+            let follows_load = new.in_flight > (1.0 + LEAST_CHANGE) * old.in_flight;
             self.rises = match has_risen {
                 true if follows_load => self.rises.saturating_add(1),
                 _ if self.quiet >= QUIET => 0,

@@ -104,14 +104,15 @@
 //! of up to two from the number of calls in flight:
 //!
 //! - It falls if calls take more than 2.5 times as long as without a queue, and there is a sign of
-//!   one: even the fastest calls become slower, together with the number of calls in flight. Longer
-//!   calls or slow uploads among the usual ones are not such a sign.
+//!   one: even the fastest calls become slower together with the number of calls in flight, the
+//!   limit is reached at its maximum, or a tenth of the calls meet an overload. Longer calls or
+//!   slow uploads among the usual ones are not such a sign.
 //! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
 //!   a [classifier](BulkheadLayer::classify) for that.
 //! - Otherwise it grows, while more than half of it is used. After 20 decisions in which it was not
 //!   reached, it returns to `concurrency`.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
-//!   comes only after several hundred calls for each call in flight.
+//!   comes only after 600 calls for each call in flight.
 //! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few
 //!   times their duration, and repeats whenever all calls become slower still.
 //! - If calls stay slow through 150 decisions after a test, the new duration is normal.
@@ -122,6 +123,9 @@
 //! Several clients of one service can each have an adaptive limit. Keep the sum of their
 //! `min_concurrency` near the capacity of the service, or below it. A limit in the server keeps a
 //! shorter queue, because it sees the whole load.
+//!
+//! The limit must see the service without a queue once. It finds a queue late if that does not
+//! grow, or if some calls skip it.
 //!
 //! Keep a fixed limit for long streams, because only the time until the response is measured.
 //!

@@ -4,19 +4,26 @@
 
 use std::time::Duration;
 
+use super::Signal;
 use super::growth::Batch;
-use super::{MIN_RESULTS, Signal};
 
 /// Shorter calls count with this duration, because they vary with the scheduler.
 const FAST: Duration = Duration::from_millis(1);
-/// Each half of a window takes calls for at least this time, and until it has this number.
+/// Each half of a window takes calls for at least this time, and until it has this number. So a
+/// short pause of the service does not fill a window, and its mean is within about a third.
 const HALF: Duration = Duration::from_millis(125);
-const HALF_CALLS: u32 = 25;
-/// This number of calls at the start of a window is early.
-const EARLY: u32 = 10;
-/// The range of the wait for the calls of a window. Some calls never end.
+pub(super) const HALF_CALLS: u32 = 25;
+/// The mean of fewer results is chance.
+pub(super) const MIN_RESULTS: u32 = 10;
+/// One call in this many is an exception: a window does not wait for it, and it may time out.
+const FEW: u32 = 10;
+/// The shortest wait for the other calls, some of which may never end. It is twice the default
+/// timeout.
 const MIN_PATIENCE: Duration = Duration::from_secs(60);
-const MAX_PATIENCE: Duration = Duration::from_secs(3600);
+/// A window waits this multiple of the time that the last one needed, so it follows longer calls.
+const PATIENCE: u32 = 2;
+/// The standard errors on each side of a 95 % confidence interval.
+const ERRORS: f64 = 2.0;
 
 /// A measured call. It is small, because it is a part of the future of every call.
 #[derive(Clone, Copy, Debug)]
@@ -25,19 +32,10 @@ pub(crate) struct Sample {
     /// In nanoseconds.
     began: u64,
     in_flight: u32,
-    place: Place,
+    /// 0 or 1, or `None` if the window was closed.
+    half: Option<u8>,
     /// True if the call may wait for the body of its request.
     pub(crate) may_upload: bool,
-}
-
-/// The place of a call in its window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    Early,
-    FirstHalf,
-    SecondHalf,
-    /// The window was closed.
-    Outside,
 }
 
 impl Sample {
@@ -47,7 +45,7 @@ impl Sample {
             window: 0,
             began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight: 0,
-            place: Place::Outside,
+            half: None,
             may_upload: false,
         }
     }
@@ -71,32 +69,31 @@ pub(super) struct Window {
     closed: Option<Duration>,
     /// The longest wait for its calls, unless that is below [`MIN_PATIENCE`].
     patience: Duration,
-    pub(super) calls: u32,
+    calls: u32,
     calls_in_second_half: u32,
     ended: u32,
-    pub(super) successes: u32,
-    pub(super) overloads: u32,
+    last_end: Duration,
+    successes: u32,
+    overloads: u32,
     pub(super) most_in_flight: u32,
     sum_in_flight: f64,
     /// The sums of the durations of the successes, and of their square roots.
     sum_seconds: f64,
     sum_roots: f64,
-    early_successes: u32,
-    sum_early_seconds: f64,
     pub(super) halves: [Batch; 2],
 }
 
 impl Window {
     /// Returns the window that follows this one.
     pub(super) fn next(&self, now: Duration) -> Self {
-        let patience = match self.latency() {
-            Some([_, mean, _]) => Duration::try_from_secs_f64(50.0 * mean).unwrap_or(MAX_PATIENCE),
-            // Without results, the calls may take longer than the patience.
-            None if self.ended < MIN_RESULTS => self.patience.max(MIN_PATIENCE).saturating_mul(4),
-            None => MIN_PATIENCE,
+        // Without results, the calls needed at least all the time that they had.
+        let needed = if self.ended < MIN_RESULTS {
+            now
+        } else {
+            self.last_end
         };
         Self {
-            patience: patience.min(MAX_PATIENCE),
+            patience: needed.saturating_sub(self.opened).saturating_mul(PATIENCE),
             number: self.number.wrapping_add(1),
             opened: now,
             ..Self::default()
@@ -118,48 +115,33 @@ impl Window {
         self.sum_in_flight += f64::from(in_flight);
         let has_lasted = |time| is_short || now.saturating_sub(self.opened) >= time;
         let is_in_second_half = self.calls > HALF_CALLS && has_lasted(HALF);
-        let calls = self
-            .calls_in_second_half
-            .saturating_add(is_in_second_half.into());
-        if calls >= HALF_CALLS && has_lasted(HALF.saturating_mul(2)) {
+        let second = &mut self.calls_in_second_half;
+        *second = second.saturating_add(is_in_second_half.into());
+        if *second >= HALF_CALLS && has_lasted(HALF.saturating_add(HALF)) {
             self.closed = Some(now);
         }
-        self.calls_in_second_half = calls;
         Some(Sample {
             window: self.number,
             in_flight,
-            place: match self.calls {
-                ..=EARLY => Place::Early,
-                _ if is_in_second_half => Place::SecondHalf,
-                _ => Place::FirstHalf,
-            },
+            half: Some(is_in_second_half.into()),
             ..Sample::outside(now)
         })
     }
 
     /// Records the end of a call, unless it belongs to an earlier window.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        if sample.window != self.number || sample.place == Place::Outside {
+        let half = sample.half.filter(|_| sample.window == self.number);
+        let Some(half) = half.and_then(|half| self.halves.get_mut(usize::from(half))) else {
             return;
-        }
-        self.ended = self.ended.saturating_add(1);
+        };
+        (self.ended, self.last_end) = (self.ended.saturating_add(1), now);
         match signal {
             Signal::Success => {
                 let seconds = sample.seconds(now);
                 self.successes = self.successes.saturating_add(1);
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
-                let [first, second] = &mut self.halves;
-                let half = if sample.place == Place::SecondHalf {
-                    second
-                } else {
-                    first
-                };
                 half.add(sample.in_flight, seconds);
-                if sample.place == Place::Early {
-                    self.early_successes = self.early_successes.saturating_add(1);
-                    self.sum_early_seconds += seconds;
-                }
             }
             Signal::Overload => self.overloads = self.overloads.saturating_add(1),
             Signal::Other => {}
@@ -169,7 +151,7 @@ impl Window {
     /// Returns true once nine in ten calls have ended, or the patience has run out.
     pub(super) fn is_complete(&self, now: Duration) -> bool {
         self.closed.is_some_and(|closed| {
-            self.calls.saturating_sub(self.ended) <= self.calls / 10
+            self.calls.saturating_sub(self.ended) <= self.calls / FEW
                 || now.saturating_sub(closed) >= self.patience.max(MIN_PATIENCE)
         })
     }
@@ -178,9 +160,19 @@ impl Window {
         self.sum_in_flight / f64::from(self.calls)
     }
 
-    /// Returns the mean duration of the early calls in seconds, if all of them have succeeded.
-    pub(super) fn early_latency(&self) -> Option<f64> {
-        (self.early_successes == EARLY).then(|| self.sum_early_seconds / f64::from(EARLY))
+    /// Returns the successes as a share of successes and overloads, unless these are too few.
+    pub(super) fn share_of_successes(&self) -> Option<f64> {
+        let results = self.successes.saturating_add(self.overloads);
+        (results >= MIN_RESULTS).then(|| f64::from(self.successes) / f64::from(results))
+    }
+
+    pub(super) const fn has_overloads(&self) -> bool {
+        self.overloads >= self.calls / FEW
+    }
+
+    /// Returns true if both halves have a success within this duration.
+    pub(super) fn has_calls_within(&self, seconds: f64) -> bool {
+        self.halves.iter().all(|half| half.has_call_within(seconds))
     }
 
     /// Returns the mean duration of the successes in seconds, between the ends of its 95 %
@@ -189,7 +181,7 @@ impl Window {
         let count = f64::from(self.successes);
         let mean = self.sum_roots / count;
         let variance = (self.sum_seconds / count - mean * mean).max(0.0);
-        let error = (2.0 * (variance / count).sqrt()).min(mean);
+        let error = (ERRORS * (variance / count).sqrt()).min(mean);
         let roots = [mean - error, mean, mean + error];
         (self.successes >= MIN_RESULTS).then(|| roots.map(|root| root * root))
     }
