@@ -52,15 +52,6 @@ pub(super) fn spread(config: &RetryConfig, asked: Duration, rng: &Rng) -> Durati
     }
 }
 
-/// Draws the time until a waiting call checks again whether it can go on, at most `most`.
-///
-/// The range grows with the number of `checks`. After a long wait, the calls of a job therefore
-/// cost little, and return over up to 20 s instead of all at once.
-pub(super) fn until_check(checks: u8, most: Duration, rng: &Rng) -> Duration {
-    let range = Duration::from_millis(250).saturating_mul(checks.clamp(1, 80).into());
-    rng.duration(Duration::ZERO..=range.min(most))
-}
-
 pub(super) fn part(whole: Duration, of: u32) -> Duration {
     whole.checked_div(of).unwrap_or(Duration::ZERO)
 }

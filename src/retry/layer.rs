@@ -16,7 +16,7 @@ use crate::time::Instant;
 use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
-use super::waiters::Waiters;
+use super::job::Waiters;
 use super::watch::Watcher;
 use super::{
     Budget, ByClone, Resend, Retry, RetryConfig, RetryEvent, RetrySnapshot, Stop, WindowedBudget,

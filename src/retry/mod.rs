@@ -231,6 +231,7 @@ mod counters;
 mod factor;
 mod future;
 mod guard;
+mod job;
 mod layer;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
@@ -239,7 +240,6 @@ mod policy;
 mod presets;
 mod retrier;
 mod service;
-mod waiters;
 mod watch;
 
 #[expect(deprecated, reason = "the old name keeps working")]

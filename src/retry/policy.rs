@@ -9,20 +9,16 @@
 //! - I5: no wait for a retry starts that would end at or after the deadline or `max_elapsed`, or
 //!   that never ends. No retry is sent at or after these instants.
 //! - I6: each call records whether an attempt before the last one may have run.
-//! - I7: a rejection that a job waits for uses no attempt. The wait is never zero.
 
 use std::time::Duration;
 
 use crate::classify::{Failure, Pushback};
 use crate::context::{Attempt, Deadline};
-use crate::error::{Class, Executed, Rejection};
+use crate::error::Executed;
 use crate::time::{self, Instant};
 use crate::value::Rng;
 
 use super::{RetryConfig, Stop, backoff};
-
-/// The shortest wait after a rejection, so that a call does not spin.
-const SHORTEST_WAIT: Duration = Duration::from_millis(10);
 
 /// The decision after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,14 +51,8 @@ pub(super) struct RetryState {
     /// The last backoff, and the number of backoffs since the service last asked for a wait.
     delay: Duration,
     backoffs: u32,
-    /// Whether the call belongs to a job: `max_waiting` was above zero at its start.
-    pub(super) is_job: bool,
-    /// The number of waits since the last attempt that ran.
-    checks: u8,
-    /// Whether the call counts toward `max_waiting`.
-    pub(super) is_waiting: bool,
-    /// `Some` if the call is not retried, and waits only to pause its worker.
-    pub(super) ends_with: Option<Stop>,
+    /// True if the backoff also grows while the service asks for waits.
+    pub(super) competes: bool,
 }
 
 /// The wait before a retry.
@@ -81,10 +71,7 @@ impl RetryState {
             may_have_run: false,
             delay: Duration::ZERO,
             backoffs: 0,
-            is_job: false,
-            checks: 0,
-            is_waiting: false,
-            ends_with: None,
+            competes: false,
         }
     }
 
@@ -101,7 +88,7 @@ impl RetryState {
         self.deadline
     }
 
-    /// Decides what follows an attempt that failed at `now`: a retry, or the end of the call.
+    /// Chooses a retry or the end of the call, after an attempt failed at `now`.
     pub(super) fn fail(
         &mut self,
         config: &RetryConfig,
@@ -119,69 +106,15 @@ impl RetryState {
                 self.may_have_run |= failure.was_executed() != Executed::No;
                 self.delay = wait.delay;
                 self.backoffs = wait.backoffs;
-                self.checks = 0;
                 RetryDecision::RetryAt(wait.at)
             }
             Err(stop) => RetryDecision::Stop(stop),
         }
     }
 
-    /// Decides when a job sends the same attempt again, after a layer rejected it at `now`.
-    pub(super) fn rejected(
-        &mut self,
-        config: &RetryConfig,
-        retry_after: Option<Duration>,
-        now: Instant,
-        rng: &Rng,
-    ) -> Result<Instant, Stop> {
-        let asked = retry_after.unwrap_or_default();
-        if asked > *config.max_delay {
-            return Err(Stop::Pushback);
-        }
-        match self.end_of_wait(asked.max(SHORTEST_WAIT), now) {
-            Ok(least) => Ok(self.next_check(least, rng)),
-            // The call uses up its time. If it ended now, so would the next item, and the next.
-            Err(stop) => self.end().filter(|end| now < *end).ok_or(stop),
-        }
-    }
-
-    /// Returns when a job's call ends that cannot be retried, if no outage delays it further.
-    pub(super) fn paused_until(
-        &self,
-        config: &RetryConfig,
-        failure: Failure,
-        now: Instant,
-    ) -> Instant {
-        let asked = match failure.requested_pushback() {
-            Pushback::After(asked) if asked <= *config.max_delay => asked,
-            _ => Duration::ZERO,
-        };
-        time::after(now, asked.min(self.spare_time(now))).unwrap_or(now)
-    }
-
     /// Returns the instant from which no attempt may be sent.
-    fn end(&self) -> Option<Instant> {
+    pub(super) fn end(&self) -> Option<Instant> {
         time::sooner(self.deadline.instant(), self.gives_up_at)
-    }
-
-    /// Returns the instant of a waiting call's next check, which is not before `from`.
-    pub(super) fn next_check(&mut self, from: Instant, rng: &Rng) -> Instant {
-        self.checks = self.checks.saturating_add(1);
-        let wait = backoff::until_check(self.checks, self.spare_time(from), rng);
-        time::after(from, wait).unwrap_or(from)
-    }
-
-    /// Returns the instant until which an outage delays the next attempt.
-    pub(super) fn delayed_until(&self, longest: Duration, now: Instant, rng: &Rng) -> Instant {
-        let delay = rng.duration(Duration::ZERO..=longest.min(self.spare_time(now)));
-        time::after(now, delay).unwrap_or(now)
-    }
-
-    /// Returns half of the time that is left at `from`. The other half is kept for the attempt.
-    fn spare_time(&self, from: Instant) -> Duration {
-        self.end().map_or(Duration::MAX, |end| {
-            backoff::part(end.saturating_duration_since(from), 2)
-        })
     }
 
     fn check_retryable(&self, failure: Failure, safety: ReplaySafety) -> Result<(), Stop> {
@@ -209,7 +142,7 @@ impl RetryState {
             }
             let least = self.end_of_wait(asked, now)?;
             // The workers of a job compete for what the service allows, so their spread must grow.
-            let (spread, backoffs) = if self.is_job {
+            let (spread, backoffs) = if self.competes {
                 let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
                 (spread, self.backoffs.saturating_add(1))
             } else {
@@ -232,7 +165,7 @@ impl RetryState {
         })
     }
 
-    fn end_of_wait(&self, wait: Duration, now: Instant) -> Result<Instant, Stop> {
+    pub(super) fn end_of_wait(&self, wait: Duration, now: Instant) -> Result<Instant, Stop> {
         let Some(at) = time::after(now, wait) else {
             return Err(match self.deadline {
                 Deadline::NEVER => Stop::Elapsed,
@@ -260,11 +193,6 @@ impl RetryState {
     pub(super) fn ready_by(&self, ready_max: Duration, now: Instant) -> Option<Instant> {
         time::sooner(time::after(now, ready_max), self.end())
     }
-}
-
-/// Returns true if the request did not run, and the layer that rejected it may admit it later.
-pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
-    rejection.kind().entry().class == Class::Passing && rejection.executed() == Executed::No
 }
 
 #[cfg(test)]

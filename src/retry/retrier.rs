@@ -21,8 +21,8 @@ use crate::time::{self, Instant, Timer};
 
 use super::Stop;
 use super::guard::RetryGuard;
-use super::policy::{ReplaySafety, RetryDecision, can_wait_for};
-use super::service::copy;
+use super::job::can_wait_for;
+use super::policy::{ReplaySafety, RetryDecision};
 
 /// The result of one attempt.
 pub(super) type AttemptResult<S, Req> =
@@ -111,14 +111,14 @@ where
     #[cold]
     fn on_ignored(&mut self, result: &mut AttemptResult<S, Req>) -> Option<Timer> {
         let rejection = result.as_ref().err().and_then(StackError::rejection);
-        let next = match rejection.filter(|each| self.guard.state.is_job && can_wait_for(each)) {
-            None => Err(Stop::NotTransient),
-            Some(_) if self.copy.is_none() => Err(Stop::NotReplayable),
-            Some(rejection) => self
-                .guard
-                .wait_for_admission(rejection.retry_after(), time::now()),
-        };
-        match next {
+        let has_copy = self.copy.is_some();
+        let next = self.guard.as_job(|job, layer, call| {
+            let rejection = rejection.filter(|each| can_wait_for(each))?;
+            let wait =
+                has_copy.then(|| job.wait_for_admission(layer, call, rejection, time::now()));
+            wait.or(Some(Err(Stop::NotReplayable)))
+        });
+        match next.unwrap_or(Err(Stop::NotTransient)) {
             Ok(at) => Some(Timer::at("retry", at)),
             Err(stop) => {
                 self.guard.settle(Outcome::Ignored);
@@ -149,14 +149,7 @@ where
             _ => failure,
         };
         let now = time::now();
-        let next = self.guard.decide(failure, safety, now);
-        let stop = match next {
-            RetryDecision::Stop(stop @ (Stop::NotSafe | Stop::NotReplayable))
-                if self.guard.state.is_waiting =>
-            {
-                let until = self.guard.pause(stop, failure, now);
-                return Some(Timer::armed("retry", (until > now).then_some(until)));
-            }
+        let stop = match self.guard.decide(failure, safety, now) {
             RetryDecision::Stop(stop) => stop,
             RetryDecision::RetryAt(_) if !self.guard.withdraw(now, failure) => Stop::Budget,
             RetryDecision::RetryAt(at) => {
@@ -165,6 +158,12 @@ where
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
+        let pause = self
+            .guard
+            .as_job(|job, layer, call| job.pause(layer, call, (stop, failure), now));
+        if let Some(until) = pause {
+            return Some(Timer::armed("retry", (until > now).then_some(until)));
+        }
         self.stop(stop, result);
         None
     }
@@ -227,12 +226,12 @@ where
                 // block them.
                 ready!(coop::poll_proceed(cx)).made_progress();
             }
-            if self.guard.state.is_waiting {
-                let check = self.guard.wait_for_service(delayed_until, time::now());
-                wait.timer.as_mut().arm("retry", check);
-            }
+            let check = self.guard.as_job(|job, layer, call| {
+                job.wait_for_service(layer, call, delayed_until, time::now())
+            });
+            wait.timer.as_mut().arm("retry", check);
             if !wait.timer.is_armed() {
-                if let Some(stop) = self.guard.state.ends_with {
+                if let Some(stop) = self.guard.as_job(|job, _, _| job.ends_with) {
                     return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
                 }
                 *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));
@@ -293,7 +292,7 @@ where
 
     fn send(&mut self, mut service: S, mut request: Req) -> S::Future {
         let attempt = self.guard.state.attempt();
-        let copy = copy(&request, &self.guard.state, &self.replay);
+        let copy = self.guard.copy(&request, &self.replay);
         self.context.mark(&mut request, attempt);
         self.guard.send();
         if self.guard.state.may_have_run() {

@@ -1,0 +1,208 @@
+//! The calls of a job, which wait instead of failing.
+//!
+//! # Invariants
+//! - J1: at most `max_waiting` calls count as waiting. Only these wait for admission, or for the
+//!   end of an outage.
+//! - J2: a rejection that a call waits for uses no attempt.
+//! - J3: an outage needs consecutive failures of *first* attempts. Retries do not count, because
+//!   the items that always fail collect in the workers of a healthy job.
+//! - J4: an outage ends with the first success, and delays no call after `max_delay`.
+
+use std::mem;
+use std::time::Duration;
+
+use crate::classify::{Failure, Pushback};
+use crate::error::{Class, Executed, Rejection};
+use crate::sync::{Lock, Toggle};
+use crate::time::{self, Instant};
+
+use super::Stop;
+use super::layer::Shared;
+use super::policy::RetryState;
+
+/// The consecutive failed first attempts that are an outage. Each may be a lost POST, and a wrong
+/// verdict costs only time. So a job needs far less evidence than a breaker.
+const OUTAGE_AFTER: u32 = 10;
+
+/// The longest delay in an outage, for each other call that waits. The mean delay is half of it, so
+/// all calls together send one attempt in 5 s.
+const DELAY_PER_WAITER: Duration = Duration::from_secs(10);
+
+/// The range of a call's time until its next check grows by this much with each check. It is the
+/// open duration of a default circuit.
+const CHECK_STEP: Duration = Duration::from_millis(250);
+
+/// The range stops growing at 20 s. After a long wait, the calls then return over that time.
+const CHECKS_MAX: u8 = 80;
+
+/// The state of one call of a job.
+#[derive(Debug, Default)]
+pub(super) struct Job {
+    /// The number of checks since the last attempt that ran.
+    checks: u8,
+    /// True if the call counts toward `max_waiting`.
+    is_waiting: bool,
+    /// `Some` if the call is not retried, and waits only to pause its worker.
+    pub(super) ends_with: Option<Stop>,
+}
+
+/// State that the calls of one layer share.
+#[derive(Debug)]
+pub(super) struct Waiters {
+    /// Lets a healthy call skip the lock. It changes only under the lock.
+    has_failures: Toggle,
+    counts: Lock<Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    waiting: u32,
+    failures: u32,
+    outage_since: Option<Instant>,
+}
+
+impl Job {
+    /// Records a transient failure. Without room to wait, the call is retried as any other.
+    pub(super) fn fail<S>(&mut self, layer: &Shared<S>, call: &RetryState, now: Instant) {
+        if call.attempt().number() == 1 {
+            layer.waiters().record_failure(now);
+        }
+        self.checks = 0;
+        self.join(layer);
+    }
+
+    /// Returns when the call sends the same attempt again, after a layer rejected it at `now`.
+    pub(super) fn wait_for_admission<S>(
+        &mut self,
+        layer: &Shared<S>,
+        call: &RetryState,
+        rejection: &Rejection,
+        now: Instant,
+    ) -> Result<Instant, Stop> {
+        let asked = rejection.retry_after().unwrap_or_default();
+        if asked > *layer.settings().get().max_delay {
+            return Err(Stop::Pushback);
+        }
+        let at = match call.end_of_wait(asked, now) {
+            Ok(least) => self.next_check(layer, call, least),
+            // The call uses up its time. If it ended now, so would the next item, and the next.
+            Err(stop) => call.end().filter(|end| now < *end).ok_or(stop)?,
+        };
+        self.join(layer).then_some(at).ok_or(Stop::NotTransient)
+    }
+
+    /// Delays the end of a call that cannot be sent again. Its worker would otherwise send the next
+    /// item into the same outage or rate limit, and lose that too.
+    pub(super) fn pause<S>(
+        &mut self,
+        layer: &Shared<S>,
+        call: &RetryState,
+        (stop, failure): (Stop, Failure),
+        now: Instant,
+    ) -> Option<Instant> {
+        if !(self.is_waiting && matches!(stop, Stop::NotSafe | Stop::NotReplayable)) {
+            return None;
+        }
+        self.ends_with = Some(stop);
+        let asked = match failure.requested_pushback() {
+            Pushback::After(asked) if asked <= *layer.settings().get().max_delay => asked,
+            _ => Duration::ZERO,
+        };
+        time::after(now, asked.min(spare_time(call, now)))
+    }
+
+    /// Returns when to check again if an outage delays the call. `until` holds the end of that
+    /// delay between the checks.
+    pub(super) fn wait_for_service<S>(
+        &mut self,
+        layer: &Shared<S>,
+        call: &RetryState,
+        until: &mut Option<Instant>,
+        now: Instant,
+    ) -> Option<Instant> {
+        let (max_delay, is_ending) = (*layer.settings().get().max_delay, self.ends_with.is_some());
+        // The first retry is not delayed: it ends a short failure, or follows a rate limit's reset.
+        if !self.is_waiting || (call.attempt().number() == 2 && !is_ending) {
+            return None;
+        }
+        // A single call needs no delay if it has a backoff.
+        let others = layer.waiters().others_in_outage(max_delay, now)?;
+        let longest = DELAY_PER_WAITER.saturating_mul(others.max(is_ending.into()));
+        let until = *until.get_or_insert_with(|| at_most(longest, layer, call, now));
+        (now < until).then(|| self.next_check(layer, call, now).min(until))
+    }
+
+    /// Stops counting the call as waiting.
+    pub(super) fn leave<S>(&mut self, layer: &Shared<S>) {
+        if mem::take(&mut self.is_waiting) {
+            let mut counts = layer.waiters().counts.lock();
+            counts.waiting = counts.waiting.saturating_sub(1);
+        }
+    }
+
+    /// Counts the call as waiting. Returns false if `max_waiting` calls already wait.
+    fn join<S>(&mut self, layer: &Shared<S>) -> bool {
+        let max_waiting = *layer.settings().get().max_waiting;
+        let mut counts = layer.waiters().counts.lock();
+        self.is_waiting = counts.waiting < max_waiting;
+        counts.waiting = counts.waiting.saturating_add(self.is_waiting.into());
+        self.is_waiting
+    }
+
+    fn next_check<S>(&mut self, layer: &Shared<S>, call: &RetryState, from: Instant) -> Instant {
+        self.checks = self.checks.saturating_add(1).min(CHECKS_MAX);
+        let longest = CHECK_STEP.saturating_mul(self.checks.into());
+        at_most(longest, layer, call, from)
+    }
+}
+
+impl Waiters {
+    pub(super) fn new() -> Self {
+        Self {
+            has_failures: Toggle::new(false),
+            counts: Lock::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn record_success(&self) {
+        if self.has_failures.is_on() {
+            let mut counts = self.counts.lock();
+            (counts.failures, counts.outage_since) = (0, None);
+            self.has_failures.turn(false);
+        }
+    }
+
+    fn record_failure(&self, now: Instant) {
+        let mut counts = self.counts.lock();
+        counts.failures = counts.failures.saturating_add(1);
+        if counts.failures == OUTAGE_AFTER {
+            counts.outage_since = Some(now);
+        }
+        self.has_failures.turn(true);
+    }
+
+    /// Returns the number of other waiting calls, if there is an outage younger than `max_delay`.
+    fn others_in_outage(&self, max_delay: Duration, now: Instant) -> Option<u32> {
+        let counts = self.counts.lock();
+        let age = now.saturating_duration_since(counts.outage_since?);
+        (age < max_delay).then(|| counts.waiting.saturating_sub(1))
+    }
+}
+
+/// Returns true if the request did not run, and the layer that rejected it may admit it later.
+pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
+    rejection.kind().entry().class == Class::Passing && rejection.executed() == Executed::No
+}
+
+/// Draws the end of a wait that begins at `from`.
+fn at_most<S>(longest: Duration, layer: &Shared<S>, call: &RetryState, from: Instant) -> Instant {
+    let range = Duration::ZERO..=longest.min(spare_time(call, from));
+    time::after(from, layer.rng.duration(range)).unwrap_or(from)
+}
+
+/// Returns half of the time that is left at `from`. The other half is kept for the attempt.
+fn spare_time(call: &RetryState, from: Instant) -> Duration {
+    let left = call.end().map(|end| end.saturating_duration_since(from));
+    left.map_or(Duration::MAX, |left| super::backoff::part(left, 2))
+}
