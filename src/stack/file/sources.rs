@@ -30,7 +30,7 @@ struct Source {
     gauge: Level,
     /// The last contents of a file.
     seen: Option<Contents>,
-    /// True if a stack was built that may end the reason for the rejection.
+    /// True if a new stack, or a change of another source, may have ended the rejection.
     is_due: bool,
 }
 
@@ -135,10 +135,7 @@ impl SourceList {
         &mut self,
         stack: &StackHandle,
     ) -> Option<impl FnOnce() + use<>> {
-        for source in &mut self.0 {
-            let error = source.rejected.as_ref();
-            source.is_due |= error.is_some_and(|(error, _)| error.field().is_some());
-        }
+        self.retry_rejected();
         let documents = self.documents();
         let named = Section::all(&documents, stack.name(), None);
         let last = named.last()?.document.origin.clone();
@@ -208,10 +205,19 @@ impl SourceList {
         if let Some(source) = self.0.iter_mut().find(|source| source.id == *id) {
             source.good = new.map(|new| (new, time::now()));
         }
+        self.retry_rejected();
         Ok(Applied {
             differences,
             unused,
         })
+    }
+
+    /// Lets the next read of a source try again, if one of its settings did not fit.
+    fn retry_rejected(&mut self) {
+        for source in &mut self.0 {
+            let error = source.rejected.as_ref();
+            source.is_due |= error.is_some_and(|(error, _)| error.field().is_some());
+        }
     }
 
     fn documents(&self) -> Vec<Arc<Document>> {

@@ -3,7 +3,7 @@
 use super::{OFF, Shop, put, start};
 
 #[tokio::test]
-async fn a_new_comment_applies_a_value_that_a_file_had_blocked() {
+async fn corrected_file_lets_the_value_apply_that_it_had_blocked() {
     let Some(etcd) = start().await else {
         return;
     };
@@ -20,6 +20,5 @@ async fn a_new_comment_applies_a_value_that_a_file_had_blocked() {
     let _watch = shop.watch(etcd.address()).await;
     assert!(shop.switch.is_on());
     load("100ms");
-    put(&etcd, format!("{value} # again")).await;
     shop.until(false).await;
 }
