@@ -14,7 +14,7 @@
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
-//!   maximum after [`CALM`] windows.
+//!   maximum after [`CALM`] windows or [`IDLE`].
 //! - I4: the baseline grows only after [`LASTING`] consecutive slow windows, which began
 //!   with a test.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
@@ -57,6 +57,8 @@ const UNDELAYED: f64 = 0.05;
 /// After this number of windows below the limit, it returns to its maximum. Longer calls then find
 /// room.
 const CALM: u32 = 20;
+/// It also returns after this time without calls. Rare bursts would need long to raise it.
+const IDLE: Duration = Duration::from_secs(60);
 /// After this number of slow windows, the service itself must have become slower. Several clients
 /// empty a shared queue sooner.
 const LASTING: u32 = 150;
@@ -84,6 +86,7 @@ pub(super) struct Gradient {
     untested_calls: u32,
     /// The start of the last call that succeeded within the tolerance.
     last_undelayed: Duration,
+    last_end: Duration,
     window: Window,
 }
 
@@ -132,6 +135,7 @@ impl Gradient {
             was_exhausted: false,
             untested_calls: 0,
             last_undelayed: Duration::ZERO,
+            last_end: Duration::ZERO,
             window: Window::default(),
         }
     }
@@ -160,6 +164,10 @@ impl Gradient {
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
+        if self.limit < self.max && in_flight <= 1 && now.saturating_sub(self.last_end) >= IDLE {
+            (self.limit, self.state) = (self.max, State::Free);
+            self.window = self.window.next(now);
+        }
         self.untested_calls = self.untested_calls.saturating_add(1);
         // The first window is short, so that it closes before an overload has built a long queue.
         self.window.begin(in_flight, self.baseline.is_none(), now)
@@ -179,6 +187,7 @@ impl Gradient {
             }
             _ => signal,
         };
+        self.last_end = now;
         self.window.end(sample, signal, now);
         self.decide_if_complete(now);
     }

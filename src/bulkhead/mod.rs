@@ -110,7 +110,7 @@
 //! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
 //!   a [classifier](BulkheadLayer::classify) for that.
 //! - Otherwise it grows, while more than half of it is used. After 20 decisions in which it was not
-//!   reached, it returns to `concurrency`.
+//!   reached, or a minute without calls, it returns to `concurrency`.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
 //!   comes only after 600 calls for each call in flight.
 //! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few

@@ -52,6 +52,17 @@ async fn only_overloads_lower_the_limit_and_it_recovers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn limit_returns_after_a_minute_without_calls() {
+    for (idle, responses) in [(59, 8), (60, 100)] {
+        let service = layer().classify(ByStatus).layer(service_fn(respond));
+        load(service.clone(), 503).await;
+        sleep(idle * SECOND).await;
+        let burst = join_all((0..100).map(|_| service.clone().oneshot(200))).await;
+        assert_eq!(burst.iter().flatten().count(), responses);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn timeout_counts_only_inside_the_bulkhead() {
     let (layer, limit) = (layer(), TimeoutLayer::new("peer", SECOND).unwrap());
     let hangs = service_fn(|_| pending::<Result<(), BoxError>>());
