@@ -224,6 +224,9 @@ impl Circuit {
         let expired = policy.expire(now, draw);
         let held = permit.held(self.shards.nanos(now));
         let (result, settled) = policy.settle(permit.epoch, probe, bad, held, now, draw);
+        if result == ProbeResult::Passed {
+            policy.evidence.record_successes(1, took);
+        }
         self.publish(policy, [expired, settled]);
         if result == ProbeResult::Late {
             self.count_stale();

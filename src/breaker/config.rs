@@ -67,7 +67,8 @@ pub enum Rule {
     /// The ratio is enough, and only probes close the circuit. It also stops the calls to a service
     /// that partly works.
     Ratio,
-    /// The service must also be [down](super#outages), and any sign of life closes the circuit.
+    /// The service must also be [down](super#outages), and any sign of life closes the circuit,
+    /// unless `probe_successes` or a `slow_ratio` is set.
     Outage,
 }
 
@@ -152,7 +153,7 @@ impl BreakerConfig {
         pub const fn min_calls(calls: u32) = Defaulted::set;
 
         /// The evidence that opens the circuit. Default: [`Rule::Outage`] from a `failure_ratio` of
-        /// 90 % up, and [`Rule::Ratio`] below. It needs a `failure_ratio`.
+        /// 90 % up, and [`Rule::Ratio`] below.
         pub const fn rule(rule: Rule) = Some;
     }
 
@@ -329,10 +330,6 @@ impl BreakerConfig {
             if ratio == Some(Ratio::ZERO) {
                 return Err(ConfigError::new(field, Ratio::ZERO, "above 0"));
             }
-        }
-        if self.rule.is_some() && self.failure_ratio.is_none() {
-            let allowed = "above 0, because a rule is set";
-            return Err(ConfigError::new("failure_ratio", "off", allowed));
         }
         let failures = self.consecutive_failures.map_or(0, NonZeroU32::get);
         if failures > CONSECUTIVE_MAX {

@@ -17,7 +17,7 @@ use super::window::{Counts, Window};
 
 /// The failures that outweigh one call that may still succeed. If it does, opening costs 2 %.
 const FAILURES_PER_PENDING: f64 = 50.0;
-/// Only one failure in fifty takes this multiple of their mean, if durations are exponential.
+/// Only one call in fifty takes this multiple of the mean, if durations are exponential.
 const OUTLIVES: u32 = 4;
 /// An outage must have lasted this multiple of the time in which its end will be noticed.
 const PAYOFF: u32 = 10;
@@ -135,28 +135,29 @@ impl Evidence {
         let success = self.results.usual_duration().unwrap_or_default();
         let delay = success.min(self.slow_failure());
         // A call that began later and succeeded is newer evidence.
-        self.run
-            .is_some_and(|run| run.latest.began >= self.latest_success)
-            && self.results.is_down()
-            && f64::from(self.results.run()) >= FAILURES_PER_PENDING * self.pending(lease)
-            && self.lasted() >= delay.saturating_mul(PAYOFF)
+        let is_latest = |run: &Run| run.latest.began >= self.latest_success;
+        self.run.filter(is_latest).is_some_and(|run| {
+            self.results.is_down()
+                && f64::from(self.results.run()) >= FAILURES_PER_PENDING * self.pending(lease)
+                && run.last.saturating_duration_since(run.began) >= delay.saturating_mul(PAYOFF)
+        })
     }
 
-    /// Returns the time from the start of the first failed call to the latest failure.
-    pub(super) fn lasted(&self) -> Duration {
-        let lasted = |run: Run| run.last.saturating_duration_since(run.began);
-        self.run.map(lasted).unwrap_or_default()
-    }
-
-    /// Returns the age that few failures reach.
-    pub(super) fn slow_failure(&self) -> Duration {
-        self.mean_failure().saturating_mul(OUTLIVES)
+    /// Returns true if a call of this age has outlived the failures, and does not seem to hang.
+    pub(super) fn survives(&self, age: Duration) -> bool {
+        let success = self.results.usual_duration().unwrap_or(Duration::MAX);
+        self.slow_failure() < age && age < success.saturating_mul(OUTLIVES)
     }
 
     /// Returns true if a call of this age began no earlier than the run of failures.
     pub(super) fn began_in_run(&self, age: Duration, now: Instant) -> bool {
         self.run
             .is_some_and(|run| age <= now.saturating_duration_since(run.began))
+    }
+
+    /// Returns the age that few failures reach.
+    fn slow_failure(&self) -> Duration {
+        self.mean_failure().saturating_mul(OUTLIVES)
     }
 
     fn mean_failure(&self) -> Duration {

@@ -9,6 +9,7 @@
 //! - P3: no two probes have the same id, so a late result is never attributed to another probe.
 //! - P4: the half-open state ends with the success or failure that decides it, not later.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::time::{self, Instant};
@@ -22,13 +23,13 @@ pub(super) const PROBES_MAX: u8 = 64;
 #[derive(Debug)]
 pub(super) struct HalfOpen {
     /// The oldest probe is the first.
-    running: Vec<Probe>,
+    running: VecDeque<Probe>,
     next_id: u32,
     allowed: u8,
     needed: u8,
     /// The age at which a running probe stops blocking others, and the age at which it fails.
     hang_after: Duration,
-    lease: Duration,
+    pub(super) lease: Duration,
     pub(super) successes: u8,
     failures: u8,
     /// The time from which the next probe is welcome. `None` means never, here and below.
@@ -63,7 +64,7 @@ impl HalfOpen {
     /// Begins the state of a circuit that was open for `hang_after`, until `due`.
     pub(super) fn new(config: &BreakerConfig, hang_after: Duration, due: Instant) -> Self {
         Self {
-            running: Vec::new(),
+            running: VecDeque::new(),
             next_id: 0,
             allowed: *config.probes,
             needed: config.probe_successes,
@@ -84,7 +85,8 @@ impl HalfOpen {
     pub(super) fn make_up_for_pause(&mut self, lasted: Duration, now: Instant) {
         let pause = now.saturating_duration_since(self.due.unwrap_or(now));
         if pause > self.hang_after.max(small_part(lasted)) {
-            self.unlimited_until = time::after(now, pause);
+            let later = |(old, new): (Instant, Instant)| old.max(new);
+            self.unlimited_until = self.unlimited_until.zip(time::after(now, pause)).map(later);
         }
     }
 
@@ -97,7 +99,7 @@ impl HalfOpen {
         let id = ProbeId(self.next_id);
         self.next_id = self.next_id.wrapping_add(1);
         self.due = time::after(now, blocks);
-        self.running.push(Probe {
+        self.running.push_back(Probe {
             id,
             started: now,
             blocks_until: self.due,
@@ -130,8 +132,10 @@ impl HalfOpen {
     /// Ends a probe without a result. Returns true if it was still running.
     #[must_use]
     pub(super) fn release(&mut self, probe: ProbeId) -> bool {
-        let index = self.running.iter().position(|each| each.id == probe);
-        index.map(|index| self.running.remove(index)).is_some()
+        let index = self
+            .running
+            .binary_search_by_key(&probe.0, |each| each.id.0);
+        index.ok().map(|index| self.running.remove(index)).is_some()
     }
 
     /// Counts probes as failed if their lease has ended. If this fails the half-open state, returns

@@ -153,8 +153,8 @@ handle! {
     ///
     /// - The window is cleared only if its own settings changed.
     /// - The count of consecutive failures restarts if the setting is turned on or off.
-    /// - An open duration, half-open state or ramp that has begun keeps the old settings. New
-    ///   probes get the new lease.
+    /// - An open duration, half-open state or ramp that has begun keeps the old settings. Probes
+    ///   get the new lease.
     pub fn reconfigure(BreakerConfig);
 }
 

@@ -120,7 +120,8 @@
 //! Unless `probe_successes` or a `slow_ratio` is set, any sign of life then ends the outage:
 //!
 //! - The circuit closes at the success of any call that began during the outage.
-//! - It closes if three probes have run four times as long as a failure.
+//! - It closes if three probes have run four times as long as a failure, and a success may take
+//!   that long.
 //! - If a probe is due and no call comes for one more open duration, the last failure is old
 //!   evidence. Every call is then a probe, for as long as that pause. In a long outage, the pause
 //!   must exceed a hundredth of its time.
@@ -202,7 +203,7 @@
 //! | [`window`](BreakerConfig::window) | 10 s in 10 buckets | from 1 ms, 1 to 120 buckets; or 1 to 100 000 calls |
 //! | [`min_calls`](BreakerConfig::min_calls) | 20 | from 1; at most the size of a window by count |
 //! | [`failure_ratio`](BreakerConfig::failure_ratio) | 90 % | above 0, or off |
-//! | [`rule`](BreakerConfig::rule) | [`Outage`](Rule::Outage) from a `failure_ratio` of 90 % up, otherwise [`Ratio`](Rule::Ratio) | needs a `failure_ratio` |
+//! | [`rule`](BreakerConfig::rule) | [`Outage`](Rule::Outage) from a `failure_ratio` of 90 % up, otherwise [`Ratio`](Rule::Ratio) | |
 //! | [`slow_ratio`](BreakerConfig::slow_ratio) | off | above 0 |
 //! | [`slow_duration`](BreakerConfig::slow_duration) | 5 s | above zero |
 //! | [`consecutive_failures`](BreakerConfig::consecutive_failures) | off | 1 to 16 777 215 |

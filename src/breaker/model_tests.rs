@@ -58,7 +58,11 @@ fn random_schedules_match_the_model() {
         for _ in 0..STEPS {
             run.step();
             *states.entry(run.model.state()).or_default() += 1;
-            in_outage += u64::from(run.model.probing.is_some_and(|it| it.is_outage));
+            in_outage += u64::from(
+                run.model
+                    .probing
+                    .is_some_and(|it| it.outage_since.is_some()),
+            );
         }
         run.check_that_a_call_is_admitted_eventually();
         drop(named);
@@ -122,6 +126,7 @@ impl Run {
         let peeked = self.circuit.check(|| self.now);
         let admission = self.circuit.admit(self.now);
         let ramps = matches!(self.model.mode, Mode::Closed(Some(_)));
+        self.model.circuit_state = self.circuit.state();
         let expected = self.model.admit(self.next_id);
         assert_eq!(admission.is_ok(), expected.is_some());
         // `check` predicts the admission, except for the share that a ramp rejects.
@@ -157,7 +162,7 @@ impl Run {
         };
         let failure = failed.map(|pushback| Failure::transient().with_pushback(pushback));
         self.circuit.settle(&permit, failure, self.now);
-        self.model.circuit_opened = self.circuit.state() == State::Open;
+        self.model.circuit_state = self.circuit.state();
         self.model.settle(call, failed);
     }
 
@@ -165,7 +170,7 @@ impl Run {
         if let Some((permit, call)) = self.take() {
             self.circuit
                 .cancel(&permit, Cancellation::Dropped, self.now);
-            self.model.circuit_opened = self.circuit.state() == State::Open;
+            self.model.circuit_state = self.circuit.state();
             self.model.cancel(call);
         }
     }
@@ -230,8 +235,7 @@ impl Run {
         let never = match &self.model.mode {
             Mode::Forced => true,
             Mode::Open(until) => *until > self.model.now + SECOND.as_nanos() * 1_000_000_000,
-            Mode::HalfOpen(half_open) => half_open.live.iter().any(|it| it.ends == u128::MAX),
-            Mode::Closed(_) | Mode::Disabled => false,
+            Mode::HalfOpen(_) | Mode::Closed(_) | Mode::Disabled => false,
         };
         if never || waits.contains(&Duration::MAX) {
             return;

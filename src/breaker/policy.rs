@@ -54,8 +54,8 @@ struct Probing {
     /// The successes of probes whose half-open state had failed. A failure is often quicker than a
     /// success, so a slow service with a few failures would otherwise never get its circuit closed.
     late_successes: u8,
-    /// True if any sign of life closes the circuit.
-    is_outage: bool,
+    /// The time of the opening, if that was for an outage.
+    outage_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Policy {
             }
             _ => None,
         };
-        let (epoch, is_outage) = (self.epoch, self.is_outage());
+        let (epoch, outage) = (self.epoch, self.outage(now));
         let admission = match &mut self.state {
             CircuitState::Closed(ramp) => {
                 ramp.take_if(|ramp| ramp.is_over(now));
@@ -119,8 +119,8 @@ impl Policy {
                 admission.map(|()| AdmittedAs::Call)
             }
             CircuitState::HalfOpen(half_open) => {
-                if is_outage {
-                    half_open.make_up_for_pause(self.evidence.lasted(), now);
+                if let Some(lasted) = outage {
+                    half_open.make_up_for_pause(lasted, now);
                 }
                 half_open.admit(now).map(AdmittedAs::Probe)
             }
@@ -171,31 +171,31 @@ impl Policy {
         } else {
             let cause = opening::cause(&self.config, stats, &self.evidence)?;
             let is_outage = cause == Cause::FailureRatio && self.config.closes_at_first_sign();
-            self.begin_probing(is_outage);
-            self.open(now, self.open_duration(bad, draw), cause)
+            self.begin_probing(is_outage.then_some(now));
+            self.open(now, self.open_duration(bad, now, draw), cause)
         };
         self.opened_by = stats;
         Some(transition)
     }
 
-    /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded. It
-    /// `took` the time since its admission.
+    /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded. It has
+    /// `held` its lease for this time.
     pub(super) fn settle(
         &mut self,
         epoch: Epoch,
         probe: ProbeId,
         bad: Option<BadResult>,
-        took: Duration,
+        held: Duration,
         now: Instant,
         draw: u64,
     ) -> (ProbeResult, Option<Transition>) {
         let Some(half_open) = self.half_open(epoch) else {
-            return self.settle_late(epoch, bad.is_none(), took, now);
+            return self.settle_late(epoch, bad.is_none(), held, now);
         };
         let result = half_open.settle(probe, bad.is_none());
         let trips = bad.is_some_and(|bad| trip_duration(&self.config, bad).is_some());
         let transition = match result {
-            ProbeResult::Passed => Some(self.recover(took, now)),
+            ProbeResult::Passed => Some(self.close(now)),
             ProbeResult::Failed => Some(self.reopen(now, bad, draw)),
             ProbeResult::Undecided if trips => Some(self.reopen(now, bad, draw)),
             ProbeResult::Undecided | ProbeResult::Late => None,
@@ -205,7 +205,10 @@ impl Policy {
 
     /// Records the success of an ordinary call of an earlier epoch.
     pub(super) fn succeed_late(&mut self, took: Duration, now: Instant) -> Option<Transition> {
-        (self.is_outage() && self.evidence.began_in_run(took, now)).then(|| self.recover(took, now))
+        self.outage(now)
+            .filter(|_| self.evidence.began_in_run(took, now))?;
+        self.evidence.record_successes(1, took);
+        Some(self.close(now))
     }
 
     /// Ends a probe of `epoch` without a result. Returns true if this released its slot.
@@ -242,9 +245,12 @@ impl Policy {
     }
 
     /// Replaces the settings. An open duration, half-open state or ramp that has begun keeps the
-    /// old ones. The state changes only if the breaker is turned on or off.
+    /// old ones, except the lease. The state changes only if the breaker is turned on or off.
     pub(super) fn reconfigure(&mut self, config: BreakerConfig) -> Option<Transition> {
         let (was_enabled, is_enabled) = (self.config.enabled, config.enabled);
+        if let CircuitState::HalfOpen(half_open) = &mut self.state {
+            half_open.lease = *config.probe_lease;
+        }
         self.config = config;
         match (was_enabled, is_enabled) {
             (true, false) => Some(self.disable()),
@@ -304,18 +310,21 @@ impl Policy {
         }
     }
 
-    fn is_outage(&self) -> bool {
-        self.probing.is_some_and(|probing| probing.is_outage)
+    /// Returns the age of the outage, if any sign of life closes the circuit.
+    fn outage(&self, now: Instant) -> Option<Duration> {
+        let since = self.probing?.outage_since?;
+        let lasted = now.saturating_duration_since(since);
+        self.config.closes_at_first_sign().then_some(lasted)
     }
 
     fn settle_late(
         &mut self,
         epoch: Epoch,
         is_good: bool,
-        took: Duration,
+        held: Duration,
         now: Instant,
     ) -> (ProbeResult, Option<Transition>) {
-        let counts = is_good && took < *self.config.probe_lease && self.is_probing_since(epoch);
+        let counts = is_good && held < *self.config.probe_lease && self.is_probing_since(epoch);
         let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
         let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
             return (ProbeResult::Late, None);
@@ -324,7 +333,7 @@ impl Policy {
         if probing.late_successes.saturating_add(current) < self.config.probe_successes {
             return (ProbeResult::Undecided, None);
         }
-        (ProbeResult::Passed, Some(self.recover(took, now)))
+        (ProbeResult::Passed, Some(self.close(now)))
     }
 
     /// Returns true if several probes have outlived the failures of an outage. Their successes may
@@ -334,6 +343,6 @@ impl Policy {
             return false;
         };
         let age = half_open.age_of(SURVIVORS - 1, now);
-        self.is_outage() && age > Some(self.evidence.slow_failure())
+        self.outage(now).is_some() && age.is_some_and(|age| self.evidence.survives(age))
     }
 }

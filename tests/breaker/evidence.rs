@@ -165,17 +165,49 @@ async fn success_that_began_during_the_outage_closes_circuit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_probes_that_outlive_failures_close_circuit() {
-    for (failure, state) in [(20 * MS, State::Closed), (200 * MS, State::HalfOpen)] {
+async fn probes_that_outlive_failures_close_unless_they_hang() {
+    for (usual, state) in [(20 * SECOND, State::Closed), (20 * MS, State::HalfOpen)] {
         let (service, handle) = default_breaker();
-        calls(&service, 20, Act::fail().after(failure)).await;
+        calls(&service, 1, Act::answer().after(usual)).await;
+        calls(&service, 100, Act::fail().after(20 * MS)).await;
         assert_eq!(handle.state(), State::Open);
         for _ in 0..4 {
             advance(250 * MS).await;
             begin(&service, Act::hang()).await;
         }
-        assert_eq!(handle.state(), state, "failures take {failure:?}");
+        assert_eq!(handle.state(), state, "successes take {usual:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_failure_or_second_pause_holds_no_burst_back() {
+    let (service, _) = default_breaker();
+    calls(&service, 1, Act::answer()).await;
+    calls(&service, 1, Act::fail()).await;
+    sleep(36_000 * SECOND).await;
+    calls(&service, 20, Act::fail()).await;
+    sleep(60 * SECOND).await;
+    for _ in 0..2 {
+        begin(&service, Act::hang()).await;
+        sleep(SECOND).await;
+    }
+    let call = async |nth: u32| {
+        sleep(nth * 20 * MS).await;
+        call(&service, Act::answer().after(10 * SECOND))
+            .await
+            .is_ok()
+    };
+    assert_eq!(join_all((0..100).map(call)).await, [true; 100]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_rule_applies_to_an_open_circuit() {
+    let (service, handle) = default_breaker();
+    calls(&service, 20, Act::fail()).await;
+    let by_ratio = BreakerConfig::default().rule(Rule::Ratio);
+    handle.reconfigure(by_ratio).unwrap();
+    sleep(60 * SECOND).await;
+    assert_eq!(burst(&service, 100, |_| Act::answer().after(MS)).await, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,8 +272,6 @@ async fn rule_follows_the_ratio_unless_it_is_set() {
         }
         assert_eq!(handle.snapshot().epoch() > 0, opens, "{config:?}");
     }
-    let wrong = at(50).rule(Rule::Ratio).failure_ratio(None).validate();
-    assert_eq!(wrong.unwrap_err().field(), "failure_ratio");
 }
 
 #[tokio::test(start_paused = true)]

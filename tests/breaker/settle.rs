@@ -238,3 +238,15 @@ async fn uncounted_failure_with_response_is_a_success() {
     bench.answered().await.settle(quota);
     assert_eq!(bench.counts(), (1, 0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_stream_of_a_probe_is_not_the_usual_duration() {
+    let bench = bench(small().probes(1).probe_successes(1).overdue_factor(5));
+    bench.half_open().await;
+    let probe = bench.answered().await;
+    advance(25 * SECOND).await;
+    probe.settle(Outcome::Success);
+    let hung = bench.service.clone().oneshot(Act::hang());
+    assert!(tokio::time::timeout(SECOND, hung).await.is_err());
+    assert_eq!(bench.counts(), (1, 1, 0));
+}

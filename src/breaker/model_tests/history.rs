@@ -8,27 +8,37 @@ pub(super) struct History {
     pub(super) run: Vec<(Time, Time)>,
     /// True if a failure came before a success.
     is_flaky: bool,
-    longest_success: Time,
+    /// `None` before the first success.
+    longest_success: Option<Time>,
     pub(super) latest_success: Time,
 }
 
 impl History {
     pub(super) fn succeed(&mut self, took: Time) {
         self.is_flaky |= !std::mem::take(&mut self.run).is_empty();
-        self.longest_success = self.longest_success.max(took);
+        self.longest_success = self.longest_success.max(Some(took));
     }
 
     pub(super) fn began(&self) -> Time {
         self.run.first().map_or(Time::MAX, |first| first.0)
     }
 
-    pub(super) fn lasted(&self) -> Time {
+    fn lasted(&self) -> Time {
         self.run.last().map_or(0, |last| last.1 - self.began())
     }
 
-    pub(super) fn slow_failure(&self) -> Time {
+    fn slow_failure(&self) -> Time {
         let sum: Time = self.run.iter().map(|(began, ended)| ended - began).sum();
         4 * (sum / self.run.len().max(1) as Time)
+    }
+
+    /// Returns whether a probe of this age is a sign of life, or `None` if statistics decide.
+    pub(super) fn survives(&self, age: Time) -> Option<bool> {
+        match self.longest_success {
+            _ if age <= self.slow_failure() => Some(false),
+            None => Some(true),
+            Some(_) => None,
+        }
     }
 
     /// Returns whether the service is down, or `None` if only statistics can decide that.
@@ -41,7 +51,9 @@ impl History {
             return Some(false);
         }
         // The circuit computes with floats, so the longest success gets a margin.
-        let delay = self.slow_failure().min(2 * self.longest_success);
+        let delay = self
+            .slow_failure()
+            .min(2 * self.longest_success.unwrap_or(0));
         (!self.is_flaky && in_flight == 0 && self.lasted() >= 10 * delay).then_some(true)
     }
 }

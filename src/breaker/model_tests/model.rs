@@ -30,9 +30,9 @@ pub(super) struct Model {
     pub(super) probing: Option<Probing>,
     history: History,
     in_flight: usize,
-    /// True if the circuit has opened for the current result. The model follows it only where
-    /// statistics decide.
-    pub(super) circuit_opened: bool,
+    /// The state of the circuit after the current step. The model follows it only where statistics
+    /// decide.
+    pub(super) circuit_state: State,
 }
 
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ impl Model {
             probing: None,
             history: History::default(),
             in_flight: 0,
-            circuit_opened: false,
+            circuit_state: State::Closed,
         }
     }
 
@@ -97,29 +97,30 @@ impl Model {
     }
 
     pub(super) fn expire(&mut self) {
-        let now = self.now;
+        let (now, lease) = (self.now, *self.config.probe_lease);
         let Mode::HalfOpen(half_open) = &mut self.mode else {
             return;
         };
-        let (expired, live): (Vec<_>, _) = half_open.live.iter().partition(|it| it.ends <= now);
+        let (expired, live): (Vec<_>, _) = half_open
+            .live
+            .iter()
+            .partition(|it| later(it.started, lease) <= now);
         half_open.live = live;
         half_open.failures += expired.len();
         let has_failed = half_open.failures > half_open.allowed - half_open.needed;
         if let Some(last) = expired.last().filter(|_| has_failed) {
-            self.reopen(last.ends, None);
+            self.reopen(later(last.started, lease), None);
         }
     }
 
     pub(super) fn admit(&mut self, id: u64) -> Option<Call> {
         self.expire();
         let now = self.now;
-        let (is_outage, slow_failure) = (self.is_outage(), self.history.slow_failure());
-        if let (Mode::HalfOpen(half_open), true) = (&self.mode, is_outage) {
-            let survivors = half_open
-                .live
-                .iter()
-                .filter(|it| now - it.started > slow_failure);
-            if survivors.count() >= 3 {
+        let outage = self.outage();
+        if let (Mode::HalfOpen(half_open), Some(_)) = (&self.mode, outage) {
+            let third = half_open.live.get(2);
+            let survives = third.map_or(Some(false), |it| self.history.survives(now - it.started));
+            if survives.unwrap_or(self.circuit_state == State::Closed) {
                 self.history.run.clear();
                 self.close();
             }
@@ -140,7 +141,6 @@ impl Model {
                 self.enter(Mode::HalfOpen(HalfOpen {
                     due,
                     unlimited_until: 0,
-                    lease: *self.config.probe_lease,
                     hang_after,
                     allowed: usize::from(*self.config.probes),
                     needed: usize::from(self.config.probe_successes),
@@ -152,8 +152,9 @@ impl Model {
         }
         let probe = matches!(self.mode, Mode::HalfOpen(_));
         if let Mode::HalfOpen(half_open) = &mut self.mode {
-            let lasted = is_outage.then(|| self.history.lasted());
-            half_open.admit(id, lasted, now).then_some(())?;
+            half_open
+                .admit(id, outage, *self.config.probe_lease, now)
+                .then_some(())?;
         }
         self.in_flight += usize::from(!probe);
         Some(Call {
@@ -184,7 +185,7 @@ impl Model {
             return self.settle_probe(call, failed.is_none() && !slow, retry_after, trips);
         }
         if call.epoch != self.epoch {
-            if failed.is_none() && self.is_outage() && call.started >= self.history.began() {
+            if failed.is_none() && self.outage().is_some() && call.started >= self.history.began() {
                 return self.recover(call);
             }
             self.stale += 1;
@@ -321,15 +322,17 @@ impl Model {
         self.config = config;
     }
 
-    fn is_outage(&self) -> bool {
-        self.probing.is_some_and(|it| it.is_outage)
+    /// Returns the age of an outage that any sign of life ends.
+    fn outage(&self) -> Option<Time> {
+        let since = self.probing?.outage_since?;
+        self.closes_at_first_sign().then_some(self.now - since)
     }
 
     fn begin_probing(&mut self, is_outage: bool) {
         self.probing = Some(Probing {
             since: self.epoch + 1,
             late_successes: 0,
-            is_outage,
+            outage_since: is_outage.then_some(self.now),
         });
     }
 
@@ -370,9 +373,8 @@ impl Model {
         time = time.min(self.config.backoff_max());
         match retry_after {
             Some(retry_after) if self.config.pushback == OnPushback::Extend => {
-                let hundredth =
-                    Duration::from_nanos((self.history.lasted() / 100).try_into().unwrap());
-                if self.is_outage() && self.config.open_max.is_none() {
+                if let Some(lasted) = self.outage().filter(|_| self.config.open_max.is_none()) {
+                    let hundredth = Duration::from_nanos((lasted / 100).try_into().unwrap());
                     return time.max(retry_after.min(hundredth.max(Duration::from_secs(1))));
                 }
                 time.max(retry_after)

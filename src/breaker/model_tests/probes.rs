@@ -11,7 +11,6 @@ pub(super) struct HalfOpen {
     pub(super) needed: usize,
     pub(super) live: Vec<Probe>,
     pub(super) hang_after: Duration,
-    pub(super) lease: Duration,
     pub(super) successes: usize,
     pub(super) failures: usize,
     /// The time from which a probe was welcome, and the time until which all calls are probes.
@@ -24,15 +23,20 @@ pub(super) struct Probe {
     pub(super) id: u64,
     pub(super) started: Time,
     blocks_until: Time,
-    pub(super) ends: Time,
 }
 
 impl HalfOpen {
     /// Returns true if the call is admitted. `lasted` is `Some` in an outage.
-    pub(super) fn admit(&mut self, id: u64, lasted: Option<Time>, now: Time) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        id: u64,
+        lasted: Option<Time>,
+        lease: Duration,
+        now: Time,
+    ) -> bool {
         let pause = now.saturating_sub(self.due);
         if lasted.is_some_and(|lasted| pause > (lasted / 100).max(self.hang_after.as_nanos())) {
-            self.unlimited_until = now + pause;
+            self.unlimited_until = self.unlimited_until.max(now + pause);
         }
         let places = self.allowed - self.successes - self.failures;
         let newest = &self.live[self.live.len().saturating_sub(places)..];
@@ -41,7 +45,7 @@ impl HalfOpen {
             return false;
         }
         let oldest = self.live.first().map_or(0, |probe| now - probe.started);
-        let ends = later(now, self.lease);
+        let ends = later(now, lease);
         self.due = later(now, self.hang_after)
             .max(now + oldest / 100)
             .min(ends);
@@ -49,7 +53,6 @@ impl HalfOpen {
             id,
             started: now,
             blocks_until: self.due,
-            ends,
         });
         true
     }
@@ -60,7 +63,7 @@ impl HalfOpen {
 pub(super) struct Probing {
     pub(super) since: u64,
     pub(super) late_successes: usize,
-    pub(super) is_outage: bool,
+    pub(super) outage_since: Option<Time>,
 }
 
 pub(super) struct Ramp {

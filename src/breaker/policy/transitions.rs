@@ -12,11 +12,11 @@ use crate::time::{self, Instant};
 use super::{CircuitState, Policy, Probing};
 
 impl Policy {
-    pub(super) const fn begin_probing(&mut self, is_outage: bool) {
+    pub(super) const fn begin_probing(&mut self, outage_since: Option<Instant>) {
         self.probing = Some(Probing {
             since: self.epoch.next(),
             late_successes: 0,
-            is_outage,
+            outage_since,
         });
     }
 
@@ -24,12 +24,6 @@ impl Policy {
         let hang_after = backoff_duration(&self.config, self.failed_probations);
         let half_open = HalfOpen::new(&self.config, hang_after, due);
         self.enter(CircuitState::HalfOpen(half_open), None)
-    }
-
-    /// Closes the circuit after a success of this duration.
-    pub(super) fn recover(&mut self, took: Duration, now: Instant) -> Transition {
-        self.evidence.record_successes(1, took);
-        self.close(now)
     }
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
@@ -42,7 +36,7 @@ impl Policy {
     pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
         self.failed_probations = self.failed_probations.saturating_add(1);
         let bad = bad.unwrap_or_default();
-        let duration = self.open_duration(bad, draw);
+        let duration = self.open_duration(bad, now, draw);
         match trip_duration(&self.config, bad) {
             // A short requested time must not shorten the doubled open duration.
             Some(retry_after) => self.open(now, duration.max(retry_after), Cause::Pushback),
@@ -50,8 +44,8 @@ impl Policy {
         }
     }
 
-    pub(super) fn open_duration(&self, bad: BadResult, draw: u64) -> Duration {
-        let outage = self.is_outage().then(|| self.evidence.lasted());
+    pub(super) fn open_duration(&self, bad: BadResult, now: Instant, draw: u64) -> Duration {
+        let outage = self.outage(now);
         open_duration(&self.config, self.failed_probations, bad, outage, draw)
     }
 
@@ -59,7 +53,7 @@ impl Policy {
         let until = time::after(now, duration);
         let duration = until.map(|_| duration);
         if matches!(cause, Cause::Pushback | Cause::Handle) {
-            self.begin_probing(false);
+            self.begin_probing(None);
         }
         self.enter(CircuitState::Open(until), Some(Opened { cause, duration }))
     }

@@ -1,7 +1,7 @@
 //! The model's window, and the limits at which it opens.
 
 use crate::Ratio;
-use crate::breaker::{Rule, Window};
+use crate::breaker::{Rule, State, Window};
 
 use super::{Kept, Model};
 
@@ -45,18 +45,25 @@ impl Model {
                         >= u128::from(calls) * u128::from(ratio.millionths())
             })
         };
-        let by_ratio = config.failure_ratio >= Some(Ratio::hundredths(90));
-        let needs_outage = config.rule.map_or(by_ratio, |rule| rule == Rule::Outage);
         let is_outage = || {
             self.history
                 .is_outage(self.in_flight)
-                .unwrap_or(self.circuit_opened)
+                .unwrap_or(self.circuit_state == State::Open)
         };
-        if over(failures, config.failure_ratio) && (!needs_outage || is_outage()) {
-            return Some(
-                needs_outage && config.probe_successes == 1 && config.slow_ratio.is_none(),
-            );
+        if over(failures, config.failure_ratio) && (!self.needs_outage() || is_outage()) {
+            return Some(self.closes_at_first_sign());
         }
         over(slow, config.slow_ratio).then_some(false)
+    }
+
+    fn needs_outage(&self) -> bool {
+        let by_ratio = self.config.failure_ratio >= Some(Ratio::hundredths(90));
+        self.config
+            .rule
+            .map_or(by_ratio, |rule| rule == Rule::Outage)
+    }
+
+    pub(super) fn closes_at_first_sign(&self) -> bool {
+        self.needs_outage() && self.config.probe_successes == 1 && self.config.slow_ratio.is_none()
     }
 }
