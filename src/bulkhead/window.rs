@@ -32,8 +32,8 @@ pub(crate) struct Sample {
     /// In nanoseconds.
     began: u64,
     in_flight: u32,
-    /// 0 or 1, or `None` if the window was closed.
-    half: Option<u8>,
+    /// `None` if the window was closed.
+    is_in_second_half: Option<bool>,
     /// True if the call may wait for the body of its request.
     pub(crate) may_upload: bool,
 }
@@ -45,7 +45,7 @@ impl Sample {
             window: 0,
             began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight: 0,
-            half: None,
+            is_in_second_half: None,
             may_upload: false,
         }
     }
@@ -123,14 +123,16 @@ impl Window {
         Some(Sample {
             window: self.number,
             in_flight,
-            half: Some(is_in_second_half.into()),
+            is_in_second_half: Some(is_in_second_half),
             ..Sample::outside(now)
         })
     }
 
     /// Records the end of a call, unless it belongs to an earlier window.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        let half = sample.half.filter(|_| sample.window == self.number);
+        let half = sample
+            .is_in_second_half
+            .filter(|_| sample.window == self.number);
         let Some(half) = half.and_then(|half| self.halves.get_mut(usize::from(half))) else {
             return;
         };
