@@ -146,6 +146,13 @@ impl Server {
     /// Stops the server's processes, so that they hang. Connections stay open.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
+        // On a busy machine, a thread can respond to one more request before it stops.
+        for _ in 0..1000 {
+            if !family(self.child.id()).into_iter().any(has_active_thread) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Continues after [`pause`](Self::pause).
@@ -208,6 +215,16 @@ impl Drop for Server {
         self.signal(Signal::KILL);
         self.child.wait().ok();
     }
+}
+
+/// Returns true if a thread of the process has neither stopped nor ended.
+fn has_active_thread(pid: Pid) -> bool {
+    let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero()));
+    threads.into_iter().flatten().flatten().any(|thread| {
+        let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+        let state = status.split_once("State:\t");
+        state.is_some_and(|(_, state)| state.starts_with(['R', 'S', 'D']))
+    })
 }
 
 fn spawn(command: &Command, log: &Path) -> Child {
