@@ -22,6 +22,9 @@ const OUTLIVES: u32 = 4;
 /// An outage must have lasted this multiple of the time in which its end will be noticed.
 const PAYOFF: u32 = 10;
 
+/// Calls that came one at a time are no burst after a shorter pause. It is the default window.
+const LONG_PAUSE: Duration = Duration::from_secs(10);
+
 /// The calls of all shards since they were last asked.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Activity {
@@ -72,6 +75,8 @@ struct Run {
     last: Instant,
     took: Duration,
     latest: Failed,
+    /// True if another call was in flight at a failure.
+    is_concurrent: bool,
     /// The number of calls that began after the first failure.
     calls: u64,
 }
@@ -100,9 +105,11 @@ impl Evidence {
             last: now,
             took: Duration::ZERO,
             latest: failed,
+            is_concurrent: false,
             calls: 0,
         });
         (run.last, run.latest) = (now, failed);
+        run.is_concurrent |= self.in_flight > 0;
         run.took = run.took.saturating_add(failed.took);
     }
 
@@ -141,6 +148,16 @@ impl Evidence {
                 && f64::from(self.results.run()) >= FAILURES_PER_PENDING * self.pending(lease)
                 && run.last.saturating_duration_since(run.began) >= delay.saturating_mul(PAYOFF)
         })
+    }
+
+    /// Returns the shortest pause after which a burst may come.
+    pub(super) fn shortest_pause(&self) -> Duration {
+        let is_concurrent = self.run.is_some_and(|run| run.is_concurrent);
+        if is_concurrent {
+            Duration::ZERO
+        } else {
+            LONG_PAUSE
+        }
     }
 
     /// Returns true if a call of this age has outlived the failures, and does not seem to hang.

@@ -80,11 +80,10 @@ impl HalfOpen {
     /// After a pause without calls, admits all calls for as long as the pause. The next call may be
     /// the first of a burst, and the last failure is old evidence.
     ///
-    /// A pause is longer than the open duration, and than a small part of the time that the outage
-    /// has `lasted`.
-    pub(super) fn make_up_for_pause(&mut self, lasted: Duration, now: Instant) {
+    /// A pause is longer than the open duration, and than `least`.
+    pub(super) fn make_up_for_pause(&mut self, least: Duration, now: Instant) {
         let pause = now.saturating_duration_since(self.due.unwrap_or(now));
-        if pause > self.hang_after.max(small_part(lasted)) {
+        if pause > self.hang_after.max(least) {
             let later = |(old, new): (Instant, Instant)| old.max(new);
             self.unlimited_until = self.unlimited_until.zip(time::after(now, pause)).map(later);
         }

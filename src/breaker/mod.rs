@@ -124,7 +124,8 @@
 //!   that long.
 //! - If a probe is due and no call comes for one more open duration, the last failure is old
 //!   evidence. Every call is then a probe, for as long as that pause. In a long outage, the pause
-//!   must exceed a hundredth of its time.
+//!   must exceed a hundredth of its time. If the failed calls came one at a time, it must exceed
+//!   10 s.
 //! - Unless `open_max` is set, a time that the service requests is cut to a hundredth of the
 //!   outage, or to 1 s if that is longer. The retry layer still waits for the whole time.
 //!

@@ -24,7 +24,7 @@ use crate::time::Instant;
 use super::config::BreakerConfig;
 use super::evidence::Evidence;
 use super::half_open::{HalfOpen, ProbeId, ProbeResult};
-use super::open_duration::{BadResult, trip_duration};
+use super::open_duration::{BadResult, small_part, trip_duration};
 use super::opening::{self, CallStats};
 use super::ramp::Ramp;
 use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, Transition};
@@ -120,7 +120,8 @@ impl Policy {
             }
             CircuitState::HalfOpen(half_open) => {
                 if let Some(lasted) = outage {
-                    half_open.make_up_for_pause(lasted, now);
+                    let least = self.evidence.shortest_pause().max(small_part(lasted));
+                    half_open.make_up_for_pause(least, now);
                 }
                 half_open.admit(now).map(AdmittedAs::Probe)
             }

@@ -185,7 +185,7 @@ async fn old_failure_or_second_pause_holds_no_burst_back() {
     calls(&service, 1, Act::answer()).await;
     calls(&service, 1, Act::fail()).await;
     sleep(36_000 * SECOND).await;
-    calls(&service, 20, Act::fail()).await;
+    burst(&service, 100, |_| Act::fail().after(MS)).await;
     sleep(60 * SECOND).await;
     for _ in 0..2 {
         begin(&service, Act::hang()).await;
@@ -222,7 +222,7 @@ async fn burst_after_a_pause_passes_unless_settings_object() {
         (half, 600 * SECOND, 1),
     ] {
         let (service, _) = breaker(config);
-        calls(&service, 20, Act::fail()).await;
+        burst(&service, 100, |_| Act::fail().after(MS)).await;
         sleep(pause).await;
         let answered = burst(&service, 100, |_| Act::answer().after(3 * SECOND)).await;
         assert_eq!(answered, answers, "after {pause:?}");
@@ -230,10 +230,21 @@ async fn burst_after_a_pause_passes_unless_settings_object() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_that_came_one_at_a_time_need_a_pause_of_10_s() {
+    for (pause, answers) in [(10, 1), (11, 100)] {
+        let (service, _) = default_breaker();
+        calls(&service, 20, Act::fail()).await;
+        sleep(pause * SECOND).await;
+        let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
+        assert_eq!(answered, answers, "after {pause} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn long_outage_needs_a_longer_pause() {
     for (pause, answers) in [(5, 1), (7, 100)] {
         let (service, _) = default_breaker();
-        calls(&service, 20, Act::fail()).await;
+        burst(&service, 100, |_| Act::fail().after(MS)).await;
         sleep(600 * SECOND).await;
         calls(&service, 1, Act::fail()).await;
         sleep(pause * SECOND).await;

@@ -8,6 +8,8 @@ pub(super) struct History {
     pub(super) run: Vec<(Time, Time)>,
     /// True if a failure came before a success.
     is_flaky: bool,
+    /// True if another call was in flight at a failure of the run.
+    is_concurrent: bool,
     /// `None` before the first success.
     longest_success: Option<Time>,
     pub(super) latest_success: Time,
@@ -17,6 +19,15 @@ impl History {
     pub(super) fn succeed(&mut self, took: Time) {
         self.is_flaky |= !std::mem::take(&mut self.run).is_empty();
         self.longest_success = self.longest_success.max(Some(took));
+    }
+
+    pub(super) fn fail(&mut self, began: Time, now: Time, in_flight: usize) {
+        self.is_concurrent = in_flight > 0 || (self.is_concurrent && !self.run.is_empty());
+        self.run.push((began, now));
+    }
+
+    pub(super) fn shortest_pause(&self, outage: Time) -> Time {
+        (outage / 100).max(Time::from(!self.is_concurrent) * 10_000_000_000)
     }
 
     pub(super) fn began(&self) -> Time {

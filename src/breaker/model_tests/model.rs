@@ -116,7 +116,7 @@ impl Model {
     pub(super) fn admit(&mut self, id: u64) -> Option<Call> {
         self.expire();
         let now = self.now;
-        let outage = self.outage();
+        let outage = self.outage().map(|age| self.history.shortest_pause(age));
         if let (Mode::HalfOpen(half_open), Some(_)) = (&self.mode, outage) {
             let third = half_open.live.get(2);
             let survives = third.map_or(Some(false), |it| self.history.survives(now - it.started));
@@ -179,7 +179,7 @@ impl Model {
             && self.config.pushback == OnPushback::Trip;
         if call.probe {
             if failed.is_some() && self.probing.is_some_and(|it| it.since <= call.epoch) {
-                self.history.run.push((call.started, self.now));
+                self.history.fail(call.started, self.now, self.in_flight);
             }
             self.expire();
             return self.settle_probe(call, failed.is_none() && !slow, retry_after, trips);
@@ -196,7 +196,7 @@ impl Model {
             self.history.succeed(took);
             self.history.latest_success = self.history.latest_success.max(call.started);
         } else if matches!(self.mode, Mode::Closed(_)) {
-            self.history.run.push((call.started, self.now));
+            self.history.fail(call.started, self.now, self.in_flight);
         }
         if self.config.failure_ratio.is_some() || self.config.slow_ratio.is_some() {
             self.kept.push(Kept {

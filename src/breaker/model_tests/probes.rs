@@ -26,16 +26,16 @@ pub(super) struct Probe {
 }
 
 impl HalfOpen {
-    /// Returns true if the call is admitted. `lasted` is `Some` in an outage.
+    /// Returns true if the call is admitted. The shortest pause is `Some` in an outage.
     pub(super) fn admit(
         &mut self,
         id: u64,
-        lasted: Option<Time>,
+        shortest: Option<Time>,
         lease: Duration,
         now: Time,
     ) -> bool {
         let pause = now.saturating_sub(self.due);
-        if lasted.is_some_and(|lasted| pause > (lasted / 100).max(self.hang_after.as_nanos())) {
+        if shortest.is_some_and(|shortest| pause > shortest.max(self.hang_after.as_nanos())) {
             self.unlimited_until = self.unlimited_until.max(now + pause);
         }
         let places = self.allowed - self.successes - self.failures;
