@@ -151,7 +151,7 @@ impl Server {
             if !family(self.child.id()).into_iter().any(has_active_thread) {
                 return;
             }
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::yield_now();
         }
     }
 
