@@ -155,7 +155,8 @@ async fn keys_that_differ_in_one_bit_are_distinct<S: Store>(subject: &Subject<S>
                 .await?;
         }
     }
-    subject.is_in_flight(&other_owner(&claim)).await
+    // So many operations can outlast the lease, but its owner may still finish.
+    subject.finishes(&claim, result(), Fenced::Applied).await
 }
 
 async fn stored_result_equals_finished_result<S: Store>(subject: &Subject<S>) -> CaseResult {
