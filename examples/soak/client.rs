@@ -77,7 +77,9 @@ impl Client {
             .failure_ratio(Ratio::percent(30)?)
             .open_base(OPEN_BASE)
             .open_max(OPEN_MAX)
-            .probes(PROBES_MAX);
+            .probes(PROBES_MAX)
+            // With a longer lease, a hung probe would make room for another while it still counts.
+            .probe_lease(OPEN_BASE);
         let circuit = BreakerLayer::http("soak", circuit)?;
         let retry = RetryConfig::default()
             .base_delay(Duration::from_millis(5))

@@ -224,6 +224,9 @@ impl BreakerConfig {
 
         /// The number of probes that a half-open circuit admits, counting those in flight and those
         /// settled. Default: 1. Range: 1 to 64.
+        ///
+        /// More can be in flight: a probe that has run for one open duration makes room for the
+        /// next, and in an [outage](super#outages) all calls after a pause are probes.
         pub const fn probes(probes: u8) = Defaulted::set;
 
         /// The number of probes that must succeed to close the circuit. Default: 1. Range: 1 to
