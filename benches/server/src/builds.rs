@@ -158,6 +158,7 @@ fn build(folder: &Path, dependency: &str) -> (usize, f64) {
         })
         .filter(|name| !name.is_empty())
         .collect();
+    #[expect(clippy::disallowed_methods, reason = "it measures real time")]
     let start = Instant::now();
     cargo(folder, &["build", "--release", "--offline"]);
     let seconds = start.elapsed().as_secs_f64();
