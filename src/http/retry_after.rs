@@ -102,7 +102,8 @@ mod tests {
             headers.insert(DATE, date.parse().unwrap());
         }
         for value in values {
-            headers.append(RETRY_AFTER, value.parse().unwrap());
+            let value = HeaderValue::from_bytes(value.as_bytes()).unwrap();
+            headers.append(RETRY_AFTER, value);
         }
         retry_after(&headers)
     }

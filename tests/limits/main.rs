@@ -70,7 +70,7 @@ fn response(status: u16, headers: &str) -> Response {
     let mut response = http::Response::builder().status(status);
     for line in headers.lines() {
         let (name, value) = line.trim_start().split_once(": ").unwrap();
-        response = response.header(name, value);
+        response = response.header(name, value.as_bytes());
     }
     response.body(()).unwrap()
 }
