@@ -42,6 +42,8 @@ const TOLERANCE: f64 = 2.5;
 const STEP: f64 = 2.0;
 /// Two means differ if one is more than this multiple of the other.
 const MARGIN: f64 = 1.1;
+/// A queue grew during the first window if that took this multiple of its first calls.
+const EARLY_QUEUE: f64 = 1.5;
 /// A test ends at this share of the calls in flight. In a queue, they are then clearly faster.
 const TEST_SHARE: f64 = 0.65;
 /// A test without a sign of a queue needs this number of calls for each call in flight. It then
@@ -245,6 +247,13 @@ impl Gradient {
 
     /// Moves to the next state, and returns the factor for the limit that the durations ask for.
     fn judge(&mut self, window: &Window, [low, latency, high]: [f64; 3]) -> f64 {
+        if self.baseline.is_none() {
+            // After a start in an overload, only the first calls have not queued.
+            self.baseline = window.early.mean().filter(|it| low > EARLY_QUEUE * it);
+            if self.baseline.is_some() {
+                self.growth.assume_rises();
+            }
+        }
         let tolerated = TOLERANCE * self.update_baseline(high);
         let (is_slow, in_flight) = (low > tolerated, window.mean_in_flight());
         let testing = |limit, latency| {

@@ -60,6 +60,11 @@ impl Batch {
         self.fastest.is_some_and(|fastest| fastest <= seconds)
     }
 
+    /// Returns the mean duration, unless there are too few successes.
+    pub(super) fn mean(&self) -> Option<f64> {
+        self.point().map(|point| point.mean)
+    }
+
     fn point(&self) -> Option<Point> {
         let count = f64::from(self.successes);
         Some(Point {
@@ -90,6 +95,11 @@ impl Growth {
             };
             (self.anchor, self.quiet) = (Some(new), 0);
         }
+    }
+
+    /// Counts the rises of a queue that grew before it could be seen in several batches.
+    pub(super) const fn assume_rises(&mut self) {
+        self.rises = RISES;
     }
 
     pub(super) const fn shows_queue(&self) -> bool {

@@ -32,10 +32,19 @@ pub(crate) struct Sample {
     /// In nanoseconds.
     began: u64,
     in_flight: u32,
-    /// `None` if the window was closed.
-    is_in_second_half: Option<bool>,
+    place: Place,
     /// True if the call may wait for the body of its request.
     pub(crate) may_upload: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    /// The window was closed.
+    Outside,
+    /// One of the first [`MIN_RESULTS`] calls of the first half.
+    Early,
+    FirstHalf,
+    SecondHalf,
 }
 
 impl Sample {
@@ -45,7 +54,7 @@ impl Sample {
             window: 0,
             began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight: 0,
-            is_in_second_half: None,
+            place: Place::Outside,
             may_upload: false,
         }
     }
@@ -80,6 +89,7 @@ pub(super) struct Window {
     /// The sums of the durations of the successes, and of their square roots.
     sum_seconds: f64,
     sum_roots: f64,
+    pub(super) early: Batch,
     pub(super) halves: [Batch; 2],
 }
 
@@ -123,18 +133,23 @@ impl Window {
         Some(Sample {
             window: self.number,
             in_flight,
-            is_in_second_half: Some(is_in_second_half),
+            place: match self.calls {
+                ..=MIN_RESULTS => Place::Early,
+                _ if is_in_second_half => Place::SecondHalf,
+                _ => Place::FirstHalf,
+            },
             ..Sample::outside(now)
         })
     }
 
     /// Records the end of a call, unless it belongs to an earlier window.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        let half = sample
-            .is_in_second_half
-            .filter(|_| sample.window == self.number);
-        let Some(half) = half.and_then(|half| self.halves.get_mut(usize::from(half))) else {
-            return;
+        let [first, second] = &mut self.halves;
+        let half = match sample.place {
+            _ if sample.window != self.number => return,
+            Place::Outside => return,
+            Place::Early | Place::FirstHalf => first,
+            Place::SecondHalf => second,
         };
         (self.ended, self.last_end) = (self.ended.saturating_add(1), now);
         match signal {
@@ -144,6 +159,9 @@ impl Window {
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
                 half.add(sample.in_flight, seconds);
+                if sample.place == Place::Early {
+                    self.early.add(sample.in_flight, seconds);
+                }
             }
             Signal::Overload => self.overloads = self.overloads.saturating_add(1),
             Signal::Other => {}

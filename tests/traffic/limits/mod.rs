@@ -83,6 +83,21 @@ fn latency_stays_low_with_several_clients() {
     }
 }
 
+/// The queue grows within the first window of each client. As a baseline, that window would let
+/// calls take 800 ms.
+#[test]
+fn queue_is_short_if_several_clients_start_in_an_overload() {
+    let shared = Model {
+        workers: 10,
+        takes: |_| ms(50),
+        rate: |_| 400.0,
+    };
+    let run = shared.run(&mut Clients::new(4), 30, 180);
+    let (answers, median) = (run.answers(), run.latency(50));
+    println!("{answers:.0} answers a second, median {median:?}");
+    assert!(answers >= 180.0 && median <= ms(500));
+}
+
 #[test]
 fn capacity_of_a_much_slower_service_is_used_in_the_end() {
     let changes: [fn(u64) -> Duration; 3] = [
