@@ -237,9 +237,18 @@ step_seeds() {
         [ "$file" = tests/traffic/main.rs ] || tests+=(--test "$(basename "$(dirname "$file")")")
     done
     cargo test --locked --quiet --lib "${tests[@]}"
+}
+
+step_store-seeds() {
+    export MAINSTAY_THOROUGH=1
+    step_stores
+}
+
+# These never wait for a real clock, so they can run at a low priority.
+step_simulations() {
+    export MAINSTAY_THOROUGH=1
     traffic --include-ignored
     cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
-    step_stores
 }
 
 # The balancer beside nginx, HAProxy, tower's balancer and a random choice.

@@ -184,7 +184,7 @@ fn one_attempt_each_is_safe_in_all_schedules() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn renewal_is_safe_in_all_schedules() {
     let stats = exhaust(RENEWAL);
     assert!(stats.elections > 0 && stats.renewals > 0 && stats.crashes > 0);
@@ -192,7 +192,7 @@ fn renewal_is_safe_in_all_schedules() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn restarted_node_is_safe_in_all_schedules() {
     for bounds in [TWO_LIVES, ONE_NODE] {
         let stats = exhaust(bounds);
@@ -210,7 +210,7 @@ fn release_and_rejections_are_safe_in_all_schedules() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn skipping_the_prepare_phase_is_safe_in_all_schedules() {
     for bounds in [SEIZED, SEIZED_TWICE] {
         let stats = exhaust(bounds);
@@ -230,7 +230,7 @@ fn abandoned_renewal_is_safe_in_all_schedules() {
 /// Compares the search with searches that keep acceptors distinct, deliver replies one by one, or
 /// do not merge states.
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn search_shortcuts_hide_no_state() {
     let small = Bounds {
         crashes: 1,

@@ -80,7 +80,7 @@ fn hedge_halves_p99_for_at_most_five_percent_more_load() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn hedge_and_quota_keep_p99_near_a_rate_limit() {
     let name = "rate limit of 100 a second, offered 90";
     let near = lab::all().into_iter().find(|each| each.name == name);
@@ -91,7 +91,7 @@ fn hedge_and_quota_keep_p99_near_a_rate_limit() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
     let flood = Situation::new("sheds what is above 40 a second, offered 200", 4, 200.0);
     let flood = flood.service(|request| match request.in_second {
@@ -150,7 +150,7 @@ fn assert_keeps_answers(situation: Situation, stack: Stack) {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_leaves_calls_time_to_run_after_a_backlog() {
     let slow = Situation::new("known limit, offered 150, calls of 200 ms", 1, 150.0);
     let slow = slow.service(|request| bucket(request, 100, 200));
@@ -158,7 +158,7 @@ fn quota_leaves_calls_time_to_run_after_a_backlog() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_keeps_the_answers_of_a_small_bucket() {
     for small in [
         Situation::new("bucket of 10, offered 90", 1, 90.0),
@@ -171,7 +171,7 @@ fn quota_keeps_the_answers_of_a_small_bucket() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_soon_learns_that_waits_are_too_long() {
     for situation in [
         Situation::new("bucket of 10, always asks for 2 s", 1, 90.0)
@@ -185,7 +185,7 @@ fn quota_soon_learns_that_waits_are_too_long() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_rarely_tests_a_fixed_window_of_one_second() {
     let fixed = Situation::new("reported window of 10 a second, offered 15", 1, 15.0);
     let fixed = fixed
@@ -201,7 +201,7 @@ fn quota_rarely_tests_a_fixed_window_of_one_second() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn adaptive_limits_of_four_clients_keep_p99_low() {
     let server = |name, rate| {
         Situation::new(name, 4, rate)
@@ -216,7 +216,7 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
 }
 
 #[test]
-#[ignore = "slow: `.ci/run seeds` runs it"]
+#[ignore = "slow: `.ci/run simulations` runs it"]
 fn adaptive_limit_keeps_p99_low_at_twice_the_capacity() {
     let server = |name, rate| {
         Situation::new(name, 1, rate)
