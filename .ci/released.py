@@ -49,8 +49,6 @@ SERVERS = {"axum_server": None, "trace_service": b"[]"}
 ENDLESS = ["gateway", "status"]
 # The shortest duration that the example accepts.
 ARGUMENTS = {"soak": ["--seconds", "5"]}
-# Since 1717dc2 a hung probe makes room for another, which the released `soak` does not expect. Its other checks hold.
-STALE_CHECK = re.compile(r'^Error: "\d+ concurrent probes, limit 5"$', re.MULTILINE)
 SECONDS_MAX = 900
 
 
@@ -168,7 +166,6 @@ def run_example(program: Program) -> dict[str, bool]:
         succeeded, output = ask(program.binary, SERVERS[program.name])
     else:
         succeeded, output = run(program, *ARGUMENTS.get(program.name, []))
-        succeeded |= bool(STALE_CHECK.search(output))
     print(f"examples::{program.name}: {time.monotonic() - began:.1f} s", flush=True)
     if not succeeded:
         print(output)
