@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 /// The builds, with their lines under `[dependencies]`.
 const BUILDS: &[(&str, &str)] = &[
@@ -158,7 +159,6 @@ fn build(folder: &Path, dependency: &str) -> (usize, f64) {
         })
         .filter(|name| !name.is_empty())
         .collect();
-    #[expect(clippy::disallowed_methods, reason = "it measures real time")]
     let start = Instant::now();
     cargo(folder, &["build", "--release", "--offline"]);
     let seconds = start.elapsed().as_secs_f64();
