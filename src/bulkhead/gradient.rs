@@ -42,7 +42,7 @@ const TOLERANCE: f64 = 2.5;
 const STEP: f64 = 2.0;
 /// Two means differ if one is more than this multiple of the other.
 const MARGIN: f64 = 1.1;
-/// A queue grew during the first window if that took this multiple of its first calls.
+/// If the calls of the first window take this multiple of its first ten, a queue has grown.
 const EARLY_QUEUE: f64 = 1.5;
 /// A test ends at this share of the calls in flight. In a queue, they are then clearly faster.
 const TEST_SHARE: f64 = 0.65;

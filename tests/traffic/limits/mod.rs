@@ -83,8 +83,8 @@ fn latency_stays_low_with_several_clients() {
     }
 }
 
-/// The queue grows within the first window of each client. As a baseline, that window would let
-/// calls take 800 ms.
+/// The queue grows within the first window of each client. If that whole window set the baseline,
+/// calls would take 800 ms.
 #[test]
 fn queue_is_short_if_several_clients_start_in_an_overload() {
     let shared = Model {
