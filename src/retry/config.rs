@@ -123,8 +123,9 @@ pub enum Resend {
     NotRun,
     /// Also after a 429, and after a 403 with a wait.
     RateLimited,
-    /// As [`RateLimited`](Self::RateLimited), also after a 529, and if no connection could be opened. The last includes a
-    /// connection for a redirect.
+    /// As [`RateLimited`](Self::RateLimited), also after a 529, and if no connection could be
+    /// opened. **Use it only with a client that follows no redirects:** a POST that ran and got a
+    /// 303 is sent again if the redirect's target refuses the connection.
     Rejected,
 }
 
