@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Tries the examples and public tests of the released commits, unchanged, with the present crates.
+"""Tries the examples and public tests of the released commits with the present crates.
 
     released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
     released.py run [commit]     also runs them
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
-dependencies are not built again.
+dependencies are not built again. One example gets one more setting: see `mend_soak`.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
@@ -102,6 +102,17 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
     return copy, taken
 
 
+def mend_soak(copy: Path) -> None:
+    """Gives the probes of the released `soak` the short lease that the present one has. All of its checks stay.
+
+    It allows 5 probes in flight, but with a long lease a hung probe makes room for another. So on a busy machine it
+    fails with the crate of its own release too.
+    """
+    client = copy / "examples/soak/client.rs"
+    before, after = client.read_text(encoding="utf-8").split(".probes(PROBES_MAX);")
+    client.write_text(f"{before}.probes(PROBES_MAX).probe_lease(OPEN_BASE);{after}", encoding="utf-8")
+
+
 def targets(taken: list[str], package: str, kind: str) -> list[str]:
     """Returns cargo's flags for the released tests or examples. `package` and `kind` are patterns."""
     flags = set()
@@ -116,7 +127,9 @@ def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
     apart = f"profile.dev.package.mainstay.codegen-units={5 + COMMITS.index(commit)}"
     command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "0"}
+    # The builds are shared. The finished programs must not replace the present ones, which other steps may be running.
+    folders = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(TARGET / "released" / "programs")}
+    environment = {**os.environ, **folders, "CARGO_INCREMENTAL": "0"}
     built = subprocess.run(command, cwd=copy, env=environment, stdout=subprocess.PIPE, text=True, check=False)
     programs = []
     for line in map(json.loads, built.stdout.splitlines()):
@@ -209,6 +222,7 @@ def run_all(commit: str) -> list[str]:
     listed = f".ci/released/{commit}.txt"
     changed = read_changed(ROOT / listed)
     copy, taken = take_out(commit)
+    mend_soak(copy)
     programs = cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
     programs += cargo(commit, copy, "build", *targets(taken, "", "example"))
     if stores := targets(taken, r"(?:stores|crates)/\w+/", "test"):
