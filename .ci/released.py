@@ -109,8 +109,10 @@ def mend_soak(copy: Path) -> None:
     fails with the crate of its own release too.
     """
     client = copy / "examples/soak/client.rs"
-    before, after = client.read_text(encoding="utf-8").split(".probes(PROBES_MAX);")
-    client.write_text(f"{before}.probes(PROBES_MAX).probe_lease(OPEN_BASE);{after}", encoding="utf-8")
+    # Later releases already set the lease, so nothing is replaced in them.
+    text = client.read_text(encoding="utf-8")
+    text = text.replace(".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);")
+    client.write_text(text, encoding="utf-8")
 
 
 def targets(taken: list[str], package: str, kind: str) -> list[str]:
