@@ -129,7 +129,7 @@ def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
     apart = f"profile.dev.package.mainstay.codegen-units={5 + COMMITS.index(commit)}"
     command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
-    # The builds are shared. The finished programs must not replace the present ones, which other steps may be running.
+    # Share the compiled dependencies, but put the programs elsewhere: other steps may be running the present ones.
     folders = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(TARGET / "released" / "programs")}
     environment = {**os.environ, **folders, "CARGO_INCREMENTAL": "0"}
     built = subprocess.run(command, cwd=copy, env=environment, stdout=subprocess.PIPE, text=True, check=False)
