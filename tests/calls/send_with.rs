@@ -136,6 +136,20 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
     }
 }
 
+/// The page of `Resend::Rejected` warns of this.
+#[tokio::test]
+async fn resend_rejected_repeats_a_post_that_was_redirected_to_a_dead_host() {
+    let down = Refusing::new();
+    for (resend, posts) in [(Resend::Auto, 1), (Resend::Rejected, 2)] {
+        let stack = stack().retry(RetryConfig::default().attempts(2).resend(resend));
+        let stack = stack.build().unwrap();
+        let mock = Mock::start(vec![Act::Redirect(303, down.url.clone()); 2]).await;
+        let post = BODIES[1].0(client().post(&mock.url));
+        assert!(post.send_with(&stack).await.is_err());
+        assert_eq!(mock.bodies().len(), posts, "{resend:?}");
+    }
+}
+
 #[tokio::test]
 async fn status_after_a_redirect_does_not_resend_a_post() {
     for status in [421, 429, 529] {
