@@ -6,7 +6,7 @@
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
-dependencies are not built again. One example gets one more setting: see `mend_soak`.
+dependencies are not built again. Two programs get one more line: see MENDS.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
@@ -50,6 +50,18 @@ ENDLESS = ["gateway", "status"]
 # The shortest duration that the example accepts.
 ARGUMENTS = {"soak": ["--seconds", "5"]}
 SECONDS_MAX = 900
+
+# Released programs that depend on timing get the line that their present version has. All of their checks stay.
+MENDS = [
+    # It allows 5 probes in flight, but with a long lease a hung probe makes room for another.
+    ("examples/soak/client.rs", ".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);"),
+    # It counts the calls to each acceptor, so the slowest acceptor must first finish its write.
+    (
+        "tests/coordination/quorum/handover.rs",
+        "// One that answers at once, and one that fails at once.",
+        "settle().await;",
+    ),
+]
 
 
 class Program(NamedTuple):
@@ -102,17 +114,11 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
     return copy, taken
 
 
-def mend_soak(copy: Path) -> None:
-    """Gives the probes of the released `soak` the short lease that the present one has. All of its checks stay.
-
-    It allows 5 probes in flight, but with a long lease a hung probe makes room for another. So on a busy machine it
-    fails with the crate of its own release too.
-    """
-    client = copy / "examples/soak/client.rs"
-    # Later releases already set the lease, so nothing is replaced in them.
-    text = client.read_text(encoding="utf-8")
-    text = text.replace(".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);")
-    client.write_text(text, encoding="utf-8")
+def mend(copy: Path) -> None:
+    """Applies MENDS to the copy. Later releases already have these lines, so nothing is replaced in them."""
+    for name, before, after in MENDS:
+        if (path := copy / name).exists() and before in (text := path.read_text(encoding="utf-8")):
+            path.write_text(text.replace(before, after), encoding="utf-8")
 
 
 def targets(taken: list[str], package: str, kind: str) -> list[str]:
@@ -224,7 +230,7 @@ def run_all(commit: str) -> list[str]:
     listed = f".ci/released/{commit}.txt"
     changed = read_changed(ROOT / listed)
     copy, taken = take_out(commit)
-    mend_soak(copy)
+    mend(copy)
     programs = cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
     programs += cargo(commit, copy, "build", *targets(taken, "", "example"))
     if stores := targets(taken, r"(?:stores|crates)/\w+/", "test"):
