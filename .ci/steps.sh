@@ -104,7 +104,7 @@ step_stores() {
     need openssl openssl
     need_protoc
     need_servers
-    cargo test "${others[@]}"
+    cargo test "${others[@]}" "$@"
 }
 
 step_interop() {
@@ -241,7 +241,13 @@ step_seeds() {
 
 step_store-seeds() {
     export MAINSTAY_THOROUGH=1
-    step_stores
+    step_stores -- --skip three_processes_admit_the_limit
+}
+
+# The test that `store-seeds` skips. It needs free cores: a process that falls behind takes Redis for failed.
+step_shared-rate() {
+    export MAINSTAY_THOROUGH=1
+    step_stores --test rate -- --nocapture three_processes_admit_the_limit
 }
 
 # These never wait for a real clock, so they can run at a low priority.
