@@ -52,6 +52,7 @@ ARGUMENTS = {"soak": ["--seconds", "5"]}
 SECONDS_MAX = 900
 
 # Released programs that depend on timing get the line that their present version has. All of their checks stay.
+# Each entry has the file, the old text and the new text.
 MENDS = [
     # It allows 5 probes in flight, but with a long lease a hung probe makes room for another.
     ("examples/soak/client.rs", ".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);"),
@@ -115,7 +116,7 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
 
 
 def mend(copy: Path) -> None:
-    """Applies MENDS to the copy. Later releases already have these lines, so nothing is replaced in them."""
+    """Applies MENDS to the copy. A file that does not have the old text stays unchanged."""
     for name, before, after in MENDS:
         if (path := copy / name).exists() and before in (text := path.read_text(encoding="utf-8")):
             path.write_text(text.replace(before, after), encoding="utf-8")

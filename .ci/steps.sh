@@ -244,7 +244,7 @@ step_store-seeds() {
     step_stores -- --skip three_processes_admit_the_limit
 }
 
-# The test that `store-seeds` skips. It needs free cores: a process that falls behind takes Redis for failed.
+# `store-seeds` skips this test, because it needs free cores. On busy ones, its calls to Redis can time out.
 step_shared-rate() {
     export MAINSTAY_THOROUGH=1
     step_stores --test rate -- --nocapture three_processes_admit_the_limit
