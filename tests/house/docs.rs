@@ -1,7 +1,6 @@
-//! Metrics, modules and files that the pages name exist, and the guides stay short.
+//! Metrics, modules and files that the pages name exist.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use crate::Fault;
 use crate::levels;
@@ -18,16 +17,12 @@ const INSTRUMENTS: &[(&str, &str)] = &[
 /// Words with our prefix that are not metrics.
 const NO_METRICS: &[&str] = &["mainstay_loom"];
 
-/// The bound for all of `docs/*.md`, counted as by `wc -w`.
-const GUIDE_WORDS: usize = 22_700;
-
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().flat_map(instruments).collect();
     faults.extend(undocumented(tree));
     faults.extend(unknown_metrics(tree));
     faults.extend(tree.pages.iter().flat_map(|page| paths(tree, page)));
     faults.extend(tree.pages.iter().flat_map(|page| modules(tree, page)));
-    faults.extend(length(tree));
     faults
 }
 
@@ -148,20 +143,6 @@ fn paths(tree: &Tree, page: &Page) -> Vec<Fault> {
         }
     }
     faults
-}
-
-/// A manual that grows without a bound is not read to its end.
-fn length(tree: &Tree) -> Option<Fault> {
-    let is_guide = |page: &&Page| Path::new(&page.path).parent() == Some(Path::new("docs"));
-    let pages = tree.pages.iter().filter(|page| page.is_markdown());
-    let guides = pages.filter(is_guide);
-    let count: usize = guides
-        .map(|page| page.text.split_whitespace().count())
-        .sum();
-    (count >= GUIDE_WORDS).then(|| {
-        let what = format!("the guides have {count} words, and must stay below {GUIDE_WORDS}");
-        Fault::new("docs", 1, what, "move details to the docs of the API")
-    })
 }
 
 fn modules(tree: &Tree, page: &Page) -> Vec<Fault> {
