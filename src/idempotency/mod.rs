@@ -165,9 +165,17 @@
 //! the key in the background. It retries the release until the store responds, for as long as the
 //! retention. The request can then be sent again.
 //!
-//! At most 8 releases are sent at once. While 8192 are waiting and the store is failing, the layer
-//! sends one claim a second, and rejects the other requests at once. Releases that are waiting when
-//! the process ends are lost: [`drain`](IdempotencyHandle::drain) waits for them.
+//! A store that fails gets less work. It gets each claim once instead of twice, and about one
+//! release and one pending result a second. A healthy store gets up to 8 of each at once. No
+//! release is sent for a claim that [the store knows](Store::may_have_granted) it never got.
+//!
+//! A claim can also arrive after its release. So the release is sent again after a third of the
+//! lease, and at the ceiling. If the request comes back to this process and finds its key blocked,
+//! the release is sent at once.
+//!
+//! While 8192 releases are waiting and the store is failing, the layer sends one claim a second,
+//! and rejects the other requests at once. Releases that are waiting when the process ends are
+//! lost: [`drain`](IdempotencyHandle::drain) waits for them.
 //!
 //! # The execution outlives its caller
 //! A caller that goes away does not stop the execution. The caller's deadline does not limit it

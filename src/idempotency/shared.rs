@@ -8,12 +8,12 @@ use std::time::Duration;
 use tower::BoxError;
 
 use crate::error::Kind;
-use crate::sync::Settings;
+use crate::sync::{Lock, Settings};
 use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope};
-use crate::time;
+use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::execution::{Permits, Releases, UserContext};
+use super::execution::{Pace, Permits, Releases, UserContext};
 use super::key::Namespace;
 use super::limit::TimeLimited;
 use super::wait::Waiters;
@@ -22,13 +22,19 @@ use super::{Disposition, IdempotencyConfig, IdempotencySnapshot, Scoped, StoreKe
 /// The reason why the store did not respond.
 pub(super) type Cause = Arc<dyn StdError + Send + Sync>;
 
+/// How long a failure of the store counts. Requests that are further apart put no load on it.
+const RECENT: Duration = Duration::from_secs(1);
+
 pub(super) struct Shared<T> {
     pub(super) store: T,
     namespace: Namespace,
     pub(super) settings: Settings<IdempotencyConfig>,
     pub(super) permits: Permits,
     pub(super) releases: Releases,
+    /// The pace of results that the store did not accept at once. They do not wait for releases.
+    pub(super) results: Pace,
     pub(super) outages: OutageLog,
+    last_failure: Lock<Option<Instant>>,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
     calls: Calls,
@@ -159,7 +165,9 @@ impl<T> Shared<T> {
             settings: Settings::new(config),
             permits: Permits::default(),
             releases: Releases::new(),
+            results: Pace::new(),
             outages: OutageLog::new(),
+            last_failure: Lock::new(None),
             waiters: Waiters::default(),
             metrics: Metrics::new(&scope),
             calls: Calls::new(scope, &KINDS),
@@ -176,10 +184,18 @@ impl<T> Shared<T> {
         match response {
             Ok(_) => self.outages.succeeded(scope),
             Err(cause) => {
+                let now = time::now();
+                *self.last_failure.lock() = Some(now);
                 let causes = Causes(&**cause);
                 self.outages.failed(scope, "the store failed", &causes);
             }
         }
+    }
+
+    /// Returns true if the last request to the store has failed, and that was recently.
+    pub(super) fn is_store_down(&self) -> bool {
+        let last_failure = *self.last_failure.lock();
+        self.outages.is_failing() && last_failure.is_some_and(|at| at.elapsed() < RECENT)
     }
 
     pub(super) fn snapshot(&self) -> IdempotencySnapshot {

@@ -41,6 +41,16 @@ pub trait Store: Send + Sync + 'static {
     /// Claims the key.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
 
+    /// Returns false if no failed or dropped call of [`claim`](Self::claim) with this claim has
+    /// taken effect, or ever will. For example, the calls never got a connection.
+    ///
+    /// The layer asks when its calls have ended without a response, and then sends no release. The
+    /// default is true, which is always safe. A store that wraps another one forwards this.
+    fn may_have_granted(&self, claim: &Claim) -> bool {
+        let _ = claim;
+        true
+    }
+
     /// Restarts the lease. The layer sends a lease of zero when an execution has ended without a
     /// result. A store that cannot shorten a lease shows the key as in flight until it lapses.
     fn renew(&self, claim: &Claim) -> impl Future<Output = Result<Fenced, Self::Error>> + Send;

@@ -1,7 +1,7 @@
 //! Tests of long outages of the store: the releases that they leave behind, and their log.
 
 use futures::future::join_all;
-use mainstay::idempotency::IdempotencyConfig;
+use mainstay::idempotency::{IdempotencyConfig, StoreDown};
 use mainstay::{Deadline, Executed, Kind};
 use tokio::time::{Instant, sleep};
 use tracing::Level;
@@ -73,18 +73,85 @@ async fn claim_that_never_arrives_costs_few_releases() {
     app.layer.handle().drain(Deadline::NEVER).await;
     assert_eq!(started.elapsed(), SECOND * 10, "until the second release");
     sleep(SECOND * 3600).await;
-    assert!(app.node.operations(Op::Release) <= 8);
+    assert_eq!(app.node.operations(Op::Release), 3);
+}
+
+/// The request comes back to another process, so only the last release can free its key.
+#[tokio::test(start_paused = true)]
+async fn late_claim_is_released_at_the_ceiling() {
+    let app = App::new(config(), []);
+    app.node.next(Op::Claim, Fault::Late(SECOND * 100));
+    app.node.next(Op::Claim, Fault::Error);
+    assert_eq!(kind(&app.call(pay()).await), Kind::StoreUnavailable);
+    sleep(SECOND * 301).await;
+    let other = App::with(&app.store, config(), []);
+    assert_eq!(text(&other.call(pay()).await), "run 1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn failing_store_gets_few_releases_a_second() {
-    for (fault, most) in [(Fault::Error, 80), (Fault::Hang, 8)] {
+async fn request_that_comes_back_does_not_wait_for_the_backlog() {
+    let app = App::new(config(), []);
+    app.node.is_down(Fault::LoseReply);
+    app.node.always(Op::Release, Fault::Error);
+    reject(&app, 0..1000).await;
+    app.node.is_down(Fault::Delay(MS * 600));
+    assert_eq!(text(&app.call(with_key("k-999", "")).await), "run 1");
+    assert!(app.store.entries().len() > 900);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_store_gets_one_release_at_a_time() {
+    let app = App::new(config(), []);
+    app.node.always(Op::Claim, Fault::Error);
+    app.node.always(Op::Release, Fault::Delay(MS * 900));
+    reject(&app, 0..1000).await;
+    sleep(SECOND * 10).await;
+    let releases = app.node.operations(Op::Release);
+    assert!(
+        (16..=18).contains(&releases),
+        "8, and one a second: {releases}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_store_gets_each_claim_once_unless_it_was_quiet() {
+    let app = App::new(config(), []);
+    app.node.always(Op::Claim, Fault::Error);
+    app.node.always(Op::Release, Fault::Error);
+    reject(&app, 0..100).await;
+    assert_eq!(app.node.operations(Op::Claim), 101);
+    sleep(SECOND * 600).await;
+    app.node.always(Op::Claim, Fault::None);
+    app.node.next(Op::Claim, Fault::Error);
+    assert_eq!(text(&app.call(pay()).await), "run 1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_store_gets_few_results_a_second() {
+    let app = App::new(config().store_down(StoreDown::Run), []);
+    app.node.is_down(Fault::Error);
+    for key in 0..200 {
+        app.call(with_key(&key.to_string(), "")).await.unwrap();
+    }
+    sleep(SECOND * 30).await;
+    let results = app.node.operations(Op::Finish);
+    assert!(results <= 40, "{results}");
+    app.node.is_down(Fault::None);
+    sleep(SECOND * 5).await;
+    assert_eq!(app.store.entries().len(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_store_gets_about_one_release_a_second() {
+    for fault in [Fault::Error, Fault::Hang] {
         let app = App::new(config(), []);
         app.node.is_down(fault);
         reject(&app, 0..1000).await;
-        sleep(MS * 9_999).await;
-        let releases = app.node.operations(Op::Release);
-        assert!((most * 5..=most * 10).contains(&releases), "{releases}");
+        sleep(SECOND * 10).await;
+        let before = app.node.operations(Op::Release);
+        sleep(SECOND * 100).await;
+        let releases = app.node.operations(Op::Release) - before;
+        assert!((50..=100).contains(&releases), "{fault:?}: {releases}");
     }
 }
 

@@ -97,7 +97,13 @@ impl<T: Store> SentClaim<T> {
             // Seeded by the owner, so that tests with a seeded owner are reproducible.
             let rng = Rng::seeded(sent.claim.owner.low_bits());
             loop {
-                let response = call_store_once(config.store_timeout, || sent.apply(&update)).await;
+                let turn = sent.shared.results.turn().await;
+                if started.elapsed() >= config.ceiling {
+                    break;
+                }
+                let response = turn
+                    .send(config.store_timeout, || sent.apply(&update))
+                    .await;
                 match update.result(response) {
                     UpdateResult::Failed(_) => {}
                     UpdateResult::Applied | UpdateResult::RepeatLater => return,
@@ -105,15 +111,16 @@ impl<T: Store> SentClaim<T> {
                 }
                 let wait = rng.duration(BACKOFF_MIN..=backoff);
                 if started.elapsed().saturating_add(wait) >= config.ceiling {
-                    return warning(
-                        sent.shared.calls().scope(),
-                        NOT_UPDATED,
-                        format_args!("the store did not accept the result before the ceiling"),
-                    );
+                    break;
                 }
                 tokio::time::sleep(wait).await;
                 backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
             }
+            warning(
+                sent.shared.calls().scope(),
+                NOT_UPDATED,
+                format_args!("the store did not accept the result before the ceiling"),
+            );
         });
     }
 }

@@ -62,7 +62,8 @@ pub(in crate::idempotency) struct ClaimGuard<T: Store> {
     pub(super) needs_release: bool,
 }
 
-/// Sends the claim, and repeats it once as the same owner if the store does not respond.
+/// Sends the claim, and repeats it once as the same owner if the store does not respond. A store
+/// that was failing already gets the claim only once.
 ///
 /// If this future is dropped before the response, the claim is finished in the background and the
 /// key is released. Otherwise, a claim whose response is lost would hold the key until its lease
@@ -104,14 +105,25 @@ impl<T: Store> ClaimGuard<T> {
             return ClaimReply::NoReply(guard, Arc::new(Backlog));
         }
         let mut claimed = guard.send().await;
-        if claimed.is_err() {
+        let is_sent_again = match claimed {
+            Err(_) => !guard.sent.shared.is_store_down(),
+            Ok(Claimed::InFlight { .. } | Claimed::OutcomeUnknown { .. } | Claimed::Mismatch) => {
+                guard.sent.release_abandoned().await
+            }
+            Ok(Claimed::Acquired { .. } | Claimed::Done(_) | Claimed::Full) => false,
+        };
+        if is_sent_again {
             guard.sent_at = time::now();
             claimed = guard.send().await;
         }
         guard.sent.shared.observe(&claimed);
         let claimed = match claimed {
             Ok(claimed) => claimed,
-            Err(cause) => return ClaimReply::NoReply(guard, cause),
+            Err(cause) => {
+                let SentClaim { shared, claim, .. } = &guard.sent;
+                guard.needs_release = shared.store.may_have_granted(claim);
+                return ClaimReply::NoReply(guard, cause);
+            }
         };
         let reply = match claimed {
             Claimed::Acquired { attempt } => {

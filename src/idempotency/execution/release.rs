@@ -1,42 +1,68 @@
 //! Releases keys in the background, so that a request that never ran can be sent again.
 //!
 //! A release is retried until the store responds, however long its outage lasts. The work is
-//! bounded all the same: few releases are sent at once, and
+//! bounded all the same: releases follow a [`Pace`], and
 //! [`Permits::admits_claim`](super::Permits::admits_claim) stops new claims when many are waiting.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::idempotency::shared::call_store_once;
-use crate::idempotency::{Fenced, Store};
+use crate::idempotency::{Claim, Fenced, Store, StoreKey};
+use crate::sync::Lock;
 use crate::telemetry::{Metered as _, warning};
-use crate::time::{self, Instant};
+use crate::time;
 
 use super::guard::SentClaim;
 use super::lease::fraction;
+use super::pace::Pace;
 use super::permits::BackgroundPermit;
 
-/// The most releases that are sent at once.
-const SENDERS: usize = 8;
-/// The most keys that are watched for a late claim after their second release.
+/// The most claims that wait for their last release, at the ceiling.
 const WATCHERS: usize = 8192;
+/// The most abandoned claims that are listed for one key. The earliest claim is the likeliest to
+/// hold the key, and clients make few attempts.
+const LISTED: usize = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
-/// The limits of the background releases of one layer.
+/// The background releases of one layer.
 #[derive(Debug)]
 pub(in crate::idempotency) struct Releases {
-    senders: Semaphore,
+    pace: Pace,
     watchers: Semaphore,
+    /// The claims whose releases have not ended.
+    abandoned: Lock<HashMap<StoreKey, Vec<Claim>>>,
 }
 
 impl Releases {
-    pub(in crate::idempotency) const fn new() -> Self {
+    pub(in crate::idempotency) fn new() -> Self {
         Self {
-            senders: Semaphore::const_new(SENDERS),
-            watchers: Semaphore::const_new(WATCHERS),
+            pace: Pace::new(),
+            watchers: Semaphore::new(WATCHERS),
+            abandoned: Lock::default(),
+        }
+    }
+
+    fn list(&self, claim: &Claim) {
+        let mut abandoned = self.abandoned.lock();
+        let claims = abandoned.entry(claim.key).or_default();
+        if claims.len() < LISTED {
+            claims.reserve_exact(1);
+            claims.push(*claim);
+        }
+    }
+
+    fn unlist(&self, claim: &Claim) {
+        if let Entry::Occupied(mut claims) = self.abandoned.lock().entry(claim.key) {
+            claims.get_mut().retain(|listed| listed != claim);
+            if claims.get().is_empty() {
+                claims.remove();
+            }
         }
     }
 }
@@ -45,36 +71,53 @@ impl<T: Store> SentClaim<T> {
     /// Releases the key in the background. `may_arrive_late` is true if the store did not respond
     /// to the claim, so that the claim may still arrive after a release.
     pub(super) fn release_in_background(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
+        self.shared.releases.list(&self.claim);
         let sent = self.clone();
         self.runtime.spawn(async move {
-            let Some(first) = sent.release_until_answered().await else {
-                return;
-            };
-            if !may_arrive_late {
-                return;
-            }
-            // Also if the first release found the claim, because the claim was sent twice.
-            let answered = time::now();
-            sleep(fraction(sent.config.lease, 3)).await;
-            let second = sent.release_until_answered().await;
-            // A shutdown does not wait for a claim that has probably never arrived.
-            drop(permit);
-            if first != Fenced::Applied && second.is_some_and(|found| found != Fenced::Applied) {
-                sent.watch_for_late_claim(answered).await;
-            }
+            sent.release_for_good(may_arrive_late, permit).await;
+            sent.shared.releases.unlist(&sent.claim);
         });
     }
 
-    /// Releases the key at doubling intervals, until the claim is found or the ceiling has passed.
-    async fn watch_for_late_claim(&self, since: Instant) {
-        let Ok(_watcher) = self.shared.releases.watchers.try_acquire() else {
+    /// Releases the abandoned claims to this key at once, because one of them may block this
+    /// claim. Returns true if one of them held the key.
+    pub(super) async fn release_abandoned(&self) -> bool {
+        let Self { shared, claim, .. } = self;
+        let abandoned = shared.releases.abandoned.lock().remove(&claim.key);
+        for earlier in abandoned.unwrap_or_default() {
+            let release = || shared.store.release(&earlier);
+            match Box::pin(call_store_once(self.config.store_timeout, release)).await {
+                Ok(Fenced::Applied) => return true,
+                Ok(Fenced::Superseded | Fenced::Gone) => {}
+                // The background task still sends its releases.
+                Err(_) => break,
+            }
+        }
+        false
+    }
+
+    /// Sends up to three releases: at once, after a third of the lease, and at the ceiling.
+    async fn release_for_good(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
+        let Some(first) = self.release_until_answered().await else {
             return;
         };
-        while let Some(left) = self.config.ceiling.checked_sub(since.elapsed()) {
-            sleep(since.elapsed().min(left).max(BACKOFF_MIN)).await;
-            if let None | Some(Fenced::Applied) = self.release_until_answered().await {
-                return;
-            }
+        if !may_arrive_late {
+            return;
+        }
+        // Also if the first release found the claim, because the claim was sent twice.
+        let answered = time::now();
+        sleep(fraction(self.config.lease, 3)).await;
+        let Some(second) = self.release_until_answered().await else {
+            return;
+        };
+        // A shutdown does not wait for a claim that has probably never arrived.
+        drop(permit);
+        if first == Fenced::Applied || second == Fenced::Applied {
+            return;
+        }
+        if let Ok(_watcher) = self.shared.releases.watchers.try_acquire() {
+            sleep(self.config.ceiling.saturating_sub(answered.elapsed())).await;
+            self.release_until_answered().await;
         }
     }
 
@@ -85,22 +128,7 @@ impl<T: Store> SentClaim<T> {
         let started = time::now();
         let mut backoff = Duration::ZERO;
         loop {
-            // The semaphore is never closed.
-            let sender = shared.releases.senders.acquire().await.ok()?;
-            let release = || shared.store.release(&self.claim);
-            // Boxed, because the future of a store is large and most releases are waiting.
-            let response = Box::pin(call_store_once(config.store_timeout, release)).await;
-            // One key that always fails must not look like a series of outages.
-            if response.is_ok() || backoff.is_zero() {
-                shared.observe(&response);
-            }
-            if let Ok(response) = response {
-                return Some(response);
-            }
-            // Limits the load on a store that fails at once.
-            sleep(BACKOFF_MIN).await;
-            drop(sender);
-
+            let turn = shared.releases.pace.turn().await;
             let limit = if shared.permits.is_draining() {
                 config.ceiling
             } else {
@@ -114,8 +142,17 @@ impl<T: Store> SentClaim<T> {
                 );
                 return None;
             }
-            sleep(backoff).await;
+            let release = || shared.store.release(&self.claim);
+            let response = turn.send(config.store_timeout, release).await;
+            // One key that always fails must not look like a series of outages.
+            if response.is_ok() || backoff.is_zero() {
+                shared.observe(&response);
+            }
+            if let Ok(response) = response {
+                return Some(response);
+            }
             backoff = backoff.saturating_mul(2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+            sleep(backoff).await;
         }
     }
 }
