@@ -4,7 +4,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::error::SqlState;
 
 use crate::driver::{Link, Parameter, Request, Row};
 use crate::server::Server;
@@ -26,6 +27,7 @@ pub(crate) struct Connection<'a> {
     server: &'a Server,
     /// True from the first statement until the response to the commit.
     is_open: bool,
+    last_sent: Instant,
 }
 
 impl<'a> Connection<'a> {
@@ -34,6 +36,7 @@ impl<'a> Connection<'a> {
             link: Some(link),
             server,
             is_open: false,
+            last_sent: Instant::now(),
         }
     }
 
@@ -61,7 +64,7 @@ impl<'a> Connection<'a> {
     /// Runs statements without parameters, and leaves the transaction open.
     pub(crate) async fn batch(&mut self, sql: &str) -> Result<(), Error> {
         if let Some(begin) = self.begin() {
-            self.link().batch(begin).await?;
+            self.link().batch(begin).await.map_err(found_transaction)?;
         }
         self.link().batch(sql).await
     }
@@ -87,7 +90,7 @@ impl<'a> Connection<'a> {
             is_prepared: self.server.is_prepared,
             after,
         };
-        self.link().query(request).await
+        self.link().query(request).await.map_err(found_transaction)
     }
 
     /// Returns the commands that begin the transaction, unless it has begun.
@@ -96,7 +99,9 @@ impl<'a> Connection<'a> {
         (!was_open).then_some(self.server.begin())
     }
 
+    /// Returns the link, for a statement that is sent now.
     fn link(&mut self) -> &mut dyn Link {
+        self.last_sent = Instant::now();
         match self.link.as_deref_mut() {
             Some(link) => link,
             None => unreachable!("the link is taken only when this is dropped"),
@@ -112,9 +117,24 @@ impl Drop for Connection<'_> {
         let is_closed = link.is_closed();
         let suspect = Suspect(Some(link));
         if let (Ok(runtime), false) = (Handle::try_current(), is_closed) {
-            runtime.spawn(suspect.check(self.server.clone()));
+            let left = self.server.limit().saturating_sub(self.last_sent.elapsed());
+            runtime.spawn(suspect.check(self.server.clone(), left));
         }
     }
+}
+
+/// Reports that a transaction could not begin, because the pool has lent the connection inside
+/// another one. That one is rolled back like any transaction with an error.
+fn found_transaction(error: Error) -> Error {
+    let fate = if error.is(&SqlState::ACTIVE_SQL_TRANSACTION) {
+        "is rolled back"
+    } else if error.is(&SqlState::IN_FAILED_SQL_TRANSACTION) {
+        "has failed and is rolled back"
+    } else {
+        return error;
+    };
+    telemetry::found_transaction(fate);
+    Error::OpenTransaction
 }
 
 /// A connection that may be in a transaction. Dropping it closes it.
@@ -123,9 +143,10 @@ struct Suspect(Option<Box<dyn Link>>);
 impl Suspect {
     /// Returns the connection to the pool if it responds and accepts writes.
     ///
-    /// The connection keeps its place in the pool until the server has ended the statement. If it
-    /// were closed sooner, the statement would continue, and the pool would open one more.
-    async fn check(mut self, server: Server) {
+    /// The connection keeps its place in the pool until the server has ended the statement, which
+    /// takes at most `left`. If it were closed sooner, the statement would continue, and the pool
+    /// would open one more.
+    async fn check(mut self, server: Server, left: Duration) {
         let Some(link) = self.0.as_deref_mut() else {
             return;
         };
@@ -133,10 +154,10 @@ impl Suspect {
             let mut works = pin!(accepts_writes(link));
             let mut response = timeout(CHECK, &mut works).await;
             if response.is_err() {
-                server.suspect_stall();
-                response = timeout(server.limit(), works).await;
+                server.suspect_silence();
+                response = timeout(left, works).await;
             }
-            response.inspect_err(|_| server.suspect_stall())
+            response.inspect_err(|_| server.suspect_silence())
         };
         if works == Ok(true) {
             drop(self.0.take());

@@ -6,14 +6,14 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::driver::{Reserve, Source};
-use crate::server::{Server, Stall};
+use crate::driver::{Queue, Reserve};
+use crate::server::{Server, Stall, Supply};
 use crate::{Driver, Error, Tables, migrations};
 
 /// A database: a pool of connections and the names of the tables.
 #[derive(Clone)]
 pub struct Database<P = deadpool_postgres::Pool> {
-    source: Arc<dyn Source>,
+    queue: Arc<Queue>,
     pub(crate) tables: Tables,
     /// The connection that all leases of this value and of its clones share.
     reserve: Arc<Reserve>,
@@ -25,11 +25,13 @@ pub struct Database<P = deadpool_postgres::Pool> {
 
 impl<P: Driver> Database<P> {
     /// Uses the database of `pool`, with the tables in the schema `mainstay`.
+    ///
+    /// Make one for each pool, and clone it. The clones share one queue for connections.
     pub fn new(pool: P) -> Self {
-        let source = pool.erase().0;
+        let queue = Queue::new(pool.erase().0);
         Self {
-            reserve: Arc::new(Reserve::new(Arc::clone(&source))),
-            source,
+            reserve: Reserve::new(Arc::clone(&queue)),
+            queue,
             stall: Stall::default(),
             time_limit: Duration::from_secs(5),
             is_prepared: false,
@@ -78,8 +80,8 @@ impl<P: Driver> Database<P> {
     }
 
     pub(crate) fn server(&self) -> Server {
-        let source = Arc::clone(&self.source);
-        Server::new(source, Arc::clone(&self.stall), self.time_limit)
+        let queue = Arc::clone(&self.queue);
+        Server::new(queue, Arc::clone(&self.stall), self.time_limit)
     }
 
     pub(crate) fn server_for_keys(&self) -> Server {
@@ -91,13 +93,13 @@ impl<P: Driver> Database<P> {
     /// Returns a server that also works while the steps of sagas use the whole pool.
     #[cfg(feature = "saga")]
     pub(crate) fn server_for_sagas(&self) -> Server {
-        let source = crate::driver::PoolOrReserve(Reserve::new(Arc::clone(&self.source)));
-        Server::new(Arc::new(source), Arc::clone(&self.stall), self.time_limit)
+        let reserve = Reserve::new(Arc::clone(&self.queue));
+        self.server().supplied(Supply::PoolOrReserve(reserve))
     }
 
     pub(crate) fn server_for_leases(&self, limit: Duration) -> Server {
-        let source = Arc::clone(&self.reserve);
-        Server::new(source, Arc::clone(&self.stall), limit)
+        let supply = Supply::Reserve(Arc::clone(&self.reserve));
+        self.server().with(limit, "").supplied(supply)
     }
 }
 

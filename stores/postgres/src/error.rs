@@ -22,7 +22,8 @@ pub enum Error {
     /// The same, with a pool or a transaction of `sqlx` 0.8.
     #[cfg(feature = "sqlx")]
     Sqlx(sqlx::Error),
-    /// The operation did not end within this time.
+    /// The operation did not end within this time. A warning names the longer wait: for a
+    /// connection of the pool, or for the server.
     TimedOut(Duration),
     /// Other operations kept changing the same row. Try again.
     Contended,
@@ -46,7 +47,7 @@ pub enum Error {
     /// The primary's pool leads to a standby or to a former primary. The closure did not run there.
     NotPrimary,
     /// A connection was left in a transaction. It is closed, which rolls the transaction back.
-    /// One that a pool of `sqlx` has lent is committed first, and the closure does not run.
+    /// One that a pool of `sqlx` 0.8 has lent is committed first, and the closure does not run.
     OpenTransaction,
     /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.9.
     #[cfg(feature = "sqlx-0_9")]
@@ -125,7 +126,9 @@ impl fmt::Display for Error {
             Self::Sqlx(_) => f.write_str("the operation on PostgreSQL failed"),
             #[cfg(feature = "sqlx-0_9")]
             Self::Sqlx0_9(_) => f.write_str("the operation on PostgreSQL failed"),
-            Self::TimedOut(limit) => write!(f, "PostgreSQL did not respond within {limit:?}"),
+            Self::TimedOut(limit) => {
+                write!(f, "the pool or PostgreSQL did not respond within {limit:?}")
+            }
             Self::Contended => f.write_str("other operations kept changing the row; try again"),
             Self::Superseded => f.write_str("another execution has taken over; roll back"),
             Self::Stale => f.write_str("the term has ended; roll back"),

@@ -25,6 +25,7 @@ mod error;
 mod idempotency;
 mod lease;
 mod migrations;
+mod operation;
 pub mod outbox;
 #[cfg(feature = "replication")]
 pub mod register;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-use crate::server::{Server, within};
+use crate::server::Server;
 use crate::{Error, Tables};
 
 /// How long migrations may take, with the time that other replicas need for theirs.
@@ -113,11 +113,11 @@ const TABLES: [&str; 9] = [
 pub(crate) async fn apply(server: &Server, tables: &Tables, set: &Migrations) -> Result<(), Error> {
     let server = server.with(LIMIT, "SET TRANSACTION READ WRITE");
     let (script, rights) = (&script(tables, set), &missing_rights(tables, set));
-    let applied = server.retry(PAUSE, |mut connection| async move {
+    let applied = server.run_with_pauses("migrate", PAUSE, |mut connection| async move {
         connection.batch(script).await?;
         connection.query_and_commit(rights, &[]).await
     });
-    let missing = match within(LIMIT, applied).await {
+    let missing = match applied.await {
         Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             return Err(Error::NotMigrated(Box::new(error)));
         }

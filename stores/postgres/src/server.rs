@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mainstay::Rng;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
+use crate::Error;
 use crate::connection::Connection;
-use crate::driver::{Parameter, Row, Source};
-use crate::{Error, telemetry};
+use crate::driver::{BEGIN, Link, Parameter, Queue, Rank, Reserve, Row};
+use crate::operation::Operation;
 
 /// How long a statement waits for a lock. It is sent again if its caller still waits, so a
 /// statement that was given up soon leaves the server.
@@ -27,11 +28,23 @@ SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'Sy
 /// Connections, and the settings of their transactions.
 #[derive(Clone)]
 pub(crate) struct Server {
-    source: Arc<dyn Source>,
+    queue: Arc<Queue>,
+    supply: Supply,
     pub(crate) is_prepared: bool,
+    /// True if callers drop an operation only when a timeout of their own ends.
+    pub(crate) has_outer_timeout: bool,
     limit: Duration,
     begin: Arc<str>,
     stall: Stall,
+}
+
+/// The way in which operations get their connections.
+#[derive(Clone)]
+pub(crate) enum Supply {
+    Pool(Rank),
+    Reserve(Arc<Reserve>),
+    #[cfg(feature = "saga")]
+    PoolOrReserve(Arc<Reserve>),
 }
 
 /// True if a connection did not respond, until the server has no stalled commit.
@@ -50,10 +63,12 @@ impl fmt::Debug for Server {
 }
 
 impl Server {
-    pub(crate) fn new(source: Arc<dyn Source>, stall: Stall, limit: Duration) -> Self {
+    pub(crate) fn new(queue: Arc<Queue>, stall: Stall, limit: Duration) -> Self {
         Self {
-            source,
+            queue,
+            supply: Supply::Pool(Rank::Normal),
             is_prepared: false,
+            has_outer_timeout: false,
             limit,
             begin: begin(limit, ""),
             stall,
@@ -65,6 +80,14 @@ impl Server {
         Self {
             limit,
             begin: begin(limit, settings),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same server with another supply of connections.
+    pub(crate) fn supplied(&self, supply: Supply) -> Self {
+        Self {
+            supply,
             ..self.clone()
         }
     }
@@ -100,48 +123,63 @@ impl Server {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.timed(operation, self.retry(PAUSE, attempt)).await
+        self.run_with_pauses(operation, PAUSE, attempt).await
     }
 
-    /// Runs `attempt` until it does not end with a conflict. The caller limits the time.
-    pub(crate) async fn retry<'a, T, F>(
+    /// Runs `attempt` until it does not end with a conflict, or until the time limit.
+    pub(crate) async fn run_with_pauses<'a, T, F>(
         &'a self,
+        operation: &'static str,
         longest_pause: Duration,
         attempt: impl Fn(Connection<'a>) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        loop {
-            let connection = self.connect().await?;
-            match attempt(connection).await {
-                Err(error) if is_conflict(&error) => {}
-                ended => return ended,
-            }
-            sleep(Rng::thread().duration(Duration::ZERO..=longest_pause)).await;
+        let operation = Operation::begin(operation, &self.queue.warnings);
+        if self.has_outer_timeout {
+            operation.expect_outer_timeout();
         }
+        let attempts = async {
+            loop {
+                let attempted = match self.connect(&operation).await {
+                    Ok(connection) => attempt(connection).await,
+                    Err(error) => Err(error),
+                };
+                if !attempted.as_ref().is_err_and(is_conflict) {
+                    return attempted;
+                }
+                sleep(Rng::thread().duration(Duration::ZERO..=longest_pause)).await;
+            }
+        };
+        let result = within(self.limit, attempts).await;
+        operation.end(&result);
+        result
     }
 
-    /// Ends an operation at the time limit, and records its duration or its error.
+    /// Ends an operation on a user's connection at the time limit, and records its duration or its
+    /// error.
     pub(crate) async fn timed<T>(
         &self,
         operation: &'static str,
         run: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let started = Instant::now();
+        let operation = Operation::begin(operation, &self.queue.warnings);
         let result = within(self.limit, run).await;
-        telemetry::ended(operation, started.elapsed(), &result);
+        operation.end(&result);
         result
     }
 
-    /// Makes the next operations look for stalled commits before they write.
-    pub(crate) fn suspect_stall(&self) {
+    /// Looks for the cause of a connection's silence. The next operations look for stalled commits
+    /// before they write, and the idle connections are tested.
+    pub(crate) fn suspect_silence(&self) {
         *self.may_be_stalled() = true;
+        self.queue.sweep();
     }
 
     /// Borrows a connection, unless its commit would only join others that wait for a standby.
-    async fn connect(&self) -> Result<Connection<'_>, Error> {
-        let mut connection = Connection::new(self.source.lend().await?, self);
+    async fn connect(&self, operation: &Operation<'_>) -> Result<Connection<'_>, Error> {
+        let mut connection = Connection::new(operation.in_pool(self.lend()).await?, self);
         let may_be_stalled = *self.may_be_stalled();
         if may_be_stalled {
             if !connection.query_and_commit(STALLED, &[]).await?.is_empty() {
@@ -150,6 +188,15 @@ impl Server {
             *self.may_be_stalled() = false;
         }
         Ok(connection)
+    }
+
+    async fn lend(&self) -> Result<Box<dyn Link>, Error> {
+        match &self.supply {
+            Supply::Pool(rank) => self.queue.lend(*rank, self.limit).await,
+            Supply::Reserve(reserve) => reserve.lend().await,
+            #[cfg(feature = "saga")]
+            Supply::PoolOrReserve(reserve) => reserve.lend_after_pool(self.limit).await,
+        }
     }
 
     fn may_be_stalled(&self) -> MutexGuard<'_, bool> {
@@ -184,7 +231,7 @@ pub(crate) fn micros(duration: Duration) -> i64 {
 fn begin(limit: Duration, settings: &str) -> Arc<str> {
     let (limit, lock_wait) = (millis(limit), millis(LOCK_WAIT));
     let commands = format!(
-        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {lock_wait}; \
+        "{BEGIN}; SET LOCAL lock_timeout = {lock_wait}; \
          SET LOCAL statement_timeout = {limit}; \
          SET LOCAL idle_in_transaction_session_timeout = {limit}; {settings}"
     );
@@ -193,5 +240,7 @@ fn begin(limit: Duration, settings: &str) -> Arc<str> {
 
 /// Returns true if the same transaction can succeed when other transactions have ended.
 fn is_conflict(error: &Error) -> bool {
-    error.is(&SqlState::LOCK_NOT_AVAILABLE) || error.is(&SqlState::T_R_DEADLOCK_DETECTED)
+    matches!(error, Error::OpenTransaction)
+        || error.is(&SqlState::LOCK_NOT_AVAILABLE)
+        || error.is(&SqlState::T_R_DEADLOCK_DETECTED)
 }

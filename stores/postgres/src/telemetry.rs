@@ -1,10 +1,63 @@
-//! Metrics. They are described on the page of the crate.
+//! Metrics and warnings. They are described on the page of the crate.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use metrics::{counter, histogram};
+use tokio::time::Instant;
 
 use crate::Error;
+
+/// The time after which a warning about timeouts is logged again.
+const REMINDER: Duration = Duration::from_secs(60);
+
+/// The waits of an operation whose time has run out.
+#[derive(Clone, Copy)]
+pub(crate) struct Waited {
+    pub(crate) pool: Duration,
+    pub(crate) server: Duration,
+}
+
+/// The times of the last warnings about the timeouts on one pool.
+#[derive(Default)]
+pub(crate) struct Warnings {
+    pool: Mutex<Option<Instant>>,
+    server: Mutex<Option<Instant>>,
+}
+
+impl Warnings {
+    /// Counts a timeout by its longer wait, and logs it unless that is a repetition.
+    pub(crate) fn timed_out(&self, operation: &'static str, waited: Waited) {
+        let (waited_for, last, message) = if waited.pool > waited.server {
+            let message = "an operation timed out while it waited for a connection of the pool; \
+                           all connections are in use, or a login is slow";
+            ("pool", &self.pool, message)
+        } else {
+            let message = "an operation timed out while it waited for a response of PostgreSQL";
+            ("server", &self.server, message)
+        };
+        let labels = [("operation", operation), ("waited_for", waited_for)];
+        counter!("mainstay_postgres_timeouts_total", &labels).increment(1);
+        if is_due(last) {
+            tracing::warn!(
+                target: "mainstay", layer = "postgres", operation, waited_for,
+                pool_ms = waited.pool.as_millis(), server_ms = waited.server.as_millis(),
+                "{message}"
+            );
+        }
+    }
+}
+
+/// Returns true if a warning is due, and records it.
+fn is_due(last: &Mutex<Option<Instant>>) -> bool {
+    let now = Instant::now();
+    let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_due = last.is_none_or(|last| now.duration_since(last) >= REMINDER);
+    if is_due {
+        *last = Some(now);
+    }
+    is_due
+}
 
 /// Records an operation that has ended.
 pub(crate) fn ended<T>(operation: &'static str, took: Duration, result: &Result<T, Error>) {
@@ -32,6 +85,6 @@ pub(crate) fn found_transaction(fate: &str) {
     tracing::warn!(
         target: "mainstay",
         "the pool lent a connection inside a transaction, which {fate}; \
-         sqlx before 0.9.1 leaves one open if `begin` is cancelled"
+         a `BEGIN` statement can leave one open, and so can a cancelled `begin` of sqlx 0.8"
     );
 }

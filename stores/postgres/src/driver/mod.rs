@@ -1,14 +1,17 @@
 //! The drivers, behind two traits. All other modules work with any of them.
 
 mod pool;
+mod queue;
 mod reserve;
 mod row;
 #[cfg(feature = "sqlx")]
-mod sqlx_0_8;
+pub(crate) mod sqlx_0_8;
 #[cfg(feature = "sqlx-0_9")]
-mod sqlx_0_9;
+pub(crate) mod sqlx_0_9;
+mod waiters;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio_postgres::types::{ToSql, Type};
@@ -16,10 +19,18 @@ use tokio_postgres::types::{ToSql, Type};
 use crate::Error;
 
 pub use pool::{Borrowed, Pool};
-#[cfg(feature = "saga")]
-pub(crate) use reserve::PoolOrReserve;
+pub(crate) use queue::Queue;
 pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
+pub(crate) use waiters::Rank;
+
+/// The longest wait for a login or a test of a connection, before the connection counts as dead. It
+/// is ten times a slow login, and leaves time to recover within 10 s.
+pub(crate) const SILENCE: Duration = Duration::from_secs(5);
+
+/// Begins a transaction, and fails if the connection is inside one that has run a query. The server
+/// rejects `NOT DEFERRABLE` there, so our commit never commits a user's unfinished work.
+pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED NOT DEFERRABLE";
 
 /// A pool that a [`Database`](crate::Database) can use: any [`Pool`], and with the feature
 /// `sqlx-0_9` or `sqlx` a `sqlx::PgPool`.
@@ -30,14 +41,18 @@ impl<P: Pool> Driver for P {}
 /// The value and the type of a parameter.
 pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
-/// Lends connections.
+/// A pool of any driver.
 pub(crate) trait Source: Send + Sync + 'static {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>>;
 
     /// Opens a connection beside the pool, without the pool's hooks. `None` if that is impossible.
-    fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
-        None
-    }
+    fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>>;
+
+    /// Returns the most connections that the pool opens, if that is known.
+    fn size(&self) -> Option<usize>;
+
+    /// Returns the number of connections that are open and not in use, or 0 if that is unknown.
+    fn idle(&self) -> usize;
 }
 
 /// A connection of any driver. Dropping it returns it to its [`Source`].

@@ -21,11 +21,12 @@ pub trait Pool: Clone + Send + Sync + 'static {
     /// The error of a pool that has no connection to lend.
     type Error: Into<BoxError> + Send;
 
-    /// Borrows a connection.
+    /// Borrows a connection. It is called in a task of its own, and any operation may get the result.
     fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 
     /// Returns the size of the pool when it is full. [`Replicas`](crate::replicas::Replicas) keeps
-    /// half of the primary's pool free of reads. The default is `None`: reads may use all of it.
+    /// half of the primary's pool free of reads, and no more calls of `get` are under way. The
+    /// default is `None`: reads may use all of the pool, and up to 20 calls are under way.
     fn most_connections(&self) -> Option<usize> {
         None
     }
@@ -128,6 +129,11 @@ macro_rules! deadpool_driver {
                 }))
             }
 
+            /// Returns `None` if the pool has another type.
+            pub(super) fn idle(pool: &dyn Any) -> Option<usize> {
+                Some(pool.downcast_ref::<$deadpool::Pool>()?.status().available)
+            }
+
             /// Returns the connection as the error if it has another type.
             pub(super) fn detach(link: Box<dyn Any>) -> Result<Box<dyn Link>, Box<dyn Any>> {
                 match link.downcast::<Object>() {
@@ -158,6 +164,14 @@ impl<P: Pool> Source for P {
 
     fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
         v0_14::open(self).or_else(|| v0_15::open(self))
+    }
+
+    fn size(&self) -> Option<usize> {
+        self.most_connections()
+    }
+
+    fn idle(&self) -> usize {
+        v0_14::idle(self).or_else(|| v0_15::idle(self)).unwrap_or(0)
     }
 }
 

@@ -1,6 +1,5 @@
 //! A connection beside the pool, so that leases are renewed while other work uses the whole pool.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +11,8 @@ use tokio::time::{sleep, timeout};
 use crate::Error;
 use crate::server::within;
 
-use super::{Link, Request, Row, Source};
+use super::{Link, Queue, Rank, Request, Row, SILENCE};
 
-/// How long a pool may try to open a connection after its caller has left.
-const CONNECTING: Duration = Duration::from_secs(10);
 /// How long an operation waits for the reserve before it also asks the pool.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// How long an empty reserve waits for the pool before it opens a connection itself.
@@ -31,84 +28,73 @@ struct Slot {
 
 /// Keeps the first connection that the pool lends, until that connection breaks.
 pub(crate) struct Reserve {
-    pool: Arc<dyn Source>,
+    pool: Arc<Queue>,
     slot: Arc<Mutex<Slot>>,
 }
 
 impl Reserve {
-    pub(crate) fn new(pool: Arc<dyn Source>) -> Self {
-        Self {
+    pub(crate) fn new(pool: Arc<Queue>) -> Arc<Self> {
+        Arc::new(Self {
             pool,
             slot: Arc::default(),
+        })
+    }
+
+    /// Lends the reserve, or a connection of the pool if the reserve is in use.
+    pub(crate) async fn lend(&self) -> Result<Box<dyn Link>, Error> {
+        // Another lease may wait for a lock with the connection.
+        let pooled = async {
+            sleep(PATIENCE).await;
+            self.pool.lend(Rank::First, SILENCE).await
+        };
+        let mut slot = tokio::select! {
+            biased;
+            slot = Arc::clone(&self.slot).lock_owned() => slot,
+            lent = pooled => return lent,
+        };
+        if let Some(Ok(successor)) = slot.successor.try_join_next() {
+            slot.link = Some(successor);
+        }
+        if slot.link.as_ref().is_some_and(|link| !link.is_closed()) {
+            return Ok(Box::new(Reserved(slot)));
+        }
+        // In a task, so that the next attempt finds the connection if this future is dropped.
+        // Otherwise, a slow server would never be reached within the short limits of a lease.
+        let filled = tokio::spawn(fill(slot, Arc::clone(&self.pool))).await;
+        filled.map_err(|ended| Error::Pool(ended.into()))?
+    }
+
+    /// Lends a connection of the pool, or the reserve if the pool is slow.
+    #[cfg(feature = "saga")]
+    pub(crate) async fn lend_after_pool(&self, limit: Duration) -> Result<Box<dyn Link>, Error> {
+        let reserved = async {
+            // Longer than most logins, so that a cold pool does not cause one more.
+            sleep(POOL_WAIT.saturating_mul(2)).await;
+            self.lend().await
+        };
+        tokio::select! {
+            biased;
+            lent = self.pool.lend(Rank::Normal, limit) => lent,
+            lent = reserved => lent,
         }
     }
 }
 
-impl Source for Reserve {
-    fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
-        Box::pin(async {
-            // Another lease may wait for a lock with the connection.
-            let pooled = async {
-                sleep(PATIENCE).await;
-                self.pool.lend().await
-            };
-            let mut slot = tokio::select! {
-                biased;
-                slot = Arc::clone(&self.slot).lock_owned() => slot,
-                lent = pooled => return lent,
-            };
-            if let Some(Ok(successor)) = slot.successor.try_join_next() {
-                slot.link = Some(successor);
+async fn fill(mut slot: OwnedMutexGuard<Slot>, pool: Arc<Queue>) -> Result<Box<dyn Link>, Error> {
+    let pooled = pool.lend(Rank::First, SILENCE);
+    let lent = match pool.pool().open() {
+        None => within(SILENCE, pooled).await?,
+        Some(open) => {
+            if let Ok(Ok(lent)) = timeout(POOL_WAIT, pooled).await {
+                lent
+            } else {
+                let opened = within(SILENCE, open).await?;
+                if slot.successor.is_empty() {
+                    slot.successor.spawn(successor(Arc::clone(&pool)));
+                }
+                opened
             }
-            if slot.link.as_ref().is_some_and(|link| !link.is_closed()) {
-                return Ok(Box::new(Reserved(slot)) as _);
-            }
-            // In a task, so that the next attempt finds the connection if this future is dropped.
-            // Otherwise, a slow server would never be reached within the short limits of a lease.
-            let filled = tokio::spawn(fill(slot, Arc::clone(&self.pool))).await;
-            filled.map_err(|ended| Error::Pool(ended.into()))?
-        })
-    }
-}
-
-/// Lends from the pool, and from a [`Reserve`] of its own if the pool is slow.
-#[cfg(feature = "saga")]
-pub(crate) struct PoolOrReserve(pub(crate) Reserve);
-
-#[cfg(feature = "saga")]
-impl Source for PoolOrReserve {
-    fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
-        Box::pin(async {
-            let reserved = async {
-                // Longer than most logins, because the pool's attempt is dropped if it loses.
-                sleep(POOL_WAIT.saturating_mul(2)).await;
-                self.0.lend().await
-            };
-            tokio::select! {
-                biased;
-                lent = self.0.pool.lend() => lent,
-                lent = reserved => lent,
-            }
-        })
-    }
-}
-
-async fn fill(
-    mut slot: OwnedMutexGuard<Slot>,
-    pool: Arc<dyn Source>,
-) -> Result<Box<dyn Link>, Error> {
-    let mut pooled = pin!(within(CONNECTING, pool.lend()));
-    let lent = match (timeout(POOL_WAIT, &mut pooled).await, pool.open()) {
-        (Ok(Ok(lent)), _) => lent,
-        (_, Some(open)) => {
-            let opened = within(CONNECTING, open).await?;
-            if slot.successor.is_empty() {
-                slot.successor.spawn(successor(Arc::clone(&pool)));
-            }
-            opened
         }
-        (Ok(Err(error)), None) => return Err(error),
-        (Err(_), None) => pooled.await?,
     };
     Ok(match lent.detach() {
         Ok(detached) => {
@@ -120,9 +106,10 @@ async fn fill(
 }
 
 /// Takes a connection out of the pool, however long that takes.
-async fn successor(pool: Arc<dyn Source>) -> Box<dyn Link> {
+async fn successor(pool: Arc<Queue>) -> Box<dyn Link> {
     loop {
-        if let Ok(Ok(detached)) = pool.lend().await.map(Link::detach) {
+        let lent = pool.lend(Rank::Normal, SILENCE).await;
+        if let Ok(Ok(detached)) = lent.map(Link::detach) {
             return detached;
         }
         sleep(Duration::from_secs(1)).await;

@@ -11,20 +11,59 @@ use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
 use sqlx::{Column as _, ConnectOptions as _, Executor as _, Row as _, ValueRef as _};
 use sqlx::{Encode, PgConnection, PgPool, PgTransaction, Postgres};
-use tokio_postgres::error::SqlState;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tokio_postgres::types::{self, FromSql, Type};
 
-use crate::driver::{Driver, Link, Parameter, Request, Row, Source, SqlxTransaction};
+use crate::driver::{Driver, Link, Parameter, Request, Row, SILENCE, Source, SqlxTransaction};
 use crate::{Error, telemetry};
 
-use super::{AnyRow, sqlx, statement};
+use super::{AnyRow, LEAKS_TRANSACTIONS, sqlx, statement};
 
 /// Commits a transaction that began before this batch, and then returns a row without columns. Its
 /// statements have reported success, so they must not depend on the operation that follows.
 const END_OPEN: &str = "BEGIN; SELECT WHERE now() <> statement_timestamp(); END";
 
+/// A connection of the pool. Dropping it returns it to the pool, or closes it if it is silent.
+pub(crate) struct Pooled(Option<PoolConnection<Postgres>>);
+
+impl Pooled {
+    pub(crate) async fn acquire(pool: &PgPool) -> Result<Self, Error> {
+        match pool.acquire().await {
+            Ok(connection) => Ok(Self(Some(connection))),
+            Err(error) => Err(Error::Pool(error.into())),
+        }
+    }
+
+    pub(crate) fn connection(&mut self) -> &mut PgConnection {
+        match &mut self.0 {
+            Some(connection) => connection,
+            None => unreachable!("the connection is taken only when this is dropped"),
+        }
+    }
+
+    /// Takes the connection out of the pool, which may then open another.
+    pub(crate) fn detach(mut self) -> PgConnection {
+        match self.0.take() {
+            Some(connection) => connection.detach(),
+            None => unreachable!("the connection is taken only when this is dropped"),
+        }
+    }
+}
+
+/// `sqlx` tests a connection that returns, with no time limit. A connection that has just gone
+/// silent would keep its place in the pool for as long as its socket is open.
+impl Drop for Pooled {
+    fn drop(&mut self) {
+        if let (Some(mut connection), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            let returning = connection.return_to_pool();
+            runtime.spawn(async { timeout(SILENCE, returning).await });
+        }
+    }
+}
+
 enum Lent {
-    Pooled(PoolConnection<Postgres>),
+    Pooled(Pooled),
     Detached(PgConnection),
 }
 
@@ -32,11 +71,7 @@ impl Driver for PgPool {}
 
 impl Source for PgPool {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>> {
-        Box::pin(async {
-            let connection = self.acquire().await;
-            let connection = connection.map_err(|error| Error::Pool(error.into()))?;
-            Ok(Box::new(Lent::Pooled(connection)) as _)
-        })
+        Box::pin(async { Ok(Box::new(Lent::Pooled(Pooled::acquire(self).await?)) as _) })
     }
 
     fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>> {
@@ -47,19 +82,27 @@ impl Source for PgPool {
             Ok(Box::new(Lent::Detached(connection)) as _)
         }))
     }
+
+    fn size(&self) -> Option<usize> {
+        self.options().get_max_connections().try_into().ok()
+    }
+
+    fn idle(&self) -> usize {
+        self.num_idle()
+    }
 }
 
 impl Lent {
     fn connection(&mut self) -> &mut PgConnection {
         match self {
-            Self::Pooled(connection) => connection,
+            Self::Pooled(pooled) => pooled.connection(),
             Self::Detached(connection) => connection,
         }
     }
 
     fn into_connection(self) -> PgConnection {
         match self {
-            Self::Pooled(connection) => connection.detach(),
+            Self::Pooled(pooled) => pooled.detach(),
             Self::Detached(connection) => connection,
         }
     }
@@ -113,15 +156,15 @@ impl SqlxTransaction for PgTransaction<'_> {
     }
 }
 
-/// Runs the commands that begin a transaction, and reports one that was open before.
+/// Runs the commands that begin a transaction. A transaction that the driver may have leaked is
+/// committed first.
 async fn begin(connection: &mut PgConnection, commands: &str) -> Result<(), Error> {
+    if !LEAKS_TRANSACTIONS {
+        connection.execute(statement(commands)).await?;
+        return Ok(());
+    }
     let batch = format!("{END_OPEN}; {commands}");
-    let rows = connection.fetch_all(statement(&batch)).await;
-    let rows = rows.map_err(Error::from).inspect_err(|error| {
-        if error.is(&SqlState::IN_FAILED_SQL_TRANSACTION) {
-            telemetry::found_transaction("has failed and is rolled back");
-        }
-    })?;
+    let rows = connection.fetch_all(statement(&batch)).await?;
     if rows.iter().any(PgRow::is_empty) {
         telemetry::found_transaction("is committed");
     }

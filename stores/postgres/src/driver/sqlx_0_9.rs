@@ -11,7 +11,11 @@ use sqlx_0_9 as sqlx;
 
 use super::Row::Sqlx0_9 as AnyRow;
 
+pub(crate) use shared::Pooled;
 pub(super) use shared::decode;
+
+/// An open transaction is the unfinished work of a user.
+pub(crate) const LEAKS_TRANSACTIONS: bool = false;
 
 /// The only variable parts of our statements are the quoted names of [`Tables`](crate::Tables).
 const fn statement(sql: &str) -> sqlx::AssertSqlSafe<&str> {

@@ -95,10 +95,11 @@ impl<P: Driver> PostgresStore<P> {
     /// after [`Error::AlreadyFinished`], when the handler has returned its connection to the pool.
     ///
     /// # Errors
-    /// Returns an error if the database does not respond in time.
+    /// Returns an error if the database does not respond in time, or if a synchronous standby does
+    /// not confirm the result.
     pub async fn stored(&self, claim: &Claim) -> Result<Option<Stored>, Error> {
         let found = self.server.run("stored", |mut connection| async move {
-            self.find(&mut connection, &claim.key).await
+            self.find_to_replay(&mut connection, &claim.key).await
         });
         Ok(found.await?.and_then(|entry| entry.stored(claim)))
     }

@@ -1,9 +1,11 @@
 //! Idempotency keys in a table.
 
 mod cleanup;
+mod doubts;
 mod entry;
 mod finish;
 mod offers;
+mod recent;
 mod statements;
 mod store;
 

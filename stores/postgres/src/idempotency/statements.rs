@@ -18,6 +18,7 @@ use crate::Tables;
 pub(super) struct Statements {
     pub(super) insert: String,
     pub(super) find: String,
+    pub(super) find_to_replay: String,
     pub(super) take: String,
     pub(super) renew: String,
     pub(super) end_lease: String,
@@ -35,6 +36,7 @@ impl Statements {
         Self {
             insert: tables.sql(INSERT),
             find: tables.sql(FIND),
+            find_to_replay: tables.sql(&format!("{FIND}{AWAIT_STANDBY}")),
             take: tables.sql(TAKE),
             renew: tables.sql(RENEW),
             end_lease: tables.sql(END_LEASE),
@@ -67,6 +69,16 @@ SELECT fingerprint, k.owner, attempt, record, tombstone,
 FROM mainstay.idempotency k LEFT JOIN mainstay.idempotency_renewals r
     ON r.key = $1 AND r.owner = k.owner AND k.lease_until IS NOT NULL
 WHERE k.key = $1 AND greatest(k.expires_at, r.expires_at) > clock_timestamp()";
+
+/// Follows [`FIND`], so that its commit waits until the synchronous standbys have a finished key.
+///
+/// A result is visible without them if its own wait was ended, by an operator or by a restart. The
+/// lock on the row is a write to the log after that result. The condition is always true.
+const AWAIT_STANDBY: &str = "
+    AND 0 <= (SELECT count(*) FROM (
+        SELECT FROM mainstay.idempotency WHERE key = $1 AND lease_until IS NULL
+            AND current_setting('synchronous_standby_names') <> '' FOR KEY SHARE
+    ) locked)";
 
 /// Claims a known key that has expired, that has the same owner, or whose lease has lapsed.
 const TAKE: &str = "

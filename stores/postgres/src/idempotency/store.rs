@@ -7,13 +7,13 @@ use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store, Store
 use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
-use crate::driver::Parameter;
-use crate::server::{Server, micros};
+use crate::driver::{Parameter, Rank};
+use crate::server::{Server, Supply, micros};
 use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
-use super::offers;
 use super::statements::{AWAIT_CLAIMS, Statements};
+use super::{doubts, offers};
 
 /// How often an operation is tried if others change the key meanwhile.
 const TRIES: usize = 30;
@@ -39,15 +39,29 @@ impl<P: Driver> PostgresStore<P> {
         }
     }
 
+    /// Returns the server for an operation that the layer ends after its `store_timeout`.
+    fn for_layer(&self, rank: Rank) -> Server {
+        let mut server = self.server.supplied(Supply::Pool(rank));
+        server.has_outer_timeout = true;
+        server
+    }
+
     /// Reads a key, and ends the transaction.
-    pub(super) async fn find(
+    async fn find(
         &self,
         connection: &mut Connection<'_>,
         key: &StoreKey,
     ) -> Result<Option<Entry>, Error> {
-        let key = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
-        let found = connection.query_and_commit(&self.statements.find, &key);
-        found.await?.first().map(Entry::read).transpose()
+        read(connection, &self.statements.find, key).await
+    }
+
+    /// The same for a result that a client may get. No failover to a synchronous standby loses it.
+    pub(super) async fn find_to_replay(
+        &self,
+        connection: &mut Connection<'_>,
+        key: &StoreKey,
+    ) -> Result<Option<Entry>, Error> {
+        read(connection, &self.statements.find_to_replay, key).await
     }
 
     /// The commit of a claim is sent only after the response to its statement. So a claim that was
@@ -72,15 +86,15 @@ impl<P: Driver> PostgresStore<P> {
         for _ in 0..TRIES {
             let inserted = connection.query(&self.statements.insert, first).await?;
             if !inserted.is_empty() {
-                connection.commit().await?;
+                doubts::commit(&mut connection, claim).await?;
                 return Ok(Claimed::Acquired { attempt: 1 });
             }
-            let found = self.find(&mut connection, &claim.key).await?;
+            let found = self.find_to_replay(&mut connection, &claim.key).await?;
             if let Some(Next::Respond(response)) = found.map(|entry| entry.claim(claim)) {
                 return Ok(response);
             }
             let taken = connection.query(&self.statements.take, &parameters).await?;
-            connection.commit().await?;
+            doubts::commit(&mut connection, claim).await?;
             if let Some(row) = taken.first() {
                 let attempt = row.get::<i64>("attempt")?.unsigned_abs();
                 return Ok(Claimed::Acquired { attempt });
@@ -178,8 +192,13 @@ impl<P: Driver> Store for PostgresStore<P> {
     type Error = Error;
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
+        let server = self.for_layer(Rank::Normal);
         let run = |connection| self.claim_on(connection, claim);
-        self.server.run("claim", run).await
+        server.run("claim", run).await
+    }
+
+    fn may_have_granted(&self, claim: &Claim) -> bool {
+        doubts::contains(claim)
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Fenced, Error> {
@@ -190,24 +209,27 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&micros(claim.lease) as _, Type::INT8),
             (&micros(claim.retention) as _, Type::INT8),
         ];
+        // The layer also drops a renewal when its handler ends. That is not a timeout.
+        let server = self.server.supplied(Supply::Pool(Rank::First));
         let renew = (&*self.statements.renew, &parameters[..]);
         let run = |connection| self.update_on(connection, claim, renew, Fenced::Applied);
-        let renewed = self.server.run("renew", run).await?;
+        let renewed = server.run("renew", run).await?;
         if renewed != Fenced::Applied || !claim.lease.is_zero() {
             return Ok(renewed);
         }
         let end = (&*self.statements.end_lease, &parameters[..2]);
         let run = |connection| self.update_on(connection, claim, end, Fenced::Applied);
-        self.server.run("renew", run).await
+        server.run("renew", run).await
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
+        let server = self.for_layer(Rank::First);
         let response = if offers::needs_commit(claim, &result) {
             let run = |connection| self.confirm_on(connection, claim);
-            self.server.run("finish", run).await?
+            server.run("finish", run).await?
         } else {
             let run = |connection| self.finish_on(connection, claim, &result);
-            self.server.run("finish", run).await?
+            server.run("finish", run).await?
         };
         // After any other response, the layer may send the result again.
         if response == Fenced::Applied {
@@ -224,7 +246,8 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&owner.as_slice() as _, Type::BYTEA),
         ];
         let release = (&*self.statements.release, &parameters[..]);
-        let released = self.server.run("release", |mut connection| async move {
+        let server = self.for_layer(Rank::Last);
+        let released = server.run("release", |mut connection| async move {
             let lock = [(&owner_lock(claim) as _, Type::INT8)];
             connection.query(AWAIT_CLAIMS, &lock).await?;
             let released = self.update_on(connection, claim, release, Fenced::Superseded);
@@ -249,6 +272,16 @@ impl<P: Driver> Store for PostgresStore<P> {
         });
         purged.await
     }
+}
+
+async fn read(
+    connection: &mut Connection<'_>,
+    statement: &str,
+    key: &StoreKey,
+) -> Result<Option<Entry>, Error> {
+    let key = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
+    let rows = connection.query_and_commit(statement, &key).await?;
+    rows.first().map(Entry::read).transpose()
 }
 
 pub(super) fn owner(claim: &Claim) -> [u8; 16] {

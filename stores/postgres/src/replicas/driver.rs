@@ -17,9 +17,6 @@ mod sealed {
 
     pub trait Lend<C> {
         fn borrow_client(&self) -> BoxFuture<'_, Result<Box<dyn Lent<C>>, Error>>;
-
-        /// Returns the most connections that the pool opens.
-        fn size_limit(&self) -> Option<usize>;
     }
 
     /// Dropping it returns the connection to its pool.
@@ -54,10 +51,6 @@ impl<P: Pool> Lend<P::Connection> for P {
             Ok(Box::new(borrowed.map_err(|error| Error::Pool(error.into()))?) as _)
         })
     }
-
-    fn size_limit(&self) -> Option<usize> {
-        self.most_connections()
-    }
 }
 
 impl<B: Borrowed> Lent<B> for B {
@@ -83,7 +76,7 @@ impl<B: Borrowed> Lent<B> for B {
 
 #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
 macro_rules! sqlx_driver {
-    ($sqlx:ident) => {
+    ($sqlx:ident, $driver:ident) => {
         impl ReplicaDriver for $sqlx::PgPool {
             type Client = $sqlx::PgConnection;
         }
@@ -92,20 +85,14 @@ macro_rules! sqlx_driver {
             fn borrow_client(
                 &self,
             ) -> BoxFuture<'_, Result<Box<dyn Lent<$sqlx::PgConnection>>, Error>> {
-                Box::pin(async {
-                    let connection = self.acquire().await;
-                    Ok(Box::new(connection.map_err(|error| Error::Pool(error.into()))?) as _)
-                })
-            }
-
-            fn size_limit(&self) -> Option<usize> {
-                self.options().get_max_connections().try_into().ok()
+                use crate::driver::$driver::Pooled;
+                Box::pin(async { Ok(Box::new(Pooled::acquire(self).await?) as _) })
             }
         }
 
-        impl Lent<$sqlx::PgConnection> for $sqlx::pool::PoolConnection<$sqlx::Postgres> {
+        impl Lent<$sqlx::PgConnection> for crate::driver::$driver::Pooled {
             fn connection(&mut self) -> &mut $sqlx::PgConnection {
-                self
+                Self::connection(self)
             }
 
             fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
@@ -114,7 +101,7 @@ macro_rules! sqlx_driver {
             }
 
             fn leaks_transactions(&self) -> bool {
-                true
+                crate::driver::$driver::LEAKS_TRANSACTIONS
             }
 
             fn discard(self: Box<Self>) {
@@ -125,6 +112,6 @@ macro_rules! sqlx_driver {
 }
 
 #[cfg(feature = "sqlx")]
-sqlx_driver!(sqlx);
+sqlx_driver!(sqlx, sqlx_0_8);
 #[cfg(feature = "sqlx-0_9")]
-sqlx_driver!(sqlx_0_9);
+sqlx_driver!(sqlx_0_9, sqlx_0_9);

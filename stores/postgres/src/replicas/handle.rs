@@ -196,8 +196,13 @@ impl<P: ReplicaDriver> Replicas<P> {
         closure: impl AsyncFnOnce(&mut P::Client) -> Result<T, E>,
     ) -> Result<T, Error> {
         let left = || self.time_limit.saturating_sub(started.elapsed());
-        let timed_out = |_| Error::TimedOut(self.time_limit);
-        let connected = timeout(left(), self.primary.connect(*seen)).await;
+        let name = if detour.is_some() { "read" } else { "write" };
+        let operation = self.primary.operation(name);
+        let timed_out = |_| {
+            operation.timed_out();
+            Error::TimedOut(self.time_limit)
+        };
+        let connected = timeout(left(), self.primary.connect(*seen, &operation)).await;
         let (mut loan, before) = connected.map_err(timed_out)??;
         if let Some(Detour(reason, slot)) = detour {
             loan.slot = Some(slot);

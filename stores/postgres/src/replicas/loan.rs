@@ -1,5 +1,7 @@
 //! A borrowed connection, and its way back to the pool.
 
+use std::any::Any;
+use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 
 use crate::Error;
+use crate::driver::{Queue, Rank, SILENCE};
 
 use super::driver::{Lent, ReplicaDriver};
 use super::orphans::{Orphans, WATCH_CONNECTION};
@@ -21,19 +24,34 @@ const GRACE: Duration = Duration::from_millis(100);
 
 /// The pool of one server.
 pub(super) struct Lender<P> {
-    pool: P,
+    /// Its connections have the type `Box<dyn Lent<P::Client>>`. The struct cannot name that type,
+    /// because `Replicas<P>` has no bound on `P`.
+    pub(super) queue: Arc<Queue<Box<dyn Any + Send>>>,
     orphans: Arc<Orphans>,
+    pool: PhantomData<P>,
 }
 
 impl<P: ReplicaDriver> Lender<P> {
     pub(super) fn new(pool: P) -> Self {
-        let orphans = Arc::new(Orphans::new(pool.clone().erase().0));
-        Self { pool, orphans }
+        let source = pool.clone().erase().0;
+        let orphans = Arc::new(Orphans::new(Arc::clone(&source)));
+        let queue = Queue::with_borrow(source, move || {
+            let pool = pool.clone();
+            Box::pin(async move { Ok(Box::new(pool.borrow_client().await?) as _) })
+        });
+        Self {
+            queue,
+            orphans,
+            pool: PhantomData,
+        }
     }
 
     pub(super) async fn lend(&self) -> Result<Loan<P::Client>, Error> {
+        let Ok(lent) = self.queue.lend(Rank::Normal, SILENCE).await?.downcast() else {
+            unreachable!("the queue returns the connections that `new` borrows");
+        };
         Ok(Loan {
-            lent: Some(self.pool.borrow_client().await?),
+            lent: Some(*lent),
             state: State::Idle,
             watch: Watch::Unsupported,
             slot: None,

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use crate::Error;
-use crate::driver::{Request, Source};
+use crate::driver::{BEGIN, Request, Source};
 use crate::server::within;
 
 /// How long a statement keeps its place in the pool if closing the connection would not end it.
@@ -62,7 +62,7 @@ impl Orphans {
         // The pool may be full of such statements.
         let open = self.source.open().unwrap_or_else(|| self.source.lend());
         let request = Request {
-            before: Some("BEGIN"),
+            before: Some(BEGIN),
             sql: STALLED,
             parameters: &[],
             is_prepared: false,

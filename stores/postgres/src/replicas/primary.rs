@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Error;
+use crate::driver::SILENCE;
+use crate::operation::Operation;
 use crate::server::within;
 
 use super::driver::ReplicaDriver;
@@ -30,10 +32,11 @@ pub(super) struct Primary<P> {
 
 impl<P: ReplicaDriver> Primary<P> {
     pub(super) fn new(pool: P, search: Arc<Search<P>>) -> Self {
-        let size = pool.size_limit().filter(|_| search.has_replicas());
+        let pool = Lender::new(pool);
+        let size = pool.queue.pool().size().filter(|_| search.has_replicas());
         let half = size.map_or(usize::MAX, |size| (size / 2).max(1));
         Self {
-            pool: Lender::new(pool),
+            pool,
             search,
             read_slots: Arc::new(Semaphore::new(half.min(Semaphore::MAX_PERMITS))),
             sampled: Notify::new(),
@@ -48,16 +51,30 @@ impl<P: ReplicaDriver> Primary<P> {
         }
     }
 
-    /// Returns a connection to the primary, and its position.
+    /// Begins to measure the waits of a call.
+    pub(super) fn operation(&self, name: &'static str) -> Operation<'_> {
+        Operation::begin(name, &self.pool.queue.warnings)
+    }
+
+    /// Returns a connection to the primary, and its position. The caller limits the time.
     pub(super) async fn connect(
         &self,
         seen: Position,
+        operation: &Operation<'_>,
     ) -> Result<(Loan<P::Client>, Position), Error> {
         let mut error = Error::NotPrimary;
-        for _ in 0..CONNECTIONS {
-            let mut loan = self.pool.lend().await?;
+        let mut tried = 0;
+        while tried < CONNECTIONS {
+            let mut loan = operation.in_pool(self.pool.lend()).await?;
             let asked = Instant::now();
-            error = match loan.status().await {
+            let Ok(status) = timeout(SILENCE, loan.status()).await else {
+                // A silent connection does not count, because the caller may outwait a hang.
+                loan.close();
+                self.pool.queue.sweep();
+                continue;
+            };
+            tried = tried.saturating_add(1);
+            error = match status {
                 Ok(status) if self.admit(status, seen, asked) => {
                     return Ok((loan, status.position));
                 }
@@ -95,7 +112,8 @@ impl<P: ReplicaDriver> Primary<P> {
     }
 
     async fn take_sample(self: Arc<Self>) {
-        let result = within(CHECK, self.connect(Position::default())).await;
+        let operation = self.operation("sample");
+        let result = within(CHECK, self.connect(Position::default(), &operation)).await;
         let (error, now) = (result.err(), Instant::now());
         let has_begun_to_fail = self.search.policy().sampled(error.is_none(), now);
         self.sampled.notify_waiters();

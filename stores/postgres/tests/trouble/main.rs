@@ -5,8 +5,10 @@ mod connections;
 mod drivers;
 mod first_release;
 mod leaders;
+mod pools;
 mod random;
 mod rollbacks;
+mod standby;
 #[path = "../support/mod.rs"]
 mod support;
 mod transactions;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay::coordination::{FencingToken, LeaseStore as _};
 use mainstay::idempotency::Store as _;
 use mainstay_postgres::outbox::{Message, Outbox};
-use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
+use mainstay_postgres::replicas::{Position, ReplicaDriver, Replicas, ReplicasConfig};
 use mainstay_postgres::saga::{Barrier, Verdict};
 use mainstay_postgres::{Database, Driver, Error, Pool, PostgresLease, PostgresStore};
 use sqlx_0_9::postgres::PgPoolOptions;
@@ -14,7 +14,7 @@ use sqlx_0_9::{Executor as _, PgPool};
 use tokio::time::timeout;
 
 use super::support::events::Events;
-use super::support::{Postgres, config};
+use super::support::{Postgres, config, pool};
 use super::{claim, count, record, sqlx_pool, timing};
 
 fn newer_sqlx_pool(postgres: &Postgres, size: u32) -> PgPool {
@@ -133,14 +133,65 @@ async fn connection_lent_inside_a_transaction_is_reported() {
     assert_eq!(count(&admin, "rows").await, 1);
     db.write(&mut seen, nothing).await.unwrap();
 
-    let pool = newer_sqlx_pool(&postgres, 1);
-    pool.execute(leak).await.unwrap();
+    let pool = sqlx_pool(postgres.server.address(), 1);
+    sqlx::Executor::execute(&pool, leak).await.unwrap();
     let store = PostgresStore::new(&Database::new(pool));
     for _ in 0..2 {
         store.claim(&claim()).await.unwrap();
     }
     assert_eq!(logs.warnings("which is committed"), 2);
     assert_eq!(count(&admin, "rows").await, 2);
+}
+
+/// A handler has sent `BEGIN` and a debit, and has ended before the credit.
+#[tokio::test]
+async fn half_of_a_users_transaction_is_rolled_back() {
+    async fn use_next<P: ReplicaDriver>(pool: P, user: &str) {
+        let database = Database::new(pool.clone());
+        if user == "replicas" {
+            let servers = Replicas::new(pool, [], ReplicasConfig::default()).unwrap();
+            let nothing = async |_: &mut _| Ok::<_, Error>(());
+            let written = servers.write(&mut Position::default(), nothing).await;
+            assert!(matches!(written, Err(Error::OpenTransaction)));
+        } else if user == "migration" {
+            database.migrate().await.unwrap();
+        } else if user == "prepared keys" {
+            let store = PostgresStore::new(&database.prepared());
+            store.purge(&claim().key).await.unwrap();
+        } else {
+            let store = PostgresStore::new(&database);
+            store.purge(&claim().key).await.unwrap();
+        }
+    }
+
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let logs = Events::capture();
+    let admin = postgres.pool().get().await.unwrap();
+    admin.batch_execute("CREATE TABLE debits ()").await.unwrap();
+    let deadpool = pool(postgres.server.address(), 1);
+    let sqlx = newer_sqlx_pool(&postgres, 1);
+    let halves = [
+        "BEGIN; INSERT INTO debits DEFAULT VALUES",
+        "BEGIN; INSERT INTO debits DEFAULT VALUES; SAVEPOINT nested",
+        "BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO debits DEFAULT VALUES",
+    ];
+    let mut cases = 0;
+    for half in halves {
+        for user in ["keys", "prepared keys", "migration", "replicas"] {
+            let client = deadpool.get().await.unwrap();
+            client.batch_execute(half).await.unwrap();
+            drop(client);
+            use_next(deadpool.clone(), user).await;
+            sqlx.execute(half).await.unwrap();
+            use_next(sqlx.clone(), user).await;
+            cases += 2;
+            assert_eq!(count(&admin, "debits").await, 0, "{user}: {half}");
+            assert_eq!(logs.warnings("which is rolled back"), cases, "{user}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,188 @@
+//! The queue in which operations wait for a connection of the pool.
+//!
+//! Operations do not wait in the pool itself. A pool logs in for its oldest waiter, and throws the
+//! login away when that waiter gives up. Under steady load, no slow login would ever end.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::Error;
+use crate::telemetry::{self, Warnings};
+
+use super::waiters::{Asked, Rank, Ticket, Waiters};
+use super::{Link, SILENCE, Source};
+
+/// The number of requests to a pool whose size is unknown. It is twice the default size of the
+/// pools of `sqlx` and `bb8`.
+const PLACES: usize = 20;
+/// How long the pool may take for a request. It is five times a slow login. A login that has
+/// vanished keeps its place for this long, and with 5 s a busy pool took over 10 s to recover.
+const LOGIN: Duration = Duration::from_millis(2_500);
+/// How long an idle connection may take to respond in a sweep. It runs no statement.
+const SWEEP: Duration = Duration::from_secs(2);
+
+type Borrow<T> = Box<dyn Fn() -> BoxFuture<'static, Result<T, Error>> + Send + Sync>;
+
+/// Borrows connections in tasks of its own, and gives each one to an operation that still waits.
+pub(crate) struct Queue<T = Box<dyn Link>> {
+    pool: Arc<dyn Source>,
+    borrow: Borrow<T>,
+    waiters: Mutex<Waiters<Waiter<T>>>,
+    /// One request at a time holds this, and gets more than [`LOGIN`]. So a server whose logins are
+    /// all slower is still reached.
+    patient: tokio::sync::Mutex<()>,
+    sweeping: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) warnings: Warnings,
+}
+
+struct Waiter<T> {
+    sender: oneshot::Sender<Result<T, Error>>,
+    /// The longest time for the patient request.
+    patience: Duration,
+}
+
+impl Queue {
+    pub(crate) fn new(pool: Arc<dyn Source>) -> Arc<Self> {
+        let source = Arc::clone(&pool);
+        Self::with_borrow(pool, move || {
+            let source = Arc::clone(&source);
+            Box::pin(async move { source.lend().await })
+        })
+    }
+}
+
+impl<T: Send + 'static> Queue<T> {
+    /// Creates a queue whose connections come from `borrow`, which must use the same pool.
+    pub(crate) fn with_borrow(
+        pool: Arc<dyn Source>,
+        borrow: impl Fn() -> BoxFuture<'static, Result<T, Error>> + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pool,
+            borrow: Box::new(borrow),
+            waiters: Mutex::new(Waiters::new()),
+            patient: tokio::sync::Mutex::default(),
+            sweeping: Arc::default(),
+            warnings: Warnings::default(),
+        })
+    }
+
+    pub(crate) fn pool(&self) -> &dyn Source {
+        &*self.pool
+    }
+
+    /// Waits for a connection. If this future is dropped, a login continues, and its connection
+    /// joins the pool. `patience` is the time limit of the caller.
+    pub(crate) async fn lend(self: &Arc<Self>, rank: Rank, patience: Duration) -> Result<T, Error> {
+        let (sender, receiver) = oneshot::channel();
+        let patience = patience.max(SILENCE);
+        let ticket = self.waiters().enter(rank, Waiter { sender, patience });
+        let _place = Place {
+            queue: self,
+            ticket,
+        };
+        self.ask();
+        match receiver.await {
+            Ok(lent) => lent,
+            Err(_) => unreachable!("a waiter is removed only to be served, or by its own future"),
+        }
+    }
+
+    /// Tests all idle connections in the background, and closes the silent ones. Call it when one
+    /// connection is silent: otherwise each of the others would fail one more operation.
+    pub(crate) fn sweep(&self) {
+        let Ok(sweeping) = Arc::clone(&self.sweeping).try_lock_owned() else {
+            return;
+        };
+        let pool = Arc::clone(&self.pool);
+        tokio::spawn(async move {
+            join_all((0..pool.idle()).map(|_| test_idle(&*pool))).await;
+            drop(sweeping);
+        });
+    }
+
+    /// Begins the requests to the pool that the waiters need.
+    fn ask(self: &Arc<Self>) {
+        let places = self.pool.size().unwrap_or(PLACES);
+        while let Some((asked, patience)) = self.next_request(places) {
+            let request = Request(Arc::clone(self));
+            tokio::spawn(request.run(asked, patience));
+        }
+    }
+
+    fn next_request(&self, places: usize) -> Option<(Asked, Duration)> {
+        let mut waiters = self.waiters();
+        let (asked, waiter) = waiters.ask(places)?;
+        Some((asked, waiter.patience))
+    }
+
+    fn serve(&self, asked: Asked, lent: Result<T, Error>) {
+        let waiter = match lent {
+            Ok(_) => self.waiters().next(),
+            Err(_) => self.waiters().next_to_fail(asked),
+        };
+        // A connection that no waiter takes returns to the pool.
+        if let Some(waiter) = waiter {
+            waiter.sender.send(lent).ok();
+        }
+    }
+}
+
+impl<T> Queue<T> {
+    fn waiters(&self) -> MutexGuard<'_, Waiters<Waiter<T>>> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The place of a waiter. Dropping it leaves the queue.
+struct Place<'a, T> {
+    queue: &'a Queue<T>,
+    ticket: Ticket,
+}
+
+impl<T> Drop for Place<'_, T> {
+    fn drop(&mut self) {
+        self.queue.waiters().leave(self.ticket);
+    }
+}
+
+/// A request to the pool. It counts as under way until it is dropped.
+struct Request<T>(Arc<Queue<T>>);
+
+impl<T: Send + 'static> Request<T> {
+    async fn run(self, asked: Asked, patience: Duration) {
+        let queue = Arc::clone(&self.0);
+        let patient = queue.patient.try_lock();
+        let limit = if patient.is_ok() { patience } else { LOGIN };
+        match timeout(limit, (queue.borrow)()).await {
+            Ok(lent) => queue.serve(asked, lent),
+            // The pool may have tested a dead connection.
+            Err(_) => queue.sweep(),
+        }
+        drop(patient);
+        drop(self);
+        queue.ask();
+    }
+}
+
+impl<T> Drop for Request<T> {
+    fn drop(&mut self) {
+        self.0.waiters().answered();
+    }
+}
+
+async fn test_idle(pool: &dyn Source) {
+    // A pool that tests the connection itself closes it if this future is dropped.
+    let Ok(Ok(mut link)) = timeout(SWEEP, pool.lend()).await else {
+        return;
+    };
+    let responded = timeout(SWEEP, link.batch("SELECT 1")).await;
+    if !matches!(responded, Ok(Ok(()))) {
+        telemetry::closed();
+        link.close();
+    }
+}

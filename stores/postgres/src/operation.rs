@@ -1,0 +1,86 @@
+//! Measures how long an operation waits for the pool, and how long for the server.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::Error;
+use crate::telemetry::{self, Waited, Warnings};
+
+/// An operation that runs. If its time runs out, the log and the metrics name the longer wait.
+pub(crate) struct Operation<'a> {
+    name: &'static str,
+    warnings: &'a Warnings,
+    started: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The waits for the pool that have ended.
+    in_pool: Duration,
+    in_pool_since: Option<Instant>,
+    /// True if dropping the operation counts as a timeout.
+    has_outer_timeout: bool,
+}
+
+impl<'a> Operation<'a> {
+    pub(crate) fn begin(name: &'static str, warnings: &'a Warnings) -> Self {
+        Self {
+            name,
+            warnings,
+            started: Instant::now(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Declares that the caller drops the operation only when its own timeout ends.
+    pub(crate) fn expect_outer_timeout(&self) {
+        self.state().has_outer_timeout = true;
+    }
+
+    /// Counts the time of `wait` as a wait for the pool.
+    pub(crate) async fn in_pool<T>(&self, wait: impl Future<Output = T>) -> T {
+        let since = Instant::now();
+        self.state().in_pool_since = Some(since);
+        let lent = wait.await;
+        let mut state = self.state();
+        state.in_pool = state.in_pool.saturating_add(since.elapsed());
+        state.in_pool_since = None;
+        lent
+    }
+
+    /// Records the duration of the operation, or its error.
+    pub(crate) fn end<T>(&self, result: &Result<T, Error>) {
+        self.state().has_outer_timeout = false;
+        telemetry::ended(self.name, self.started.elapsed(), result);
+        if let Err(Error::TimedOut(_)) = result {
+            self.timed_out();
+        }
+    }
+
+    /// Logs and counts the longer wait.
+    pub(crate) fn timed_out(&self) {
+        let pool = {
+            let state = self.state();
+            let waiting = state.in_pool_since.map(|since| since.elapsed());
+            state.in_pool.saturating_add(waiting.unwrap_or_default())
+        };
+        let server = self.started.elapsed().saturating_sub(pool);
+        self.warnings.timed_out(self.name, Waited { pool, server });
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Operation<'_> {
+    fn drop(&mut self) {
+        let has_outer_timeout = self.state().has_outer_timeout;
+        if has_outer_timeout {
+            self.end::<()>(&Err(Error::TimedOut(self.started.elapsed())));
+        }
+    }
+}

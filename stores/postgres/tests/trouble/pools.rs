@@ -1,0 +1,143 @@
+//! A pool comes back after slow logins and silent connections, and a timeout names its cause.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use mainstay::idempotency::Store as _;
+use mainstay_postgres::{Database, Driver, PostgresStore};
+use mainstay_store_tests::{Distance, Route, Weather};
+use metrics_util::debugging::DebuggingRecorder;
+use tokio::time::{sleep, timeout};
+
+use super::support::events::Events;
+use super::support::{Postgres, pool};
+use super::{claim, count, eventually, sqlx_pool, stall};
+
+const IMPATIENT: Duration = Duration::from_millis(50);
+
+async fn is_served<P: Driver>(store: &PostgresStore<P>, patience: Duration) -> bool {
+    matches!(timeout(patience, store.claim(&claim())).await, Ok(Ok(_)))
+}
+
+#[tokio::test]
+async fn login_outlasts_its_caller_and_joins_the_pool() {
+    async fn check(pool: impl Driver, route: &Route) {
+        let store = PostgresStore::new(&Database::new(pool));
+        let logins = route.logins();
+        for _ in 0..5 {
+            is_served(&store, IMPATIENT).await;
+        }
+        assert!(is_served(&store, Duration::from_secs(30)).await);
+        assert_eq!(route.logins() - logins, 1);
+    }
+
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let distance = Distance {
+        login: Duration::from_millis(400),
+        ..Distance::default()
+    };
+    let route = Route::new(postgres.server.address(), distance).await;
+    check(pool(route.address(), 1), &route).await;
+    check(sqlx_pool(route.address(), 1), &route).await;
+}
+
+/// A service with few calls must not spend one of them on each dead connection.
+#[tokio::test]
+async fn one_silent_connection_replaces_all_idle_ones() {
+    async fn check(pool: impl Driver, route: &Route, size: impl Fn() -> usize) {
+        let database = Database::new(pool).time_limit(Duration::from_secs(2));
+        let store = PostgresStore::new(&database);
+        let patience = Duration::from_secs(30);
+        while size() < 6 {
+            join_all((0..6).map(|_| is_served(&store, patience))).await;
+        }
+        // `sqlx` tests the connections that return.
+        sleep(Duration::from_millis(200)).await;
+        route.set(Weather::BlackHole);
+        assert!(!is_served(&store, IMPATIENT).await);
+        route.set(Weather::Clear);
+        eventually(async || size() == 0).await;
+        assert!(is_served(&store, patience).await);
+    }
+
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let route = async || Route::new(postgres.server.address(), Distance::default()).await;
+    let routes = [route().await, route().await];
+    let deadpool = pool(routes[0].address(), 6);
+    let sqlx = sqlx_pool(routes[1].address(), 6);
+    tokio::join!(
+        check(deadpool.clone(), &routes[0], || deadpool.status().size),
+        check(sqlx.clone(), &routes[1], || sqlx.size() as usize),
+    );
+}
+
+#[tokio::test]
+async fn only_a_claim_with_an_unanswered_commit_needs_a_release() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let admin = postgres.pool().get().await.unwrap();
+    let pool = pool(postgres.server.address(), 1);
+    let store = PostgresStore::new(&Database::new(pool.clone()));
+    let unsent = claim();
+    let held = pool.get().await.unwrap();
+    assert!(timeout(IMPATIENT, store.claim(&unsent)).await.is_err());
+    assert!(!store.may_have_granted(&unsent));
+    drop(held);
+
+    stall(&admin, true).await;
+    let is_stalled =
+        async || count(&admin, "pg_stat_activity WHERE wait_event = 'SyncRep'").await > 0;
+    let mut committing = claim();
+    loop {
+        tokio::select! {
+            claimed = store.claim(&committing) => drop(claimed.unwrap()),
+            () = eventually(&is_stalled) => break,
+        }
+        // The server had not read its new settings yet.
+        committing = claim();
+    }
+    assert!(store.may_have_granted(&committing));
+}
+
+#[tokio::test]
+async fn timeout_names_the_pool_or_the_server() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let logs = Events::capture();
+    let pool = pool(postgres.server.address(), 1);
+    let store = PostgresStore::new(&Database::new(pool.clone()));
+    let measured = || {
+        let rows = recorder.snapshotter().snapshot().into_vec().into_iter();
+        let names = rows.map(|(key, ..)| key.key().to_string());
+        names.collect::<Vec<_>>().join("\n")
+    };
+
+    let held = pool.get().await.unwrap();
+    for _ in 0..3 {
+        assert!(!is_served(&store, IMPATIENT).await);
+    }
+    assert_eq!(logs.warnings("for a connection of the pool"), 1);
+    assert_eq!(logs.warnings("for a response of PostgreSQL"), 0);
+    let names = measured();
+    assert!(names.contains("timeouts_total, [operation = claim, waited_for = pool]"));
+    assert!(names.contains("errors_total, [operation = claim, error = timed_out]"));
+    assert!(!names.contains("waited_for = server"), "{names}");
+
+    drop(held);
+    postgres.server.pause();
+    assert!(!is_served(&store, Duration::from_secs(1)).await);
+    assert_eq!(logs.warnings("for a response of PostgreSQL"), 1);
+    assert!(measured().contains("[operation = claim, waited_for = server]"));
+}
