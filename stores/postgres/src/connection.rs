@@ -15,6 +15,11 @@ use crate::{Error, telemetry};
 const CHECK: Duration = Duration::from_secs(1);
 /// Commits a transaction.
 const END: &str = "END";
+/// Ends the transaction, and fails on a server that accepts no writes. It takes one round trip,
+/// because an overload causes many of these checks.
+const ROLL_BACK: &str = "ROLLBACK; DO $$ BEGIN
+    IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
+END $$";
 
 /// A borrowed connection that returns to the pool only if it works.
 ///
@@ -114,6 +119,7 @@ impl Drop for Connection<'_> {
         let Some(link) = self.link.take().filter(|_| self.is_open) else {
             return;
         };
+        self.server.queue.given_up();
         let is_closed = link.is_closed();
         let suspect = Suspect(Some(link));
         if let (Ok(runtime), false) = (Handle::try_current(), is_closed) {
@@ -177,15 +183,5 @@ impl Drop for Suspect {
 
 async fn accepts_writes(link: &mut dyn Link) -> bool {
     // `sqlx` first returns the error of the statement that was given up.
-    if link.batch("ROLLBACK").await.is_err() && link.batch("ROLLBACK").await.is_err() {
-        return false;
-    }
-    let request = Request {
-        before: Some("BEGIN"),
-        sql: "SELECT 1 WHERE current_setting('transaction_read_only') = 'off'",
-        parameters: &[],
-        is_prepared: false,
-        after: Some(END),
-    };
-    link.query(request).await.is_ok_and(|rows| !rows.is_empty())
+    link.batch(ROLL_BACK).await.is_ok() || link.batch(ROLL_BACK).await.is_ok()
 }

@@ -28,7 +28,7 @@ SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'Sy
 /// Connections, and the settings of their transactions.
 #[derive(Clone)]
 pub(crate) struct Server {
-    queue: Arc<Queue>,
+    pub(crate) queue: Arc<Queue>,
     supply: Supply,
     pub(crate) is_prepared: bool,
     /// True if callers drop an operation only when a timeout of their own ends.

@@ -92,6 +92,11 @@ impl<T: Send + 'static> Queue<T> {
         }
     }
 
+    /// Records that an operation was given up after it had got its connection.
+    pub(crate) fn given_up(&self) {
+        self.waiters().given_up();
+    }
+
     /// Tests all idle connections in the background, and closes the silent ones. Call it when one
     /// connection is silent: otherwise each of the others would fail one more operation.
     pub(crate) fn sweep(&self) {

@@ -47,11 +47,15 @@ impl Reserve {
             sleep(PATIENCE).await;
             self.pool.lend(Rank::First, SILENCE).await
         };
-        let mut slot = tokio::select! {
+        let slot = tokio::select! {
             biased;
             slot = Arc::clone(&self.slot).lock_owned() => slot,
             lent = pooled => return lent,
         };
+        self.lend_from(slot).await
+    }
+
+    async fn lend_from(&self, mut slot: OwnedMutexGuard<Slot>) -> Result<Box<dyn Link>, Error> {
         if let Some(Ok(successor)) = slot.successor.try_join_next() {
             slot.link = Some(successor);
         }
@@ -70,7 +74,8 @@ impl Reserve {
         let reserved = async {
             // Longer than most logins, so that a cold pool does not cause one more.
             sleep(POOL_WAIT.saturating_mul(2)).await;
-            self.lend().await
+            let slot = Arc::clone(&self.slot).lock_owned().await;
+            self.lend_from(slot).await
         };
         tokio::select! {
             biased;

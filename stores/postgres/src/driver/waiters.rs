@@ -2,17 +2,24 @@
 //!
 //! 1. At most `places` requests to the pool are under way.
 //! 2. While an operation waits, at least one request is under way.
-//! 3. A higher rank goes first. Within a rank the oldest waiter goes first, until a waiter gives
-//!    up. Then the newest goes first, until no waiter is left: the oldest would get its connection
-//!    too late to use it, and so would each waiter after it.
+//! 3. A higher rank goes first. But claims leave one of [`TURNS`] connections to normal operations,
+//!    so that a flood of requests does not stop a relay.
+//! 4. Within a rank the oldest waiter goes first, until an operation is given up. Then the newest
+//!    goes first, until no waiter is left. The oldest would get its connection too late to use it,
+//!    and so would each waiter after it.
 
 use std::collections::BTreeMap;
+
+/// A request with a key makes two operations, and its message about one more.
+const TURNS: u8 = 3;
 
 /// The order in which operations get connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// Keeps or ends work that has begun.
     First,
+    /// Begins a request, whose timeout is shorter than that of the other operations.
+    Claim,
     Normal,
     /// Cleans up, and can wait.
     Last,
@@ -41,6 +48,8 @@ pub(super) struct Waiters<W> {
     /// own, because the earlier ones may hang on dead connections.
     unasked: usize,
     is_overloaded: bool,
+    /// The claims that were served since the last normal operation.
+    claims: u8,
 }
 
 impl<W> Waiters<W> {
@@ -51,6 +60,7 @@ impl<W> Waiters<W> {
             requests: 0,
             unasked: 0,
             is_overloaded: false,
+            claims: 0,
         }
     }
 
@@ -71,9 +81,14 @@ impl<W> Waiters<W> {
         self.is_overloaded |= self.waiting.remove(&ticket).is_some();
     }
 
+    /// Records that an operation was given up after it had got its connection.
+    pub(super) const fn given_up(&mut self) {
+        self.is_overloaded = true;
+    }
+
     /// Begins a request if one is needed and allowed. Also returns the newest waiter.
     pub(super) fn ask(&mut self, places: usize) -> Option<(Asked, &W)> {
-        let newest = self.newest_of(self.next_rank()?)?;
+        let newest = self.tickets(self.next_rank()?, u64::MAX).next_back()?;
         let is_needed = self.unasked > 0 || self.requests < self.waiting.len();
         if !is_needed || self.requests >= places.max(1) {
             return None;
@@ -93,37 +108,48 @@ impl<W> Waiters<W> {
 
     /// Removes the waiter that gets the next connection.
     pub(super) fn next(&mut self) -> Option<W> {
-        let (&oldest, _) = self.waiting.first_key_value()?;
+        let rank = self.next_rank()?;
+        match rank {
+            Rank::Claim => self.claims = self.claims.saturating_add(1),
+            Rank::Normal => self.claims = 0,
+            Rank::First | Rank::Last => {}
+        }
+        let mut tickets = self.tickets(rank, u64::MAX);
         let chosen = if self.is_overloaded {
-            self.newest_of(oldest.rank)?
+            tickets.next_back()?
         } else {
-            oldest
+            tickets.next()?
         };
+        drop(tickets);
         self.waiting.remove(&chosen)
     }
 
     /// Removes the waiter that gets the error of a request. A waiter that came later does not get it,
     /// because the server may be back.
     pub(super) fn next_to_fail(&mut self, asked: Asked) -> Option<W> {
-        let ranks = [Rank::Last, Rank::Normal, Rank::First];
-        let chosen = ranks.into_iter().find_map(|rank| {
-            let number = asked.newest;
-            let earlier = Ticket { rank, number: 0 }..=Ticket { rank, number };
-            self.waiting.range(earlier).next()
-        });
-        let (&chosen, _) = chosen?;
+        let ranks = [Rank::Last, Rank::Normal, Rank::Claim, Rank::First];
+        let oldest = |rank| self.tickets(rank, asked.newest).next();
+        let chosen = ranks.into_iter().find_map(oldest)?;
         self.waiting.remove(&chosen)
     }
 
     fn next_rank(&self) -> Option<Rank> {
         let (first, _) = self.waiting.first_key_value()?;
-        Some(first.rank)
+        let is_normals_turn = first.rank == Rank::Claim
+            && self.claims.saturating_add(1) >= TURNS
+            && self.tickets(Rank::Normal, u64::MAX).next().is_some();
+        Some(if is_normals_turn {
+            Rank::Normal
+        } else {
+            first.rank
+        })
     }
 
-    fn newest_of(&self, rank: Rank) -> Option<Ticket> {
-        let number = u64::MAX;
-        let (&newest, _) = self.waiting.range(..=Ticket { rank, number }).next_back()?;
-        Some(newest)
+    /// Returns the tickets of a rank up to the number `newest`, the oldest first.
+    fn tickets(&self, rank: Rank, newest: u64) -> impl DoubleEndedIterator<Item = Ticket> {
+        let ticket = |number| Ticket { rank, number };
+        let waiting = self.waiting.range(ticket(0)..=ticket(newest));
+        waiting.map(|(ticket, _)| *ticket)
     }
 }
 
@@ -145,6 +171,16 @@ mod tests {
         waiters.enter(Rank::Normal, 'c');
         waiters.enter(Rank::First, 'a');
         assert_eq!(order(&mut waiters), "abcd");
+    }
+
+    #[test]
+    fn claims_go_first_and_leave_room_for_other_operations() {
+        let mut waiters = Waiters::new();
+        for _ in 0..5 {
+            waiters.enter(Rank::Normal, 'n');
+            waiters.enter(Rank::Claim, 'c');
+        }
+        assert_eq!(order(&mut waiters), "ccnccncnnn");
     }
 
     #[test]

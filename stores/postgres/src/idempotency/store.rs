@@ -192,7 +192,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     type Error = Error;
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
-        let server = self.for_layer(Rank::Normal);
+        let server = self.for_layer(Rank::Claim);
         let run = |connection| self.claim_on(connection, claim);
         server.run("claim", run).await
     }
