@@ -2,11 +2,11 @@
 """Tries the examples and public tests of the released commits with the present crates.
 
     released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
-    released.py run [commit]     also runs them
+    released.py run [commit]     runs the examples of each commit, and the tests of the newest
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
-dependencies are not built again. Two programs get one more line: see MENDS.
+dependencies are not built again. One program gets one more line: see MENDS.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
@@ -26,7 +26,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = ["e7b6902", "1717dc2", "fa59e563"]
+COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6"]
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -56,12 +56,6 @@ SECONDS_MAX = 900
 MENDS = [
     # It allows 5 probes in flight, but with a long lease a hung probe makes room for another.
     ("examples/soak/client.rs", ".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);"),
-    # It counts the calls to each acceptor, so the slowest acceptor must first finish its write.
-    (
-        "tests/coordination/quorum/handover.rs",
-        "// One that answers at once, and one that fails at once.",
-        "settle().await;",
-    ),
 ]
 
 
@@ -232,9 +226,11 @@ def run_all(commit: str) -> list[str]:
     changed = read_changed(ROOT / listed)
     copy, taken = take_out(commit)
     mend(copy)
-    programs = cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
-    programs += cargo(commit, copy, "build", *targets(taken, "", "example"))
-    if stores := targets(taken, r"(?:stores|crates)/\w+/", "test"):
+    programs = cargo(commit, copy, "build", *targets(taken, "", "example"))
+    # The tests of the newest release have grown out of the earlier ones, and each set takes a quarter of an hour.
+    if commit == COMMITS[-1]:
+        programs += cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
+        stores = targets(taken, r"(?:stores|crates)/\w+/", "test")
         others = ["--workspace", "--exclude", "mainstay", "--all-features"]
         programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
     examples = [program for program in programs if program.is_example and program.name not in ENDLESS]

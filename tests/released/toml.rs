@@ -44,8 +44,12 @@ fn released_sample_of_single_layers_is_read() {
             read
         );
     }
-    let file = include_str!("samples/settings-fa59e563.toml");
-    for (name, section) in file.parse::<toml::Table>().unwrap() {
+    let files = [
+        include_str!("samples/settings-fa59e563.toml"),
+        include_str!("samples/settings-3685f7a6.toml"),
+    ];
+    let tables = files.map(|file| file.parse::<toml::Table>().unwrap());
+    for (name, section) in tables.into_iter().flatten() {
         match name.as_str() {
             "windowed_budget" => reread::<WindowedConfig>(section),
             "token_budget" => reread::<TokenConfig>(section),

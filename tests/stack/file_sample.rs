@@ -84,6 +84,7 @@ fn assert_complete(part: &PartConfig, written: &Map<String, Value>) {
 fn released_file_applies_all_of_its_settings() {
     assert_applies(include_str!("../released/samples/stacks-1717dc2.toml"));
     assert_applies(include_str!("../released/samples/stacks-fa59e563.toml"));
+    assert_applies(include_str!("../released/samples/stacks-3685f7a6.toml"));
 }
 
 fn assert_applies(text: &str) {
