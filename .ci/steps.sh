@@ -132,7 +132,7 @@ step_status() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
-# The tests of the last release are nearly the present ones, so only `released-tests` compiles them.
+# The tests of the newer releases are nearly the present ones. `released-tests` runs those of the newest.
 step_released() {
     need git git ca-certificates
     need_protoc
@@ -241,13 +241,18 @@ step_seeds() {
 
 step_store-seeds() {
     export MAINSTAY_THOROUGH=1
-    step_stores -- --skip three_processes_admit_the_limit
+    step_stores -- --skip three_processes_admit_the_limit --skip every_part_comes_back
 }
 
 # `store-seeds` skips this test, because it needs free cores. On busy ones, its calls to Redis can time out.
 step_shared-rate() {
     export MAINSTAY_THOROUGH=1
     step_stores --test rate -- --nocapture three_processes_admit_the_limit
+}
+
+# The same holds for this test. Any 42 consecutive seeds have each fault with each driver.
+step_comeback() {
+    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 step_stores --test comeback -- --nocapture
 }
 
 # These never wait for a real clock, so they can run at a low priority.

@@ -1,0 +1,229 @@
+//! Leads a set-up through its fault, and judges the result.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use mainstay_store_tests::{Route, Server, Weather};
+use tokio::time::{Instant, sleep};
+
+use crate::load::{Load, Part, Record, capacity};
+use crate::situation::{Fault, Situation};
+
+/// The time that the parts get after the end of the fault.
+const SETTLING: Duration = Duration::from_secs(10);
+const HEALTHY: Duration = Duration::from_secs(4);
+const JUDGED: Duration = Duration::from_secs(6);
+/// The share of the calls that must succeed afterwards.
+const SERVED: f64 = 0.99;
+/// The most work during a fault, as a multiple of the usual work.
+const WORK: f64 = 2.0;
+/// The most calls a second for which the capacity is measured.
+const CAPACITY_MAX: f64 = 100.0;
+
+/// The parts of a situation, and the instruments that watch them.
+pub(crate) struct SetUp<'a> {
+    pub(crate) parts: Vec<Part>,
+    pub(crate) route: &'a Route,
+    /// The operations that the layer for keys has asked of its store.
+    pub(crate) key_operations: &'a AtomicU64,
+    /// The most logins that may be under way. `None` for a client without a pool.
+    pub(crate) places: Option<usize>,
+}
+
+pub(crate) struct Report {
+    per_second: f64,
+    parts: Vec<PartReport>,
+    /// The work during the fault as a multiple of the usual work, by its kind.
+    work: Vec<(&'static str, f64)>,
+    logins: usize,
+    places: Option<usize>,
+}
+
+struct PartReport {
+    name: &'static str,
+    before: f64,
+    during: f64,
+    after: f64,
+    /// The time from the end of the fault to the beginning of the last call that failed.
+    last_failure: Duration,
+    last_error: String,
+}
+
+/// The counters of work at one time.
+struct Reading {
+    at: Instant,
+    requests: u64,
+    key_operations: u64,
+}
+
+impl SetUp<'_> {
+    /// `fault` returns when the fault has ended.
+    pub(crate) async fn endure(
+        self,
+        situation: &Situation,
+        fault: impl Future<Output = ()>,
+    ) -> Report {
+        for part in &self.parts {
+            until(async || part.call().await.is_ok()).await;
+        }
+        let callers = 2 * situation.pool_size;
+        let per_second = situation.load * capacity(&self.parts, callers, CAPACITY_MAX).await;
+        let load = Load::start(&self.parts, per_second);
+        sleep(Duration::from_secs(1)).await;
+
+        let start = self.read();
+        sleep(HEALTHY).await;
+        let begin = self.read();
+        fault.await;
+        let end = self.read();
+        sleep(SETTLING + JUDGED).await;
+        let records = load.stop().await;
+
+        let ratio = |count: fn(&Reading) -> u64| {
+            let usual = rate(count(&begin) - count(&start), begin.at - start.at);
+            let during = rate(count(&end) - count(&begin), end.at - begin.at);
+            if usual > 0.0 { during / usual } else { 0.0 }
+        };
+        let healthy = start.at..start.at + HEALTHY / 2;
+        let parts = self.parts.iter();
+        let parts =
+            parts.map(|part| PartReport::new(part.name, &records, &healthy, begin.at..end.at));
+        Report {
+            per_second,
+            parts: parts.collect(),
+            work: vec![
+                ("packets", ratio(|reading| reading.requests)),
+                (
+                    "operations on keys",
+                    ratio(|reading| reading.key_operations),
+                ),
+            ],
+            logins: self.route.most_logins_at_once(),
+            places: self.places,
+        }
+    }
+
+    fn read(&self) -> Reading {
+        Reading {
+            at: Instant::now(),
+            requests: self.route.requests(),
+            key_operations: self.key_operations.load(Relaxed),
+        }
+    }
+}
+
+impl PartReport {
+    fn new(
+        name: &'static str,
+        records: &[Record],
+        healthy: &Range<Instant>,
+        fault: Range<Instant>,
+    ) -> Self {
+        let own = || records.iter().filter(|record| record.part == name);
+        let served = |time: Range<Instant>| {
+            let calls = own().filter(|record| time.contains(&record.began));
+            let (all, ok) = calls.fold((0, 0), |(all, ok), record| {
+                (all + 1, ok + u32::from(record.result.is_ok()))
+            });
+            f64::from(ok) / f64::from(all)
+        };
+        let failures =
+            own().filter_map(|record| Some((record.began, record.result.clone().err()?)));
+        let (failed, last_error) = failures.max().unwrap_or((fault.end, String::new()));
+        let settled = fault.end + SETTLING;
+        Self {
+            name,
+            before: served(healthy.clone()),
+            last_failure: failed.saturating_duration_since(fault.end),
+            during: served(fault),
+            after: served(settled..settled + JUDGED),
+            last_error,
+        }
+    }
+}
+
+impl Report {
+    pub(crate) fn violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
+        for part in &self.parts {
+            // A part without calls has no share, and that is a violation too.
+            if part.after.is_nan() || part.after < SERVED {
+                violations.push(format!("{part}; its last error: {}", part.last_error));
+            }
+        }
+        for (kind, ratio) in &self.work {
+            if *ratio > WORK {
+                violations.push(format!("{ratio:.2} times the usual {kind} in the fault"));
+            }
+        }
+        if let Some(places) = self.places.filter(|places| self.logins > *places) {
+            violations.push(format!(
+                "{} logins at once for {places} places",
+                self.logins
+            ));
+        }
+        violations
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "    {:.1} calls a second; ", self.per_second)?;
+        for (kind, ratio) in &self.work {
+            write!(f, "{ratio:.2} times the {kind}; ")?;
+        }
+        write!(f, "{} logins at once", self.logins)?;
+        self.parts
+            .iter()
+            .try_for_each(|part| write!(f, "\n    {part}"))
+    }
+}
+
+impl fmt::Display for PartReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: served {:.2} before, ", self.name, self.before)?;
+        write!(f, "{:.2} during, {:.3} after; ", self.during, self.after)?;
+        write!(f, "last failure after {:.1?}", self.last_failure)
+    }
+}
+
+/// Causes the beginning of a fault that every engine can have.
+pub(crate) fn begin(situation: &Situation, server: &mut Server, route: &Route) {
+    match situation.fault {
+        Fault::Hang | Fault::Failover => server.pause(),
+        Fault::BlackHole => route.set(Weather::BlackHole),
+        Fault::SlowReplies => route.set(Weather::Slow(situation.slowness)),
+        Fault::Crash | Fault::Restore => {
+            server.kill();
+            if situation.refuses {
+                route.set(Weather::Refusing);
+            }
+        }
+        Fault::FullPool => {}
+    }
+}
+
+/// Ends that fault. After a failover or a restore, the route must lead to the new server already.
+pub(crate) async fn end(situation: &Situation, server: &mut Server, route: &Route) {
+    match situation.fault {
+        Fault::Hang => server.resume(),
+        Fault::Crash => server.restart().await,
+        _ => {}
+    }
+    route.set(Weather::Clear);
+}
+
+/// Waits until `condition` is true.
+pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    let latest = Instant::now() + Duration::from_secs(60);
+    while !condition().await {
+        assert!(Instant::now() < latest, "it did not happen in time");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn rate(count: u64, time: Duration) -> f64 {
+    f64::from(u32::try_from(count).unwrap()) / time.as_secs_f64()
+}
