@@ -6,14 +6,12 @@
 //!
 //! A batch is one pipeline, so its writes and its `WAIT` use the same connection to the same node.
 
-use std::any::Any;
 use std::collections::{HashMap, VecDeque};
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use redis::cluster_async::ClusterConnection;
-use redis::cluster_routing::{Route, SingleNodeRoutingInfo, Slot, SlotAddr};
+use redis::cluster_routing::Slot;
 use redis::{Cmd, Pipeline, RedisError, Value};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -37,7 +35,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// `Send` whenever its connection is.
 pub(crate) struct Batches {
     replicas: u32,
-    slots: Arc<Slots>,
+    /// Only for a cluster.
+    slots: Option<Arc<Slots>>,
     /// A lane exists while a task sends its writes.
     lanes: Mutex<HashMap<Option<Slot>, VecDeque<Write>>>,
     in_flight: Semaphore,
@@ -54,9 +53,9 @@ struct Write {
 type Reply = oneshot::Sender<Result<Value, Error>>;
 
 impl Batches {
-    pub(crate) fn new(connection: &impl Connection, replicas: u32) -> Self {
+    pub(crate) fn new(slots: Option<Arc<Slots>>, replicas: u32) -> Self {
         Self {
-            slots: Arc::new(Slots::new(as_cluster(connection))),
+            slots,
             replicas,
             lanes: Mutex::default(),
             in_flight: Semaphore::new(IN_FLIGHT),
@@ -73,7 +72,9 @@ impl Batches {
     ) -> Result<Value, Error> {
         match self.queue(connection, key, command()).await {
             Err(Error::Redis(error)) if slots::is_misrouted(&error) => {
-                self.slots.forget();
+                if let Some(slots) = &self.slots {
+                    slots.forget();
+                }
                 self.queue(connection, key, command()).await
             }
             reply => reply,
@@ -86,7 +87,7 @@ impl Batches {
         key: &[u8],
         command: Cmd,
     ) -> Result<Value, Error> {
-        let lane = self.slots.lane(key);
+        let lane = self.slots.as_ref().map(|slots| slots.lane(key));
         let (reply, response) = oneshot::channel();
         let is_new = {
             let mut lanes = self.lanes();
@@ -128,7 +129,7 @@ impl Batches {
             callers.push(reply);
         }
         pipeline.cmd("WAIT").arg(self.replicas).arg(CONFIRMATION);
-        let mut response = std::pin::pin!(Self::exchange(connection, lane, pipeline));
+        let mut response = std::pin::pin!(self.exchange(connection, lane, pipeline));
         let response = loop {
             match timeout(PATIENCE, &mut response).await {
                 Ok(response) => break response,
@@ -156,15 +157,16 @@ impl Batches {
     }
 
     async fn exchange(
+        &self,
         connection: &impl Connection,
         lane: Option<Slot>,
         pipeline: Pipeline,
     ) -> Result<Vec<Value>, RedisError> {
         let count = pipeline.len();
-        if let (Some(mut cluster), Some(slot)) = (as_cluster(connection), lane) {
+        if let (Some(slots), Some(slot)) = (&self.slots, lane) {
             // The usual way rejects a pipeline with several slots, even if one node has them all.
-            let node = Route::with_slot(slot, SlotAddr::Master);
-            let node = SingleNodeRoutingInfo::SpecificNode(node);
+            let node = slots::primary_of(slot);
+            let mut cluster = slots.cluster.clone();
             return cluster.route_pipeline(pipeline, 0, count, node).await;
         }
         connection
@@ -176,10 +178,6 @@ impl Batches {
     fn lanes(&self) -> MutexGuard<'_, HashMap<Option<Slot>, VecDeque<Write>>> {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn as_cluster(connection: &dyn Any) -> Option<ClusterConnection> {
-    connection.downcast_ref().cloned()
 }
 
 /// The task of a lane.

@@ -55,7 +55,7 @@ impl<C: Connection> RedisLease<C> {
         })
     }
 
-    /// Runs a script, and repeats it if it fails, for at most a quarter of the ttl.
+    /// Runs a script, and retries it after growing pauses, for at most a quarter of the ttl.
     async fn run(
         &self,
         script: &Script,
@@ -63,13 +63,15 @@ impl<C: Connection> RedisLease<C> {
     ) -> Result<Vec<Value>, Error> {
         let limit = self.part(4);
         let mut failure = None;
+        let mut pause = self.part(40);
         let response = timeout(limit, async {
             loop {
                 match self.server.run(script, &self.key, &arguments).await {
                     Ok(reply) => return reply,
                     Err(error) => failure = Some(error),
                 }
-                sleep(self.part(40)).await;
+                sleep(pause).await;
+                pause = pause.saturating_mul(2);
             }
         });
         match response.await {

@@ -29,6 +29,7 @@ mod rate;
 mod script;
 mod sentinel;
 mod server;
+mod silence;
 mod slots;
 mod store;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use metrics::histogram;
 use redis::aio::{ConnectionLike, ConnectionManager};
+use redis::cluster_async::ClusterConnection;
 use redis::{Cmd, ErrorKind, ServerErrorKind, Value};
 use tokio::time::{Instant, timeout};
 
@@ -15,6 +16,8 @@ use crate::connect::is_demoted;
 use crate::eviction::{EvictionWatch, eviction_policy};
 use crate::interval::Interval;
 use crate::script::Script;
+use crate::silence::SilenceWatch;
+use crate::slots::Slots;
 use crate::{Error, RedisConfig};
 
 /// The limit of the requests that no layer limits.
@@ -36,15 +39,20 @@ pub(crate) struct Server<C> {
     replicas: u32,
     /// Only if replicas must confirm writes.
     batches: Option<Arc<Batches>>,
+    /// Only for a cluster.
+    silence: Option<Arc<SilenceWatch>>,
     evictions: Arc<EvictionWatch>,
     leaving: Arc<Interval>,
 }
 
 impl<C: Connection> Server<C> {
     pub(crate) fn new(connection: C, config: &RedisConfig) -> Self {
-        let batches = || Arc::new(Batches::new(&connection, config.replicas));
+        let cluster = (&connection as &dyn Any).downcast_ref::<ClusterConnection>();
+        let slots = cluster.map(|cluster| Arc::new(Slots::new(cluster.clone())));
+        let batches = || Arc::new(Batches::new(slots.clone(), config.replicas));
         Self {
             batches: (config.replicas > 0).then(batches),
+            silence: slots.map(|slots| Arc::new(SilenceWatch::new(slots))),
             leaving: Arc::default(),
             connection,
             prefix: Arc::clone(&config.prefix),
@@ -72,7 +80,7 @@ impl<C: Connection> Server<C> {
             Some(batches) => {
                 let request =
                     batches.send(&self.connection, key, || script.by_code(key, &arguments));
-                self.observe(script.request, request).await
+                self.observe(script.request, key, request).await
             }
         }
     }
@@ -94,7 +102,7 @@ impl<C: Connection> Server<C> {
                 reply => reply,
             }
         };
-        self.observe(script.request, request).await
+        self.observe(script.request, key, request).await
     }
 
     /// Deletes a key, and returns true if it existed.
@@ -106,7 +114,7 @@ impl<C: Connection> Server<C> {
                 None => self.send(command()).await,
             }
         };
-        let reply = self.observe("purge", limited(request)).await?;
+        let reply = self.observe("purge", key, limited(request)).await?;
         Ok(reply == Value::Int(1))
     }
 
@@ -122,9 +130,14 @@ impl<C: Connection> Server<C> {
     async fn observe(
         &self,
         name: &'static str,
+        key: &[u8],
         request: impl Future<Output = Result<Value, Error>>,
     ) -> Result<Value, Error> {
-        let mut timer = RequestTimer::start(self, name);
+        if let Some(silence) = &self.silence {
+            // The primaries must be known before one of them goes silent.
+            silence.slots.primaries();
+        }
+        let mut timer = RequestTimer::start(self, name, key);
         let reply = timer.end(request.await);
         if matches!(&reply, Err(Error::Redis(error)) if is_demoted(error)) {
             self.leave_replica().await;
@@ -159,35 +172,49 @@ impl<C> fmt::Debug for Server<C> {
     }
 }
 
-/// Measures a request. If it is dropped early, the caller has given up.
-struct RequestTimer {
-    prefix: Arc<str>,
+/// Measures a request, and reports silence. If it is dropped early, the caller has given up.
+struct RequestTimer<'a> {
+    prefix: &'a Arc<str>,
     request: &'static str,
+    key: &'a [u8],
     started: Instant,
     outcome: &'static str,
+    /// `None` after a response.
+    silence: Option<&'a SilenceWatch>,
 }
 
-impl RequestTimer {
-    fn start<C>(server: &Server<C>, request: &'static str) -> Self {
+impl<'a> RequestTimer<'a> {
+    fn start<C>(server: &'a Server<C>, request: &'static str, key: &'a [u8]) -> Self {
         Self {
-            prefix: Arc::clone(&server.prefix),
+            prefix: &server.prefix,
             request,
+            key,
             started: Instant::now(),
             outcome: "cancelled",
+            silence: server.silence.as_deref(),
         }
     }
 
     fn end<T>(&mut self, reply: Result<T, Error>) -> Result<T, Error> {
         self.outcome = if reply.is_ok() { "ok" } else { "error" };
+        let is_silent = match &reply {
+            Err(Error::Redis(error)) => error.is_timeout(),
+            Err(Error::TimedOut(_) | Error::Overloaded) => true,
+            Ok(_) | Err(Error::Unconfirmed { .. } | Error::Unreadable) => false,
+        };
+        self.silence.take_if(|_| !is_silent);
         reply
     }
 }
 
-impl Drop for RequestTimer {
+impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
+        if let Some(silence) = self.silence {
+            silence.suspect(self.key);
+        }
         histogram!(
             "mainstay_redis_request_seconds",
-            "prefix" => Arc::clone(&self.prefix),
+            "prefix" => Arc::clone(self.prefix),
             "request" => self.request,
             "outcome" => self.outcome
         )

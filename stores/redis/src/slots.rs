@@ -1,11 +1,12 @@
-//! Finds the keys that can share a pipeline, because they are on the same node of a cluster.
+//! The primaries of a cluster and their slots. Keys of one primary can share a pipeline.
 
 use std::collections::HashMap;
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redis::cluster_async::ClusterConnection;
-use redis::cluster_routing::Slot;
+use redis::cluster_routing::{Route, RoutingInfo, SingleNodeRoutingInfo, Slot, SlotAddr};
 use redis::{RedisError, Value};
 use tokio::time::{Instant, timeout};
 
@@ -14,67 +15,132 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The nodes of the slots. A wrong entry costs a retry, because the node then redirects.
 pub(crate) struct Slots {
-    cluster: Option<ClusterConnection>,
+    pub(crate) cluster: ClusterConnection,
     state: Mutex<State>,
 }
 
+// A panic leaves no state half changed.
+impl RefUnwindSafe for Slots {}
+
 enum State {
-    /// There is one server.
-    Single,
     /// The nodes are unknown, so each slot has its own lane.
-    Unknown { last_read: Option<Instant> },
-    /// The first slot of the node of each slot.
-    Known(HashMap<Slot, Slot>),
+    Unknown {
+        last_read: Option<Instant>,
+    },
+    Known(Arc<Primaries>),
 }
 
+/// A response to `CLUSTER SLOTS`.
+#[derive(Default)]
+pub(crate) struct Primaries {
+    /// The first slot of the primary of each slot.
+    lanes: HashMap<Slot, Slot>,
+    /// The address of the primary of each lane.
+    addresses: HashMap<Slot, Address>,
+}
+
+/// A host and a port.
+pub(crate) type Address = (String, u16);
+
 impl Slots {
-    pub(crate) fn new(cluster: Option<ClusterConnection>) -> Self {
-        let state = match cluster {
-            Some(_) => State::Unknown { last_read: None },
-            None => State::Single,
-        };
+    pub(crate) const fn new(cluster: ClusterConnection) -> Self {
         Self {
             cluster,
-            state: Mutex::new(state),
+            state: Mutex::new(State::Unknown { last_read: None }),
         }
     }
 
-    /// Returns a slot that stands for the node of `key`, or `None` if there is one server.
-    pub(crate) fn lane(self: &Arc<Self>, key: &[u8]) -> Option<Slot> {
+    /// Returns a slot that stands for the node of `key`.
+    pub(crate) fn lane(self: &Arc<Self>, key: &[u8]) -> Slot {
         let slot = Slot::for_key(key);
+        let lane = self.primaries().and_then(|known| known.lane(slot));
+        lane.unwrap_or(slot)
+    }
+
+    /// Returns the primaries. If they are unknown, it starts to read them.
+    pub(crate) fn primaries(self: &Arc<Self>) -> Option<Arc<Primaries>> {
         match &mut *self.state() {
-            State::Single => None,
-            State::Known(nodes) => Some(nodes.get(&slot).copied().unwrap_or(slot)),
+            State::Known(primaries) => Some(Arc::clone(primaries)),
             State::Unknown { last_read } => {
                 if last_read.is_none_or(|last| last.elapsed() >= INTERVAL) {
                     *last_read = Some(Instant::now());
-                    tokio::spawn(Arc::clone(self).read());
+                    tokio::spawn(Arc::clone(self).learn());
                 }
-                Some(slot)
+                None
             }
         }
     }
 
-    /// Records that a pipeline had keys of several nodes.
+    /// Records that slots have moved.
     pub(crate) fn forget(&self) {
         let last_read = Some(Instant::now());
         *self.state() = State::Unknown { last_read };
     }
 
-    async fn read(self: Arc<Self>) {
-        let Some(mut cluster) = self.cluster.clone() else {
-            return;
-        };
+    /// Asks one node for the primaries.
+    pub(crate) async fn read(self: Arc<Self>, node: SingleNodeRoutingInfo) -> Option<Primaries> {
         let mut request = redis::cmd("CLUSTER");
-        let ranges = request.arg("SLOTS").query_async(&mut cluster);
-        if let Ok(Ok(ranges)) = timeout(INTERVAL, ranges).await {
-            *self.state() = State::Known(first_slots(ranges));
+        request.arg("SLOTS");
+        let mut cluster = self.cluster.clone();
+        let response = cluster.route_command(request, RoutingInfo::SingleNode(node));
+        let response = timeout(INTERVAL, response).await.ok()?.ok()?;
+        Some(Primaries::new(
+            &redis::from_redis_value::<Vec<_>>(response).ok()?,
+        ))
+    }
+
+    async fn learn(self: Arc<Self>) {
+        if let Some(primaries) = Arc::clone(&self).read(SingleNodeRoutingInfo::Random).await {
+            *self.state() = State::Known(Arc::new(primaries));
         }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Primaries {
+    /// Each range has its first slot, its last slot and its primary.
+    fn new(ranges: &[Vec<Value>]) -> Self {
+        let slot = |number: i64| Slot::new(number.try_into().ok()?);
+        let mut lanes_by_address = HashMap::new();
+        let mut primaries = Self::default();
+        for range in ranges {
+            let [Value::Int(first), Value::Int(last), node, ..] = &**range else {
+                continue;
+            };
+            let (Some(address), Some(lane)) = (address(node), slot(*first)) else {
+                continue;
+            };
+            let lane = *lanes_by_address.entry(address.clone()).or_insert(lane);
+            let slots = (*first..=*last).map_while(slot);
+            primaries.lanes.extend(slots.map(|slot| (slot, lane)));
+            primaries.addresses.insert(lane, address);
+        }
+        primaries
+    }
+
+    fn lane(&self, slot: Slot) -> Option<Slot> {
+        self.lanes.get(&slot).copied()
+    }
+
+    /// Returns the address of the primary of `slot`.
+    pub(crate) fn address(&self, slot: Slot) -> Option<&Address> {
+        self.addresses.get(&self.lane(slot)?)
+    }
+
+    /// Returns a slot of each primary that does not have `slot`.
+    pub(crate) fn others(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        let own = self.lane(slot);
+        let lanes = self.addresses.keys().copied();
+        lanes.filter(move |lane| Some(*lane) != own)
+    }
+}
+
+/// Returns the route to the node that the client takes for the primary of `slot`.
+pub(crate) fn primary_of(slot: Slot) -> SingleNodeRoutingInfo {
+    SingleNodeRoutingInfo::SpecificNode(Route::with_slot(slot, SlotAddr::Master))
 }
 
 /// Returns true if a request failed because its pipeline had keys of several nodes.
@@ -85,24 +151,11 @@ pub(crate) fn is_misrouted(error: &RedisError) -> bool {
     )
 }
 
-/// Reads the response to `CLUSTER SLOTS`: the first slot, the last slot and the primary of each
-/// range.
-fn first_slots(ranges: Vec<Vec<Value>>) -> HashMap<Slot, Slot> {
-    let slot = |number: i64| Slot::new(number.try_into().ok()?);
-    let mut nodes: Vec<(&Value, Slot)> = Vec::new();
-    let mut slots = HashMap::new();
-    for range in &ranges {
-        let [Value::Int(first), Value::Int(last), node, ..] = &**range else {
-            continue;
-        };
-        let known = nodes.iter().find(|(known, _)| *known == node);
-        let Some(lane) = known.map(|(_, lane)| *lane).or_else(|| slot(*first)) else {
-            continue;
-        };
-        if known.is_none() {
-            nodes.push((node, lane));
-        }
-        slots.extend((*first..=*last).map_while(slot).map(|slot| (slot, lane)));
-    }
-    slots
+/// A node without a host has the host of the node that responds.
+fn address(node: &Value) -> Option<Address> {
+    let [host, Value::Int(port), ..] = node.as_sequence()? else {
+        return None;
+    };
+    let host = redis::from_redis_value_ref(host).unwrap_or_default();
+    Some((host, u16::try_from(*port).ok()?))
 }
