@@ -1,9 +1,10 @@
-//! Gets a new token when etcd rejects the old one.
+//! Gets a new token when etcd rejects the old one, or does not respond to it.
 //!
 //! The client does this only for an invalid token, and only with `with_auto_token_refresh`. But any
-//! change of a user or a role also outdates all JSON web tokens.
+//! change of a user or a role also outdates all JSON web tokens. And a simple token contains an
+//! index of the log. After a restore, etcd waits for that index, and does not reject the token.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etcd_client::{Client, Error};
@@ -16,12 +17,41 @@ use crate::error::is;
 const LIMIT: Duration = Duration::from_secs(5);
 /// After a failed login, requests fail for this long without another one.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The first and the longest pause between two logins that silence has caused. The pause doubles
+/// while etcd stays silent, because logins add to the load of a server that is only slow.
+const SILENT_PAUSE: Duration = Duration::from_secs(3);
+const SILENT_PAUSE_MAX: Duration = Duration::from_secs(48);
 
 /// The logins of one lock. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Login {
     /// Requests that were sent before this time need no further login.
     covers: Arc<Mutex<Option<Instant>>>,
+    silence: Arc<std::sync::Mutex<Silence>>,
+}
+
+/// The logins that silence has caused.
+#[derive(Debug, Default)]
+struct Silence {
+    /// The end of the last login, or its latest end while it runs.
+    last_login: Option<Instant>,
+    /// `None` after a response or an error. A restore causes one, because it restarts etcd.
+    pause: Option<Duration>,
+}
+
+impl Silence {
+    /// Returns true if a login is due, and records its start.
+    fn starts_login(&mut self, now: Instant) -> bool {
+        let pause = self.pause.unwrap_or(SILENT_PAUSE);
+        let is_over = |last| now.saturating_duration_since(last) >= pause;
+        let is_due = self.last_login.is_none_or(is_over);
+        if is_due {
+            self.last_login = now.checked_add(LIMIT);
+            let longer = self.pause.map(|pause| pause.saturating_mul(2));
+            self.pause = Some(longer.unwrap_or(SILENT_PAUSE).min(SILENT_PAUSE_MAX));
+        }
+        is_due
+    }
 }
 
 impl Login {
@@ -32,7 +62,11 @@ impl Login {
         F: Future<Output = Result<T, Error>>,
     {
         let sent_at = Instant::now();
-        match request.await {
+        let response = request.await;
+        if !response.as_ref().is_err_and(is_timeout) {
+            self.silence().pause = None;
+        }
+        match response {
             Err(error) if is_outdated(&error) => {
                 // In a task, so that the login ends even if it takes longer than a request may.
                 let login = tokio::spawn(self.log_in(client, sent_at));
@@ -41,6 +75,23 @@ impl Login {
             }
             response => response,
         }
+    }
+
+    /// Logs in after a request got no response. Without a user, the client sends nothing for this.
+    pub(crate) fn after_silence(&self, client: &Client) {
+        let now = Instant::now();
+        if self.silence().starts_login(now) {
+            let (login, client) = (self.clone(), client.clone());
+            tokio::spawn(async move {
+                // The requests report the errors.
+                login.clone().log_in(client, now).await.ok();
+                login.silence().last_login = Some(Instant::now());
+            });
+        }
+    }
+
+    fn silence(&self) -> MutexGuard<'_, Silence> {
+        self.silence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn log_in(self, client: Client, sent_at: Instant) -> Result<(), Error> {
@@ -62,4 +113,32 @@ impl Login {
 
 fn is_outdated(error: &Error) -> bool {
     is(error, "revision of auth store is old") || is(error, "invalid auth token")
+}
+
+/// Returns true if the client has ended a request, because of `ConnectOptions::with_timeout`.
+pub(crate) fn is_timeout(error: &Error) -> bool {
+    is(error, "Timeout expired")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_get_rarer_until_etcd_reacts() {
+        let (mut silence, start) = (Silence::default(), Instant::now());
+        let mut logins = Vec::new();
+        for second in 0..160 {
+            let now = start + Duration::from_secs(second);
+            if second == 150 {
+                silence.pause = None;
+            }
+            if silence.starts_login(now) {
+                assert!(!silence.starts_login(now + LIMIT), "one at a time");
+                silence.last_login = Some(now);
+                logins.push(second);
+            }
+        }
+        assert_eq!(logins, [0, 3, 9, 21, 45, 93, 141, 150, 153, 159]);
+    }
 }

@@ -3,16 +3,17 @@
 use std::fmt;
 use std::future::pending;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etcd_client::Client;
 use mainstay::Name;
 use metrics::{Unit, counter, describe_counter};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::Error;
-use crate::login::Login;
+use crate::login::{Login, is_timeout};
 
 const METRIC: &str = "mainstay_etcd_requests_total";
 
@@ -23,6 +24,9 @@ pub(crate) struct Requests {
     login: Login,
     name: Name,
     ttl: Duration,
+    /// Replaces a shorter [`patience`](Self::patience), so that a slow or failing etcd gets fewer
+    /// duplicates.
+    backoff: Arc<Mutex<Duration>>,
 }
 
 impl Requests {
@@ -35,6 +39,7 @@ impl Requests {
             login,
             name,
             ttl,
+            backoff: Arc::default(),
         }
     }
 
@@ -43,7 +48,7 @@ impl Requests {
         self.ttl.checked_div(4).unwrap_or_default()
     }
 
-    /// How long to wait for a response before the request is sent again.
+    /// How long to wait for a healthy etcd before a request is sent again.
     pub(crate) fn patience(&self) -> Duration {
         self.ttl.checked_div(20).unwrap_or_default()
     }
@@ -59,12 +64,14 @@ impl Requests {
         T: Send + 'static,
         F: Future<Output = Result<T, etcd_client::Error>> + Send + 'static,
     {
-        let (limit, patience) = (self.limit(), self.patience());
+        let limit = self.limit();
+        let patience = self.patience().max(*self.backoff());
         let mut failure = None;
         let mut running = JoinSet::new();
         let responded = timeout(limit, async {
             loop {
-                running.spawn(self.send(&request));
+                let (attempt, sent_at) = (self.send(&request), Instant::now());
+                running.spawn(async move { Ok((attempt.await?, sent_at.elapsed())) });
                 let response = first_response(&mut running, &mut failure);
                 if let Ok(response) = timeout(patience, response).await {
                     return response;
@@ -72,9 +79,18 @@ impl Requests {
             }
         });
         let result = responded.await;
-        let result = result.map_err(|_| failure.map_or(Error::TimedOut(limit), Error::Etcd));
         self.count(kind, result.is_ok());
-        result
+        if let Ok((response, took)) = result {
+            *self.backoff() = took.saturating_mul(2).min(limit);
+            return Ok(response);
+        }
+        // It grows slowly, because a term depends on the duplicates if one member hangs.
+        let longer = patience.mul_f32(1.5).min(limit.mul_f32(0.55));
+        *self.backoff() = longer.max(patience);
+        if !running.is_empty() || failure.as_ref().is_some_and(is_timeout) {
+            self.login.after_silence(&self.client);
+        }
+        Err(failure.map_or(Error::TimedOut(limit), Error::Etcd))
     }
 
     /// Sends a request once. It may take one ttl.
@@ -88,6 +104,13 @@ impl Requests {
         F: Future<Output = Result<T, etcd_client::Error>> + Send + 'static,
     {
         let responded = timeout(self.ttl, self.send(&request)).await;
+        if responded
+            .as_ref()
+            .ok()
+            .is_none_or(|result| result.as_ref().is_err_and(is_timeout))
+        {
+            self.login.after_silence(&self.client);
+        }
         let result = responded.map_or(Err(Error::TimedOut(self.ttl)), |result| Ok(result?));
         self.count(kind, result.is_ok());
         result
@@ -105,6 +128,10 @@ impl Requests {
         let client = || self.client.clone();
         let (first, again) = (request(client()), request(client()));
         Box::pin(self.login.clone().around(client(), first, again))
+    }
+
+    fn backoff(&self) -> MutexGuard<'_, Duration> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) const fn name(&self) -> &Name {
@@ -139,5 +166,42 @@ impl fmt::Debug for Requests {
         f.debug_struct("Requests")
             .field("name", &self.name)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Returns the number of attempts of each request, if etcd responds after these times.
+    async fn attempts(latencies: &[u64]) -> Vec<u32> {
+        // Without a user, the client opens no connection before its first request.
+        let client = Box::pin(Client::connect(["127.0.0.1:1"], None))
+            .await
+            .unwrap();
+        let requests = Requests::new("a".into(), client, Duration::from_secs(4));
+        let mut attempts = Vec::new();
+        for &millis in latencies {
+            let sent = Arc::new(Mutex::new(0));
+            let request = |_| {
+                let sent = Arc::clone(&sent);
+                async move {
+                    *sent.lock().unwrap() += 1;
+                    sleep(Duration::from_millis(millis)).await;
+                    Ok(())
+                }
+            };
+            requests.repeat("read", request).await.ok();
+            attempts.push(*sent.lock().unwrap());
+        }
+        attempts
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_or_silent_server_gets_fewer_duplicates() {
+        assert_eq!(attempts(&[700, 700, 700, 1, 700]).await, [4, 1, 1, 1, 4]);
+        assert_eq!(attempts(&[9000; 5]).await[1..], [4, 3, 2, 2]);
     }
 }
