@@ -15,8 +15,8 @@ use crate::value::{Name, Rate};
 
 use super::bucket::Bucket;
 use super::buckets::Buckets;
+use super::health::Remote;
 use super::policy::Limits;
-use super::remote::Remote;
 use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Sharing, Unkeyed};
 
 /// Creates [`RateLimit`] services.

@@ -8,6 +8,9 @@ use super::Meter;
 use super::config::LIMITS_MAX;
 use super::policy::{Arrivals, Limits};
 
+/// Credit ends after this time, so that it cannot add to a later burst.
+const CREDIT_LIFE: Duration = Duration::from_secs(1);
+
 /// The record of one key, beside the arrival times from which the local share is served.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
@@ -15,6 +18,11 @@ pub(super) struct Ledger {
     confirmed: Arrivals,
     /// The prices of the calls that passed without the store.
     unreported: [u64; LIMITS_MAX],
+    /// Counts the units that pass without the store. A response lacks those since its request.
+    passed: u64,
+    /// The units that the store has charged for calls that the share had rejected.
+    credit: u32,
+    credit_ends: u64,
 }
 
 impl Ledger {
@@ -59,18 +67,49 @@ impl Ledger {
         for (arrival, meter) in self.confirmed.0.iter_mut().zip(meters) {
             *arrival = call.now.saturating_add(time::nanos(meter.used));
         }
+        let since = self.passed.saturating_sub(call.passed);
         let mut share = self.confirmed;
-        for (arrival, owed) in share.0.iter_mut().zip(self.unreported) {
+        for ((arrival, owed), meter) in share.0.iter_mut().zip(self.unreported).zip(meters) {
+            let owed = owed.max(time::nanos(meter.unit).saturating_mul(since));
             *arrival = arrival.saturating_add(owed.saturating_mul(call.processes.into()));
         }
         share
     }
 
-    /// Records a call that passed without the store.
+    pub(super) const fn passed(&self) -> u64 {
+        self.passed
+    }
+
+    /// Records a call that passed before the response to its request.
+    pub(super) fn pass(&mut self, cost: u32) {
+        self.passed = self.passed.saturating_add(cost.into());
+    }
+
+    /// Records a call that passed, and that the store has not charged.
     pub(super) fn owe(&mut self, limits: &Limits, cost: u32) {
+        self.pass(cost);
         for (owed, limit) in self.unreported.iter_mut().zip(limits.list()) {
             *owed = owed.saturating_add(limit.price(cost));
         }
+    }
+
+    /// Records a rejected call that the store has charged.
+    pub(super) fn add_credit(&mut self, cost: u32, now: u64) {
+        if self.credit == 0 || now >= self.credit_ends {
+            self.credit = 0;
+            self.credit_ends = now.saturating_add(time::nanos(CREDIT_LIFE));
+        }
+        self.credit = self.credit.saturating_add(cost);
+    }
+
+    /// Pays a call from the credit. Returns false if there is too little.
+    pub(super) fn spend_credit(&mut self, cost: u32, now: u64) -> bool {
+        let rest = self
+            .credit
+            .checked_sub(cost)
+            .filter(|_| now < self.credit_ends);
+        self.credit = rest.unwrap_or(self.credit);
+        rest.is_some()
     }
 
     /// Takes back the report of a request that has failed.
@@ -87,4 +126,6 @@ pub(super) struct Call {
     pub(super) cost: u32,
     pub(super) processes: u32,
     pub(super) now: u64,
+    /// [`Ledger::passed`] when the request was sent.
+    pub(super) passed: u64,
 }

@@ -126,8 +126,12 @@
 //! - Other calls do not wait then, except for one probe at a time. The pause before a probe is four
 //!   times as long as the failed request took, and at least 100 ms.
 //! - When the store is back, a process reports the calls of its share with its next call of the
-//!   same key. Until then, other processes can use these units again. A request that timed out
-//!   counts as charged.
+//!   same key. Until then, other processes can use these units again.
+//! - A store that is late, but responds within a second, is still asked for each call. The request
+//!   goes on in a task. If the store rejects a call that the share has admitted, the process
+//!   reports that call too. If the store charges a call that the share has rejected, the next call
+//!   gets its units. So the rate holds, but one burst can be up to twice as large.
+//! - A request without a response after five more seconds counts as charged.
 //! - A limit keeps its used units also while the processes have different settings. A new period
 //!   starts with the use that the calling process knows of.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
@@ -182,6 +186,7 @@ mod bucket;
 mod buckets;
 mod config;
 mod future;
+mod health;
 mod key;
 mod layer;
 mod ledger;

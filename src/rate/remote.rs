@@ -3,48 +3,35 @@
 //! The local bucket of a key follows each response of the store. So the local share continues where
 //! the store stopped. The calls that the share admits are reported with the key's next request.
 //! A share is far tighter than the limit, so it rejects calls only after the store's grace.
+//!
+//! A late request goes on after the share has decided its call, and the store may decide otherwise.
+//! An admitted call that the store rejects is reported too. A rejected call that the store charges
+//! leaves its units to the next calls.
 
-use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+
 use crate::context::Deadline;
-use crate::sync::{Lock, ShardedRef};
-use crate::telemetry::{Causes, Counter, Metered as _, OutageLog, Scope};
+use crate::sync::ShardedRef;
+use crate::telemetry::{Causes, Metered as _};
 use crate::time::{self, Instant, Timer};
 
 use super::bucket::Bucket;
 use super::buckets::Owner;
 use super::future::{Place, Turn};
+use super::health::Remote;
 use super::layer::Shared;
 use super::ledger::{Call, Ledger};
 use super::policy::{Arrivals, Decision, Limits, Payment};
-use super::store::BoxFuture;
-use super::{Meter, Sharing};
+use super::store::{Charge, Charged};
 
-/// The shortest pause between a failed request and the next probe.
-const PROBE_PAUSE: Duration = Duration::from_millis(100);
-/// The pause is this many times as long as the failed request took. So a caller with one call after
-/// the other spends at most a fifth of its time on probes.
-const PAUSE_PER_WAIT: u32 = 4;
-/// Until the store has failed for this time, a call that the share would reject goes to the
-/// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
-const GRACE: Duration = Duration::from_secs(1);
-
-/// The store of a layer, and its health.
-#[derive(Debug)]
-pub(super) struct Remote {
-    sharing: Sharing,
-    outages: OutageLog,
-    next_probe: Lock<Option<Instant>>,
-    /// The end of the grace of the last outage. Only a failure after that time clears it, because
-    /// the store may have recovered while there were no calls.
-    grace: Lock<Option<Instant>>,
-    local_calls: Counter,
-}
+/// The limit of a request that goes on after its call. Then its call counts as charged.
+const LATE_LIMIT: Duration = Duration::from_secs(5);
 
 /// A call that asks for its turn.
 pub(super) struct Applicant {
@@ -73,61 +60,13 @@ pub(super) type Verdict = Result<Option<Turn>, Exceeded>;
 /// The decision of this process's share: a wait and its payment.
 type Local = Result<(Duration, Payment), Exceeded>;
 
-/// The reason why a call has no response from the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Missed {
-    /// The store was not asked to charge the call, or has failed.
-    Uncharged,
-    /// The request is still on its way, and a slow store will charge it.
-    Late,
-}
-
-impl Remote {
-    pub(super) fn new(sharing: Sharing, scope: &Scope) -> Self {
-        Self {
-            sharing,
-            outages: OutageLog::new(),
-            next_probe: Lock::new(None),
-            grace: Lock::new(None),
-            local_calls: scope.counter(
-                "mainstay_rate_local_total",
-                "Calls of a shared rate limit that were decided without its store.",
-            ),
-        }
-    }
-
-    /// Returns true if this call is the probe of a failing store.
-    fn starts_probe(&self, now: Instant) -> bool {
-        let mut next_probe = self.next_probe.lock();
-        let is_probe = next_probe.is_none_or(|next| next <= now);
-        if is_probe {
-            // For a probe whose caller leaves.
-            *next_probe = time::after(now, self.sharing.timeout.saturating_add(PROBE_PAUSE));
-        }
-        is_probe
-    }
-
-    /// Returns the end of the store's grace, if a call with this decision can use it.
-    fn grace_for(&self, local: &Local) -> Option<Instant> {
-        let ends = *self.grace.lock();
-        ends.filter(|_| local.is_err())
-    }
-
-    /// Records the failure of a request.
-    fn failed(&self, scope: &Scope, sent_at: Instant, cause: &dyn Display) {
-        let now = time::now();
-        let waited = now.saturating_duration_since(sent_at);
-        let pause = waited
-            .min(self.sharing.timeout)
-            .saturating_mul(PAUSE_PER_WAIT);
-        *self.next_probe.lock() = time::after(now, pause.max(PROBE_PAUSE));
-        if !self.outages.is_failing() {
-            *self.grace.lock() = time::after(sent_at, GRACE);
-        }
-        self.grace.lock().take_if(|ends| *ends <= now);
-        let message = "the store failed, so this process admits its share of the rate limit";
-        self.outages.failed(scope, message, cause);
-    }
+/// A request to the store that is on its way.
+struct Request {
+    response: Charge,
+    sent_at: Instant,
+    /// `None` for a probe.
+    call: Option<Call>,
+    max_wait: Duration,
 }
 
 impl Applicant {
@@ -146,31 +85,20 @@ impl Applicant {
 
     /// Returns the decision of the store, or that of the share as the error.
     async fn ask_store(&self) -> Result<Result<Duration, Exceeded>, Local> {
-        let key = self.store_key();
-        if self.remote.outages.is_failing() {
-            if !self.remote.starts_probe(time::now()) {
-                let local = self.use_share(Missed::Uncharged);
-                self.remote.grace_for(&local).ok_or(local)?;
-            }
-            // A probe charges nothing, because a stalled store runs all probes when it is back.
-            self.request(&key, &mut [], Duration::ZERO).await?;
+        let now = self.bucket.nanos(time::now());
+        if self.update(|ledger, _| ledger.spend_credit(self.cost, now)) {
+            return Ok(Ok(Duration::ZERO));
         }
-        let (sharing, sent_at) = (&self.remote.sharing, time::now());
-        let max_wait = self.max_wait(sent_at);
-        let now = self.bucket.nanos(sent_at);
-        let call = Call {
-            cost: self.cost,
-            processes: sharing.processes,
-            now,
-        };
-        // A copy of the store's state is off by the time of a request. Without this allowance, each
-        // slow request would use up units.
-        let known_at = now.saturating_add(time::nanos(sharing.timeout));
-        let mut meters =
-            self.update(|ledger, share| ledger.meters(&self.limits, *share, call, known_at));
-        let wait = self.request(&key, &mut meters, max_wait).await?;
-        self.remote.outages.succeeded(self.shared.calls().scope());
-        self.update(|ledger, share| *share = ledger.confirm(&meters, call));
+        if self.remote.is_failing() {
+            if !self.remote.starts_probe(time::now()) {
+                let local = self.use_share(false);
+                self.grace_for(&local).ok_or(local)?;
+            }
+            self.wait_for(self.probe()).await?;
+        }
+        let request = self.charge();
+        let max_wait = request.max_wait;
+        let wait = self.wait_for(request).await?;
         Ok(if wait > max_wait {
             Err(Exceeded {
                 retry_after: wait,
@@ -181,43 +109,143 @@ impl Applicant {
         })
     }
 
-    /// Sends one request to the store. Without a response, it returns the decision of the share.
-    async fn request(
-        &self,
-        key: &str,
-        meters: &mut [Meter],
-        max_wait: Duration,
-    ) -> Result<Duration, Local> {
-        let Sharing { store, timeout, .. } = &self.remote.sharing;
-        let (scope, sent_at) = (self.shared.calls().scope(), time::now());
-        let missed = if meters.is_empty() {
-            Missed::Uncharged
-        } else {
-            Missed::Late
-        };
+    /// A probe charges nothing, because a stalled store runs all probes when it is back.
+    fn probe(&self) -> Request {
+        let store = Arc::clone(&self.remote.sharing.store);
+        Request {
+            response: store.charge(self.store_key(), Vec::new(), Duration::ZERO),
+            sent_at: time::now(),
+            call: None,
+            max_wait: Duration::ZERO,
+        }
+    }
+
+    fn charge(&self) -> Request {
+        let sharing = &self.remote.sharing;
+        let sent_at = time::now();
+        let max_wait = self.max_wait(sent_at);
+        let now = self.bucket.nanos(sent_at);
+        // A copy of the store's state is off by the time of a request. Without this allowance, each
+        // slow request would use up units.
+        let known_at = now.saturating_add(time::nanos(sharing.timeout));
+        let (call, meters) = self.update(|ledger, share| {
+            let call = Call {
+                cost: self.cost,
+                processes: sharing.processes,
+                now,
+                passed: ledger.passed(),
+            };
+            (call, ledger.meters(&self.limits, *share, call, known_at))
+        });
+        Request {
+            response: Arc::clone(&sharing.store).charge(self.store_key(), meters, max_wait),
+            sent_at,
+            call: Some(call),
+            max_wait,
+        }
+    }
+
+    /// Returns the wait that the store asks for. Without it, returns the decision of the share.
+    async fn wait_for(&self, mut request: Request) -> Result<Duration, Local> {
+        let (timeout, sent_at) = (self.remote.sharing.timeout, request.sent_at);
         // Half of a short deadline is left for the call itself.
         let left = self.left(sent_at);
         let patience = left.checked_div(2).unwrap_or(left);
-        let mut charge = store.charge(key, meters, max_wait);
-        let mut response = within(time::after(sent_at, patience.min(*timeout)), &mut charge).await;
+        let mut response = within(time::after(sent_at, patience.min(timeout)), &mut request).await;
         // One caller's short deadline is not a failure of the store.
-        if response.is_none() && patience >= *timeout {
+        if response.is_none() && patience >= timeout {
             let cause = format!("the store did not respond within {timeout:?}");
-            self.remote.failed(scope, sent_at, &cause);
-            let local = self.use_share(missed);
-            let grace = self.remote.grace_for(&local).ok_or(local)?;
+            self.remote
+                .failed(self.shared.calls().scope(), sent_at, &cause);
+            let local = self.use_share(request.call.is_some());
+            let Some(grace) = self.grace_for(&local) else {
+                return Err(self.leave(request, local));
+            };
             let patience = patience.min(grace.saturating_duration_since(sent_at));
-            response = within(time::after(sent_at, patience), &mut charge).await;
+            response = within(time::after(sent_at, patience), &mut request).await;
         }
-        drop(charge);
-        match response {
-            Some(Ok(wait)) => Ok(wait),
-            Some(Err(error)) => {
-                self.remote.failed(scope, sent_at, &Causes(&*error));
-                self.update(|ledger, _| ledger.owe_again(meters));
-                Err(self.use_share(Missed::Uncharged))
+        let Some(response) = response else {
+            let local = self.use_share(request.call.is_some());
+            return Err(self.leave(request, local));
+        };
+        let wait = self.record(&request, response);
+        wait.ok_or_else(|| self.use_share(false))
+    }
+
+    /// Returns the end of the store's grace, if a call with this decision can use it.
+    fn grace_for(&self, local: &Local) -> Option<Instant> {
+        self.remote.grace().filter(|_| local.is_err())
+    }
+
+    /// Records a response, and returns its wait unless it is an error.
+    fn record(&self, request: &Request, Charged { wait, meters }: Charged) -> Option<Duration> {
+        let scope = self.shared.calls().scope();
+        match wait {
+            Ok(wait) => {
+                self.remote
+                    .responded(scope, request.sent_at, request.call.is_none());
+                if let Some(call) = request.call {
+                    self.update(|ledger, share| *share = ledger.confirm(&meters, call));
+                }
+                Some(wait)
             }
-            None => Err(self.use_share(missed)),
+            Err(error) => {
+                self.remote.failed(scope, request.sent_at, &Causes(&*error));
+                self.update(|ledger, _| ledger.owe_again(&meters));
+                None
+            }
+        }
+    }
+
+    /// Lets a late request go on in a task, and returns `local`.
+    fn leave(&self, request: Request, local: Local) -> Local {
+        let has_passed = request.call.is_some() && local.is_ok();
+        let permit = self.remote.permit_late_request(has_passed);
+        if let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) {
+            let follow = self.without_place().follow(request, has_passed);
+            runtime.spawn(async move {
+                follow.await;
+                drop(permit);
+            });
+        } else if has_passed {
+            // A second charge is safer than none.
+            self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
+        }
+        local
+    }
+
+    /// Waits for a late response, and records where it differs from the decision of the share.
+    async fn follow(self, mut request: Request, has_passed: bool) {
+        let ends = time::after(time::now(), LATE_LIMIT);
+        let Some(response) = within(ends, &mut request).await else {
+            return;
+        };
+        let wait = response.wait.as_ref().ok().copied();
+        match &mut request.call {
+            Some(call) if has_passed => {
+                // Either the response or the debt includes this call.
+                call.passed = call.passed.saturating_add(self.cost.into());
+                if wait.is_none_or(|wait| wait > request.max_wait) {
+                    self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
+                }
+            }
+            Some(_) if wait == Some(Duration::ZERO) => {
+                let now = self.bucket.nanos(time::now());
+                self.update(|ledger, _| ledger.add_credit(self.cost, now));
+            }
+            Some(_) | None => {}
+        }
+        self.record(&request, response);
+    }
+
+    fn without_place(&self) -> Self {
+        Self {
+            shared: self.shared.clone(),
+            remote: Arc::clone(&self.remote),
+            limits: Arc::clone(&self.limits),
+            bucket: Arc::clone(&self.bucket),
+            place: None,
+            ..*self
         }
     }
 
@@ -245,8 +273,9 @@ impl Applicant {
         }
     }
 
-    /// Charges the call to the share, if the share admits it.
-    fn use_share(&self, missed: Missed) -> Local {
+    /// Charges the call to the share, if the share admits it. A call that `is_sent` to the store is
+    /// owed only if the store does not charge it.
+    fn use_share(&self, is_sent: bool) -> Local {
         let now = time::now();
         let (limits, shares) = (&self.limits, self.remote.sharing.processes);
         let arrival = self.bucket.nanos(now);
@@ -258,8 +287,10 @@ impl Applicant {
         let (decision, payment) = self.update(|ledger, share| {
             let before = *share;
             let decision = limits.admit_share(share, self.cost, shares, arrival, ends);
-            if matches!(decision, Decision::At(_)) && missed == Missed::Uncharged {
-                ledger.owe(limits, self.cost);
+            match decision {
+                Decision::At(_) if is_sent => ledger.pass(self.cost),
+                Decision::At(_) => ledger.owe(limits, self.cost),
+                Decision::Exceeded(_) | Decision::NeverPasses => {}
             }
             let after = *share;
             (decision, Payment { before, after })
@@ -275,10 +306,10 @@ impl Applicant {
     }
 }
 
-/// Returns the output of `request`, or `None` at `ends`.
-async fn within<T>(ends: Option<Instant>, request: &mut BoxFuture<'_, T>) -> Option<T> {
+/// Returns the response to `request`, or `None` at `ends`.
+async fn within(ends: Option<Instant>, request: &mut Request) -> Option<Charged> {
     let mut timer = pin!(Timer::armed("rate", ends));
-    poll_fn(|cx| match request.as_mut().poll(cx) {
+    poll_fn(|cx| match request.response.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => timer.as_mut().poll_fired(cx).map(|()| None),
     })

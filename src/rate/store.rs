@@ -103,28 +103,26 @@ impl fmt::Debug for Sharing {
     }
 }
 
-pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// A request to a store. It borrows nothing, so it can go on after its call.
+pub(super) type Charge = Pin<Box<dyn Future<Output = Charged> + Send>>;
+
+/// The response of a store, with the meters of its request.
+pub(super) struct Charged {
+    pub(super) wait: Result<Duration, BoxError>,
+    pub(super) meters: Vec<Meter>,
+}
 
 /// A store without its type, so that a shared layer has the same type as a local one.
 pub(super) trait AnyStore: Send + Sync {
-    fn charge<'a>(
-        &'a self,
-        key: &'a str,
-        meters: &'a mut [Meter],
-        max_wait: Duration,
-    ) -> BoxFuture<'a, Result<Duration, BoxError>>;
+    fn charge(self: Arc<Self>, key: String, meters: Vec<Meter>, max_wait: Duration) -> Charge;
 }
 
 impl<T: RateStore> AnyStore for T {
-    fn charge<'a>(
-        &'a self,
-        key: &'a str,
-        meters: &'a mut [Meter],
-        max_wait: Duration,
-    ) -> BoxFuture<'a, Result<Duration, BoxError>> {
+    fn charge(self: Arc<Self>, key: String, mut meters: Vec<Meter>, max_wait: Duration) -> Charge {
         Box::pin(async move {
-            let wait = RateStore::charge(self, key, meters, max_wait).await;
-            wait.map_err(Into::into)
+            let wait = RateStore::charge(&*self, &key, &mut meters, max_wait).await;
+            let wait = wait.map_err(Into::into);
+            Charged { wait, meters }
         })
     }
 }

@@ -7,6 +7,7 @@ mod http;
 mod keys;
 mod pacing;
 mod shared;
+mod slow_store;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;

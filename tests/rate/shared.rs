@@ -19,7 +19,7 @@ use crate::{
 
 /// A store that follows the page of `RateStore`.
 #[derive(Clone, Default)]
-struct MapStore(Arc<Mutex<State>>);
+pub(crate) struct MapStore(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -83,7 +83,7 @@ impl RateStore for MapStore {
 }
 
 impl MapStore {
-    fn apply(&self, key: &str, meters: &mut [Meter], max_wait: Duration) -> Duration {
+    pub(crate) fn apply(&self, key: &str, meters: &mut [Meter], max_wait: Duration) -> Duration {
         let (now, mut state) = (Instant::now(), self.0.lock().unwrap());
         let full = state.keys.entry(key.to_owned()).or_default();
         let mut wait = Duration::ZERO;

@@ -1,0 +1,121 @@
+//! The health of the store of a shared limit: when to ask it, when to probe it, and how long.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::sync::Lock;
+use crate::telemetry::{Counter, OutageLog, Scope};
+use crate::time::{self, Instant};
+
+use super::Sharing;
+
+/// The shortest pause between a failed request and the next probe.
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause is this many times as long as the failed request took. So a caller with one call after
+/// the other spends at most a fifth of its time on probes.
+const PAUSE_PER_WAIT: u32 = 4;
+/// Until the store has failed for this time, a call that the share would reject goes to the
+/// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
+const GRACE: Duration = Duration::from_secs(1);
+/// The most requests that go on after their calls. A store with replies after 200 ms then follows
+/// 20,000 calls a second.
+const LATE_REQUESTS: usize = 4096;
+
+/// The store of a layer, and its health.
+#[derive(Debug)]
+pub(super) struct Remote {
+    pub(super) sharing: Sharing,
+    outages: OutageLog,
+    next_probe: Lock<Option<Instant>>,
+    /// The end of the grace of the last outage. Only a failure after that time clears it, because
+    /// the store may have recovered while there were no calls.
+    grace: Lock<Option<Instant>>,
+    /// Until this time, the store counts as slow and not as failing.
+    slow_until: Lock<Option<Instant>>,
+    /// Each request that goes on after its call has a clone.
+    late_requests: Arc<()>,
+    pub(super) local_calls: Counter,
+}
+
+impl Remote {
+    pub(super) fn new(sharing: Sharing, scope: &Scope) -> Self {
+        Self {
+            sharing,
+            outages: OutageLog::new(),
+            next_probe: Lock::new(None),
+            grace: Lock::new(None),
+            slow_until: Lock::new(None),
+            late_requests: Arc::default(),
+            local_calls: scope.counter(
+                "mainstay_rate_local_total",
+                "Calls of a shared rate limit that were decided without its store.",
+            ),
+        }
+    }
+
+    /// Returns true if the last request failed, and no late response has arrived within the grace.
+    pub(super) fn is_failing(&self) -> bool {
+        let has_passed = |until| until <= time::now();
+        self.outages.is_failing() && self.slow_until.lock().is_none_or(has_passed)
+    }
+
+    /// Returns true if this call is the probe of a failing store.
+    pub(super) fn starts_probe(&self, now: Instant) -> bool {
+        let mut next_probe = self.next_probe.lock();
+        let is_probe = next_probe.is_none_or(|next| next <= now);
+        if is_probe {
+            // For a probe whose caller leaves.
+            *next_probe = time::after(now, self.sharing.timeout.saturating_add(PROBE_PAUSE));
+        }
+        is_probe
+    }
+
+    /// Returns the end of the store's grace, unless it is over.
+    pub(super) fn grace(&self) -> Option<Instant> {
+        *self.grace.lock()
+    }
+
+    /// Returns the permit for a request to go on after its call, unless too many do. Half of
+    /// the permits are only for calls that have passed.
+    pub(super) fn permit_late_request(&self, has_passed: bool) -> Option<Arc<()>> {
+        let most = if has_passed {
+            LATE_REQUESTS
+        } else {
+            LATE_REQUESTS / 2
+        };
+        let permit = Arc::clone(&self.late_requests);
+        (Arc::strong_count(&permit) <= most).then_some(permit)
+    }
+
+    /// Records the response to a request. A quick response to a probe proves little, because the
+    /// store may reject only writes.
+    pub(super) fn responded(&self, scope: &Scope, sent_at: Instant, is_probe: bool) {
+        let now = time::now();
+        let waited = now.saturating_duration_since(sent_at);
+        if waited < self.sharing.timeout {
+            if !is_probe {
+                self.outages.succeeded(scope);
+            }
+        } else if waited <= GRACE {
+            *self.slow_until.lock() = time::after(now, GRACE);
+            self.outages.succeeded(scope);
+        }
+    }
+
+    /// Records the failure of a request.
+    pub(super) fn failed(&self, scope: &Scope, sent_at: Instant, cause: &dyn Display) {
+        let now = time::now();
+        let waited = now.saturating_duration_since(sent_at);
+        let pause = waited
+            .min(self.sharing.timeout)
+            .saturating_mul(PAUSE_PER_WAIT);
+        *self.next_probe.lock() = time::after(now, pause.max(PROBE_PAUSE));
+        if !self.outages.is_failing() {
+            *self.grace.lock() = time::after(sent_at, GRACE);
+        }
+        self.grace.lock().take_if(|ends| *ends <= now);
+        let message = "the store failed, so this process admits its share of the rate limit";
+        self.outages.failed(scope, message, cause);
+    }
+}
