@@ -35,6 +35,8 @@ pub struct Rejection {
     /// In milliseconds, to keep rejections small.
     silent: u32,
     is_of_response: bool,
+    /// A stack inside the service has created it, for a call of its own.
+    is_forwarded: bool,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -56,6 +58,7 @@ impl Rejection {
             message: None,
             silent: 0,
             is_of_response: false,
+            is_forwarded: false,
             source: None,
         }
     }
@@ -147,6 +150,45 @@ impl Rejection {
     }
 }
 
+/// The rejection of a `CallError`, after `?` has boxed that error.
+impl Rejection {
+    /// Prepares the rejection that a `CallError` has as its source.
+    pub(crate) fn of_call(self) -> Self {
+        let mut forwarded = self.clone().may_have_run();
+        forwarded.is_forwarded = true;
+        self.with_source(Arc::new(Forwarded(forwarded)))
+    }
+
+    /// Returns the copy for outer layers if this is the rejection of a `CallError`.
+    pub(super) fn forwarded(&self) -> Option<&Self> {
+        let Forwarded(forwarded) = self.source.as_ref()?.downcast_ref()?;
+        Some(forwarded)
+    }
+
+    /// Returns true if it was found in a boxed `CallError`.
+    pub(crate) const fn is_forwarded(&self) -> bool {
+        self.is_forwarded
+    }
+}
+
+/// A copy of a rejection that does not prove that nothing ran. It takes the place of the source of
+/// the original, which keeps rejections small. It appears in no chain of sources.
+struct Forwarded(Rejection);
+
+impl fmt::Debug for Forwarded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0.source(), f)
+    }
+}
+
+impl fmt::Display for Forwarded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl StdError for Forwarded {}
+
 /// Old names.
 impl Rejection {
     /// Former name of [`with_retry_after`](Self::with_retry_after).
@@ -192,7 +234,10 @@ impl fmt::Display for Rejection {
 
 impl StdError for Rejection {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.source.as_deref().map(|source| source as _)
+        match self.forwarded() {
+            Some(forwarded) => forwarded.source(),
+            None => self.source.as_deref().map(|source| source as _),
+        }
     }
 }
 

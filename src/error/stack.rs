@@ -2,6 +2,7 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::iter::successors;
 
 use tower::BoxError;
 
@@ -87,11 +88,23 @@ pub trait StackError: From<Rejection> {
     }
 }
 
-/// Looks only at the error itself. A rejection in its chain of sources comes from another stack,
-/// and its [`executed()`](Rejection::executed) is about another request.
+/// The most sources in which a rejection is searched. An error may name itself as its source.
+const DEPTH: usize = 16;
+
+/// Finds a boxed rejection, and the rejection of a `stack::CallError` that `?` has boxed, also
+/// through anyhow.
+///
+/// The second is about another request, which the service made after it may have had an effect. So
+/// its [`executed()`](Rejection::executed) is `Unknown`. Other rejections among the sources do not
+/// count.
 impl StackError for BoxError {
     fn rejection(&self) -> Option<&Rejection> {
-        self.downcast_ref()
+        self.downcast_ref().or_else(|| {
+            let sources = successors(self.source(), |&error| error.source());
+            let rejection: &Rejection =
+                sources.take(DEPTH).find_map(<dyn StdError>::downcast_ref)?;
+            rejection.forwarded()
+        })
     }
 
     fn service_error(&self) -> Option<&(dyn StdError + 'static)> {

@@ -84,7 +84,9 @@ impl Disposition {
             Some(Proof::Ambiguous) => return Self::Unknown,
             Some(Proof::None) | None => {}
         }
-        let executed = error.rejection().map(crate::Rejection::executed);
+        // A boxed `CallError` is an error of the handler.
+        let of_layer = error.rejection().filter(|found| !found.is_forwarded());
+        let executed = of_layer.map(crate::Rejection::executed);
         match (executed, otherwise) {
             (Some(Executed::No), _) | (None, OnError::Release) => Self::Release,
             (Some(Executed::Unknown), _) | (None, OnError::Unknown) => Self::Unknown,

@@ -310,7 +310,8 @@ where
     /// failure. The caller reads the rejection as a statement about the whole call.
     pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
         let was_retried = self.guard.state.attempt().number() > 1;
-        let Some(last) = error.rejection().filter(|_| was_retried) else {
+        let last = error.rejection();
+        let Some(last) = last.filter(|last| was_retried && !last.is_forwarded()) else {
             return error;
         };
         let mut rejection = last.clone();

@@ -9,7 +9,11 @@ use crate::error::{Cause, Error, Executed, Rejection};
 /// `send_with`: a rejection, or the error `E` of the last attempt.
 ///
 /// It prints like that error, and has it as its [`source`](StdError::source). So the chain of an
-/// `anyhow::Error` contains the [`Rejection`] or the `E`.
+/// `anyhow::Error` contains the [`Rejection`] or the `E`, and its `{:#}` has that text twice. After
+/// [`into_error`](Self::into_error) or [`merge`](Self::merge), the chain has it once.
+///
+/// Layers and relays recognise the rejection also after `?` has boxed this error. For them it is no
+/// proof that nothing ran.
 ///
 /// | Your function returns | Write |
 /// |---|---|
@@ -24,6 +28,18 @@ pub struct CallError<E> {
 }
 
 impl<E> CallError<E> {
+    pub(super) fn new(error: Error<E>, executed: Executed, is_outage: bool) -> Self {
+        let error = match error {
+            Error::Rejected(rejection) => Error::Rejected(rejection.of_call()),
+            Error::Inner(error) => Error::Inner(error),
+        };
+        Self {
+            error,
+            executed,
+            is_outage,
+        }
+    }
+
     /// For an error of a function that is not transient.
     pub(super) const fn answer(error: E) -> Self {
         Self {
@@ -34,16 +50,12 @@ impl<E> CallError<E> {
     }
 
     /// For a rejection, or a transient error of a function.
-    pub(super) const fn outage_of_function(error: Error<E>) -> Self {
+    pub(super) fn outage_of_function(error: Error<E>) -> Self {
         let executed = match &error {
             Error::Rejected(rejection) => rejection.executed(),
             Error::Inner(_) => Executed::Unknown,
         };
-        Self {
-            error,
-            executed,
-            is_outage: true,
-        }
+        Self::new(error, executed, true)
     }
 
     /// Returns whether the request can have run, in any attempt of the call.

@@ -101,14 +101,11 @@ impl SendWith for RequestBuilder {
             Error::Rejected(it) if it.kind() == Kind::SecondServiceFailed => it.executed(),
             _ => attempts.executed(),
         };
-        Err(CallError {
-            error: match error {
-                Error::Rejected(rejection) => Error::Rejected(rejection),
-                Error::Inner(error) => Error::Inner(call::to_reqwest_error(error)),
-            },
-            executed,
-            is_outage,
-        })
+        let error = match error {
+            Error::Rejected(rejection) => Error::Rejected(rejection),
+            Error::Inner(error) => Error::Inner(call::to_reqwest_error(error)),
+        };
+        Err(CallError::new(error, executed, is_outage))
     }
 }
 
@@ -164,11 +161,9 @@ impl From<reqwest::Error> for CallError<reqwest::Error> {
             }
             None => transport::outcome(&error),
         };
-        Self {
-            is_outage: rejection.is_some() || of_last_attempt(outcome).is_some(),
-            error: rejection.map_or(Error::Inner(error), Error::Rejected),
-            executed: Executed::Unknown,
-        }
+        let is_outage = rejection.is_some() || of_last_attempt(outcome).is_some();
+        let error = rejection.map_or(Error::Inner(error), Error::Rejected);
+        Self::new(error, Executed::Unknown, is_outage)
     }
 }
 
