@@ -40,7 +40,7 @@ pub(super) struct Queues {
 /// A claimed queue.
 #[derive(Clone, Debug)]
 pub(super) struct Claim {
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     /// The end of the lease, by the server's clock. It identifies the claim.
     lease: SystemTime,
     /// The numbers of its messages. Empty: the queue has none.
@@ -89,6 +89,8 @@ pub(super) struct Failed {
     pub(super) id: String,
     pub(super) attempt: u32,
     pub(super) verdict: Verdict,
+    /// The service has asked for a wait.
+    pub(super) has_pushback: bool,
     pub(super) error: String,
 }
 
@@ -227,6 +229,17 @@ impl Queues {
         let release = &self.statements.release;
         self.server
             .query("outbox_release", release, &parameters)
+            .await?;
+        Ok(())
+    }
+
+    /// Ends the waits of these keys. It may be repeated.
+    pub(super) async fn hasten(&self, keys: &[Vec<u8>]) -> Result<(), Error> {
+        let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+        let parameters: [Parameter<'_>; 1] = [(&keys, Type::BYTEA_ARRAY)];
+        let hasten = &self.statements.hasten;
+        self.quick
+            .query("outbox_release", hasten, &parameters)
             .await?;
         Ok(())
     }

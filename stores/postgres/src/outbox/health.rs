@@ -4,12 +4,14 @@
 //! - H1: a failure counts against a message only if another claim was delivered that began with the
 //!   message's first failed attempt or later, and no other message has failed since the last
 //!   delivery.
+//! - H2: a message that fails while others are delivered keeps its waits. Only the end of an outage
+//!   ends a wait early, and never one that the service has asked for.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use tokio::time::Instant;
 
-use super::claims::Settled;
+use super::claims::{Failed, Settled};
 use super::policy::Verdict;
 
 /// The number of failed messages that are remembered. A forgotten one gets further attempts.
@@ -23,6 +25,12 @@ pub(super) struct Health {
     /// The beginning of the first failed claim, by the id of the message.
     first_failures: HashMap<String, Instant>,
     failing: Failing,
+    /// The keys that back off, and have seen no delivery since their first failures.
+    backlog: HashSet<Vec<u8>>,
+    /// The time of the last delivery that ended an outage.
+    recovered_at: Option<Instant>,
+    /// The keys of outages that have ended. The database still has their waits.
+    pub(super) overdue: Vec<Vec<u8>>,
 }
 
 /// The messages that have failed since the last delivery.
@@ -48,18 +56,38 @@ impl Health {
 
     /// Records the result of a claim that has begun at `began`.
     pub(super) fn record(&mut self, settled: &Settled, began: Instant) {
+        let key = &settled.claim.key;
+        self.backlog.remove(key);
         match &settled.failed {
             None if settled.delivered > 0 => {
                 self.last_delivery = self.last_delivery.max(Some(began));
                 self.failing = Failing::None;
+                if !self.backlog.is_empty() {
+                    self.recovered_at = Some(Instant::now());
+                    self.overdue.extend(self.backlog.drain());
+                    self.overdue.truncate(REMEMBERED);
+                }
             }
             None => {}
             Some(failed) => match failed.verdict {
-                Verdict::Failed { .. } => self.record_failure(&failed.id, began),
+                Verdict::Failed { .. } => {
+                    self.record_failure(&failed.id, began);
+                    if self.is_backlog(failed, began) && self.backlog.len() < REMEMBERED {
+                        self.backlog.insert(key.clone());
+                    }
+                }
                 Verdict::SetAside { .. } => _ = self.first_failures.remove(&failed.id),
                 Verdict::Delivered | Verdict::Rejected { .. } => {}
             },
         }
+    }
+
+    /// Returns true if the next delivery should end the wait of this message. The wait after a
+    /// first attempt is short anyway.
+    fn is_backlog(&self, failed: &Failed, began: Instant) -> bool {
+        let first_failure = self.first_failures.get(&failed.id).copied();
+        let is_of_outage = self.last_delivery < first_failure || Some(began) < self.recovered_at;
+        is_of_outage && failed.attempt > 1 && !failed.has_pushback
     }
 
     fn record_failure(&mut self, id: &str, began: Instant) {

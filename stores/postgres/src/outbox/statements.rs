@@ -49,6 +49,7 @@ pub(super) struct Statements {
     pub(super) payload: String,
     pub(super) finish: String,
     pub(super) release: String,
+    pub(super) hasten: String,
     pub(super) clean_up: String,
     pub(super) status: String,
     pub(super) list: String,
@@ -78,6 +79,7 @@ impl Statements {
             payload: fill(PAYLOAD),
             finish: fill(FINISH),
             release: fill(RELEASE),
+            hasten: fill(HASTEN),
             clean_up: fill(CLEAN_UP),
             status: fill(STATUS),
             list: fill(LIST),
@@ -190,6 +192,15 @@ UPDATE mainstay.outbox_queues q SET lost = 0, due = (
         ELSE clock_timestamp()
     END FROM held h WHERE h.key = q.key)
 WHERE key = ANY (ARRAY(SELECT key FROM held))"#;
+
+/// Makes waiting queues due. A claimed queue has a `lost` above zero, and a stopped one no end.
+const HASTEN: &str = r#"
+UPDATE mainstay.outbox_queues SET due = least(due, clock_timestamp()) WHERE key = ANY (ARRAY(
+    SELECT key FROM mainstay.outbox_queues
+    WHERE key = ANY (ARRAY(SELECT convert_from(unnest($1), {encoding}) COLLATE "C"))
+        AND lost = 0 AND isfinite(due)
+    FOR UPDATE SKIP LOCKED
+))"#;
 
 const CLEAN_UP: &str = "
 DELETE FROM mainstay.outbox_messages WHERE number = ANY (ARRAY(

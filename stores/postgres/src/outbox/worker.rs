@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use mainstay::{Classify, Failure, Outcome, Rng, StackError};
+use mainstay::{Classify, Failure, Outcome, Pushback, Rng, StackError};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Service};
@@ -19,6 +19,10 @@ use super::{Delivery, Relay};
 
 /// The shortest wait between two looks for messages.
 const SHORTEST: Duration = Duration::from_millis(5);
+/// The longest wait after errors of the database, unless `poll_interval` is longer.
+const LONGEST: Duration = Duration::from_secs(2);
+/// The most keys of one statement that ends their waits.
+const HASTENED: usize = 1000;
 
 pub(super) struct Worker<S: Service<Delivery>, P, C> {
     relay: Relay<S, P, C>,
@@ -62,22 +66,34 @@ where
         loop {
             let cycle = self.cycle().await;
             let longest = self.relay.config.poll_interval;
+            let was_down = self.is_down;
             self.pause = match self.report(cycle) {
                 Some(0) => self.pause.saturating_mul(2).min(longest),
                 Some(_) => SHORTEST.min(longest),
+                None if was_down => self.longer_pause(),
                 None => longest,
             };
+            // Neither a result nor a new message shortens the pause after an error.
+            let is_up = !self.is_down;
             tokio::select! {
                 biased;
                 () = &mut shutdown => break,
-                Some(ended) = self.running.join_next() => self.record(ended),
-                () = self.relay.outbox.staged.notified() => self.pause = SHORTEST,
+                Some(ended) = self.running.join_next(), if is_up => self.record(ended),
+                () = self.relay.outbox.staged.notified(), if is_up => self.pause = SHORTEST,
                 () = sleep(self.pause) => {}
             }
         }
         // All deliveries end before their lease does.
         let drain = timeout(self.relay.config.lease, self.drain());
         drain.await.ok();
+    }
+
+    /// Returns the pause after a further error. Several fit into a lease, so results are in time.
+    fn longer_pause(&self) -> Duration {
+        let config = &self.relay.config;
+        let longest = LONGEST.min(config.lease.div_f64(8.0));
+        let doubled = self.pause.saturating_mul(2);
+        doubled.min(longest).max(config.poll_interval)
     }
 
     /// Records the results of the running deliveries.
@@ -95,7 +111,11 @@ where
 
     /// Records results and starts deliveries. Returns the number of claims.
     async fn cycle(&mut self) -> Result<usize, Error> {
+        if let Some(ended) = self.running.try_join_next() {
+            self.record(ended);
+        }
         self.settle().await?;
+        self.hasten().await?;
         let config = &self.relay.config;
         let free = config.concurrency.get().saturating_sub(self.running.len());
         if free == 0 || Instant::now() < self.resume {
@@ -119,6 +139,7 @@ where
                 id: first.delivery.id.clone(),
                 attempt: first.delivery.attempt.saturating_sub(1),
                 verdict: policy::set_aside(config),
+                has_pushback: false,
                 error: "each relay that tried it ended or lost its lease".to_owned(),
             };
             return self.results.push(Settled {
@@ -176,6 +197,7 @@ where
             Unsent::Panic => (transient, "the service panicked".to_owned()),
             Unsent::TimedOut => (transient, "no response within half of the lease".to_owned()),
         };
+        let pushback = outcome.failure().map(Failure::requested_pushback);
         let config = &self.relay.config;
         match policy::decide(config, attempt, outcome, is_outage, &self.rng) {
             Verdict::Delivered => Settled {
@@ -190,6 +212,7 @@ where
                     id,
                     attempt,
                     verdict,
+                    has_pushback: matches!(pushback, Some(Pushback::After(_))),
                     error,
                 }),
             },
@@ -205,6 +228,17 @@ where
         }
         for settled in self.results.drain(..) {
             self.relay.telemetry.settled(&settled);
+        }
+        Ok(())
+    }
+
+    /// Ends the waits of some messages that failed in an outage of the service, which is over.
+    async fn hasten(&mut self) -> Result<(), Error> {
+        let overdue = &mut self.health.overdue;
+        let (kept, last) = overdue.split_at(overdue.len().saturating_sub(HASTENED));
+        if !last.is_empty() {
+            self.relay.outbox.queues.hasten(last).await?;
+            overdue.truncate(kept.len());
         }
         Ok(())
     }

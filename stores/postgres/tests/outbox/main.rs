@@ -6,6 +6,7 @@ mod crashes;
 mod formats;
 mod isolation;
 mod order;
+mod outages;
 mod relays;
 mod set_aside;
 #[path = "../support/mod.rs"]
