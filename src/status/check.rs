@@ -28,7 +28,7 @@ use super::text::Text;
 /// is ready soon after it is warm. Later, only two equal results of three change the health.
 ///
 /// The status page and the log show the text of the error, without passwords, tokens and the paths
-/// and queries of URLs.
+/// and queries of URLs. The id in a text such as `the oldest is saga "…"` stays.
 ///
 /// ```
 /// use mainstay::status::Check;

@@ -30,8 +30,10 @@ impl Text {
     /// Takes an error and its causes.
     pub(super) fn of_error(error: &(dyn Error + 'static)) -> Self {
         let causes = std::iter::successors(Some(error), |&error| error.source());
-        let public = |cause: &dyn Error| without_secrets(cause);
-        let texts: Vec<_> = causes.take(CAUSES_MAX).map(public).collect();
+        let public = |cause: &dyn Error| public_text(&cause.to_string());
+        let mut texts: Vec<_> = causes.take(CAUSES_MAX).map(public).collect();
+        // A `CallError` has the text of its source.
+        texts.dedup();
         Self::shortened(&texts.join(": "), MESSAGE_LETTERS_MAX)
     }
 
@@ -56,6 +58,18 @@ impl Text {
     pub(super) fn as_str(&self) -> &str {
         &self.0
     }
+}
+
+/// Removes the secrets of an error, but keeps the id in `saga "…"`. An operator needs it, and it
+/// often looks like a token.
+fn public_text(error: &str) -> String {
+    let with_id = || {
+        let (before, rest) = error.split_once(" saga \"")?;
+        let (id, after) = rest.split_once('"')?;
+        let after = without_secrets(format_args!("\"{after}"));
+        (without_secrets(before) == before).then(|| format!("{before} saga \"{id}{after}"))
+    };
+    with_id().unwrap_or_else(|| without_secrets(error))
 }
 
 /// Returns true for the characters that change the direction of the text after them.
@@ -119,6 +133,14 @@ mod tests {
         assert_eq!(shown(&"ä".repeat(201)), "ä".repeat(200) + "…");
         let url = format!("https://user:{}@db/", "x".repeat(300));
         assert_eq!(shown(&url), "https://db/");
+    }
+
+    #[test]
+    fn only_the_id_of_a_saga_is_exempt() {
+        let token = "0123456789abcdef0123456789abcdef";
+        let public = public_text(&format!("the oldest is saga \"{token}\" at pay: {token}"));
+        assert_eq!(public, format!("the oldest is saga \"{token}\" at pay: …"));
+        assert_eq!(public_text("password=my saga \"7\""), "password …");
     }
 
     #[derive(Debug)]

@@ -2,14 +2,15 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::log::{Lane, Record, SagaLog};
 use crate::slots::Share;
 use crate::telemetry;
-use crate::worker::{Worker, after, jitter};
+use crate::worker::{Phase, Worker, after, jitter};
 
 /// The most sagas of one claim.
 const BATCH: usize = 32;
@@ -17,6 +18,8 @@ const BATCH: usize = 32;
 pub(crate) const IDS: usize = 256;
 /// The most ids in an [`Overflow`]. Further sagas wait like staged ones.
 const OVERFLOW: usize = 4096;
+/// The longest pause after a claim in an outage of the log.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The claims of one poll. Without a backlog, the first takes all sagas, and ends the poll.
 const POLL: [Share; 5] = [
@@ -83,6 +86,10 @@ impl<L: SagaLog> Worker<L> {
                     turns.push_back(share);
                 } else if share == Share::Oldest {
                     turns.clear();
+                }
+                if self.is_in_outage("claim") {
+                    let stops = phase.wait_for(|phase| *phase != Phase::Working);
+                    timeout(jitter(OUTAGE_PAUSE), stops).await.ok();
                 }
                 // A log that responds at once must not keep the claimed sagas from running.
                 tokio::task::yield_now().await;

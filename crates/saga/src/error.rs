@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::time::Duration;
 use std::{fmt, iter};
 
+use mainstay::telemetry::without_secrets;
 use serde::{Deserialize, Serialize};
 
 use crate::policy::Outcome;
@@ -98,6 +99,15 @@ pub enum Error {
         /// The step and its last error.
         cause: Cause,
     },
+    /// An undo or a [`then`](crate::Saga::then) step keeps failing, so its saga is half done. It is
+    /// still retried. Only [`Runner::check`](crate::Runner::check) returns this.
+    #[non_exhaustive]
+    Failing {
+        /// The id of one such saga.
+        id: String,
+        /// The step and its last error.
+        cause: Cause,
+    },
     /// The call of an operator does not apply to this saga or this log. This has the reason.
     NotAllowed(String),
 }
@@ -116,10 +126,16 @@ impl fmt::Display for Error {
             Self::OtherInput => f.write_str("a saga with this id was started with another input"),
             Self::NotFound => f.write_str("there is no saga with this id"),
             Self::Stuck { count, id, cause } => {
+                let id = shown(id);
                 write!(f, "stuck sagas: {count}; the oldest is {id}, at {cause}")
             }
             Self::GivenUp { id, cause } => {
+                let id = shown(id);
                 write!(f, "sagas are given up; the last is {id}, at {cause}")
+            }
+            Self::Failing { id, cause } => {
+                let id = shown(id);
+                write!(f, "half-done sagas keep failing; one is {id}, at {cause}")
             }
             Self::Overdue(time) => write!(
                 f,
@@ -139,10 +155,21 @@ impl StdError for Error {
     }
 }
 
+/// Returns an id in a form that the status page does not remove as a secret.
+fn shown(id: &str) -> String {
+    if without_secrets(id) == id {
+        id.to_owned()
+    } else {
+        format!("saga \"{id}\"")
+    }
+}
+
 /// Returns the text of an error and of its causes.
 pub(crate) fn text(error: &(dyn StdError + 'static)) -> String {
     let causes = iter::successors(Some(error), |error| (*error).source());
-    let texts: Vec<_> = causes.take(20).map(ToString::to_string).collect();
+    let mut texts: Vec<_> = causes.take(20).map(ToString::to_string).collect();
+    // A `CallError` has the text of its source.
+    texts.dedup();
     shorten(&texts.join(": "))
 }
 

@@ -41,7 +41,8 @@ impl<L: SagaLog> Worker<L> {
         }
     }
 
-    /// Runs an operation of the log up to three times. A lost reply then costs no lease.
+    /// Runs an operation of the log up to three times. A lost reply then costs no lease. In an
+    /// outage of the log, it runs once.
     pub(crate) async fn insist<T, F>(
         &self,
         operation: &'static str,
@@ -51,6 +52,9 @@ impl<L: SagaLog> Worker<L> {
         F: Future<Output = Result<T, L::Error>>,
     {
         for _ in 0..2 {
+            if self.is_in_outage(operation) {
+                break;
+            }
             if let Ok(value) = self.call(operation, call()).await {
                 return Ok(value);
             }
@@ -196,6 +200,17 @@ impl<L: SagaLog> Worker<L> {
             }
             sleep(jitter(pause)).await;
             pause = pause.saturating_mul(2).min(longest);
+            self.pace(operation).await;
+        }
+    }
+
+    /// In an outage of the log, lets one retry of all sagas pass in each pause.
+    async fn pace(&self, operation: &str) {
+        if self.is_in_outage(operation) {
+            let _turn = self.retry_turn.lock().await;
+            if self.is_in_outage(operation) {
+                sleep(PAUSE).await;
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The calls with which an operator finds and steers sagas.
 
+use std::time::Duration;
+
 use futures_util::future::try_join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,6 +12,7 @@ use crate::policy::Write;
 use crate::progress::{State, encode};
 use crate::runner::check_id;
 use crate::verb::{self, Verb};
+use crate::worker::Worker;
 use crate::{Cause, Error, Revision, Runner, SagaInfo, telemetry};
 
 /// The number of sagas that `retry_all` reads and writes at once.
@@ -138,11 +141,12 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     }
 
     /// Asserts that you have **settled the whole saga by hand**, and ends it without another call.
-    /// The saga may have any version, and need not be readable.
+    /// The saga may have any version, and need not be readable. Its runner may have died in an
+    /// attempt, if the lease has ended.
     ///
     /// # Errors
     /// As [`inspect`](Self::inspect), and [`Error::State`]. Returns [`Error::NotAllowed`] if the
-    /// saga has ended or is in an attempt.
+    /// saga has ended, or is in an attempt of a runner that holds its lease.
     pub async fn settle(
         &self,
         id: &str,
@@ -207,12 +211,36 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     }
 
     async fn steer(&self, id: &str, revision: Revision, verb: Verb) -> Result<bool, Error> {
-        let (record, name) = (self.record(id).await?, verb.name());
+        let (mut record, name) = (self.record(id).await?, verb.name());
         if record.revision != revision.0 {
             return Ok(false);
         }
+        let is_in_attempt = record.status == Status::Running && record.claims > 0;
+        if is_in_attempt && matches!(verb, Verb::SettleDone(_) | Verb::SettleUndone(_)) {
+            record = self.take_abandoned(&record).await?.unwrap_or(record);
+        }
         let write = self.worker.policy.steer(record, self.worker.version, verb);
         self.replace(name, write.map_err(Error::NotAllowed)?).await
+    }
+
+    /// Returns the saga without its claims if its lease has ended. Only a claim can show that,
+    /// because only the log's clock counts. The claim has no lease, so it delays no runner.
+    async fn take_abandoned(&self, seen: &Record) -> Result<Option<Record>, Error> {
+        let Worker { log, name, .. } = &*self.worker;
+        let ids = std::slice::from_ref(&seen.id);
+        let claim = log.claim_ids(name, seen.version, Duration::ZERO, 1, ids);
+        let Some(mut claimed) = self.worker.call("claim", claim).await?.pop() else {
+            return Ok(None);
+        };
+        if claimed.id == seen.id && claimed.revision == seen.revision.saturating_add(2) {
+            claimed.claims = 0;
+            return Ok(Some(claimed));
+        }
+        // The saga has changed, or the log ignores the ids. The claim must not count as a takeover.
+        claimed.claims = claimed.claims.saturating_sub(1);
+        let release = log.save(&claimed, Duration::ZERO);
+        self.worker.call("save", release).await?;
+        Ok(None)
     }
 
     /// Sends the write once. After a lost reply, a second one would be rejected, and report false.

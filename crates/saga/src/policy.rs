@@ -15,6 +15,9 @@ use crate::{Cause, SagaConfig};
 
 /// A saga is stuck after so many takeovers in one attempt. The attempt may end its process.
 const TAKEOVERS: u32 = 10;
+/// A half-done saga is reported when it has failed for so many milliseconds, with its next delay.
+/// The status page needs 22 s more for two runs of its check, which leaves time within a minute.
+const REPORT_AFTER: u64 = 20_000;
 
 /// The steps of a saga, and the settings of its runner.
 #[derive(Debug)]
@@ -58,6 +61,10 @@ pub(crate) struct Write {
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     Retried,
+    /// An undo or a step without an undo is retried, and has failed for long.
+    KeepsFailing {
+        is_news: bool,
+    },
     GivenUp(Cause),
 }
 
@@ -113,6 +120,9 @@ impl Policy {
         random: u64,
     ) -> Write {
         let (mut record, mut progress) = (attempt.record, attempt.progress);
+        // `begin` has added this time since the last report.
+        let overdue = millis(record.overdue);
+        let was_reported = progress.failing_millis.saturating_sub(overdue) >= REPORT_AFTER;
         add_time(&mut progress, took);
         let next = self.decide(&mut progress, attempt.step, outcome);
         let mut due_in = Duration::ZERO;
@@ -123,7 +133,13 @@ impl Policy {
         } else {
             (progress.failures, progress.failing_millis) = (0, 0);
         }
+        let is_half_done = progress.undoing.is_some() || attempt.step >= self.undoable;
         let failure = match next {
+            Next::Retry(_) if is_half_done && progress.failing_millis >= REPORT_AFTER => {
+                Some(Failure::KeepsFailing {
+                    is_news: !was_reported,
+                })
+            }
             Next::Retry(_) => Some(Failure::Retried),
             Next::GiveUp => progress.undoing.clone().map(Failure::GivenUp),
             _ => None,
@@ -292,6 +308,9 @@ pub(crate) fn step_back(progress: &mut Progress) -> Next {
 }
 
 fn add_time(progress: &mut Progress, time: Duration) {
-    let millis = u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-    progress.failing_millis = progress.failing_millis.saturating_add(millis);
+    progress.failing_millis = progress.failing_millis.saturating_add(millis(time));
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -79,6 +79,8 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             due: Notify::new(),
             stuck: Notify::new(),
             failing: Mutex::default(),
+            retry_turn: tokio::sync::Mutex::default(),
+            reported: Mutex::default(),
             given_up: Mutex::default(),
         };
         Ok(Self {
@@ -163,6 +165,8 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// # Errors
     /// Returns [`Error::Stuck`], [`Error::Log`], or [`Error::Overdue`] if a saga has been due for
     /// ten leases. Returns [`Error::GivenUp`] for up to five minutes after a saga was given up.
+    /// Returns [`Error::Failing`] if this runner has retried a half-done saga that has failed for
+    /// 20 s, until that saga continues.
     pub fn check(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T, L> {
         let runner = self.clone();
         async move {
@@ -175,6 +179,13 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             }
             if backlog.overdue > worker.policy.config.lease.saturating_mul(10) {
                 return Err(Error::Overdue(backlog.overdue));
+            }
+            if let Some(Record {
+                id, step, reason, ..
+            }) = worker.keeps_failing().await?
+            {
+                let cause = Cause { step, reason };
+                return Err(Error::Failing { id, cause });
             }
             let given_up = worker.given_up().clone();
             match given_up.filter(|last| last.at.elapsed() < GIVEN_UP_SHOWN) {

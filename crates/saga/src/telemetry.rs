@@ -57,7 +57,12 @@ pub(crate) fn saved(write: &Write) {
     let error = &record.reason;
     let labels = || [("name", name.to_owned()), ("step", step.to_owned())];
     match &write.failure {
-        Some(Failure::Retried) => {
+        Some(Failure::KeepsFailing { is_news: true }) => {
+            let error = without_secrets(error);
+            tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "keeps failing");
+            counter!("mainstay_saga_retries_total", &labels()).increment(1);
+        }
+        Some(Failure::Retried | Failure::KeepsFailing { is_news: false }) => {
             tracing::debug!(target: "mainstay", layer = "saga", name, id, step, ?error, "retrying");
             counter!("mainstay_saga_retries_total", &labels()).increment(1);
         }

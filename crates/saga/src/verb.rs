@@ -39,7 +39,9 @@ impl Policy {
         match record.status {
             Status::Done | Status::Undone => return Err("the saga has ended".to_owned()),
             Status::Running if record.claims > 0 => {
-                return Err("the saga is in an attempt; inspect it again later".to_owned());
+                let reason = "the saga is in an attempt; inspect it again later. If its runner has \
+                    died, wait for the lease, then run a runner of its version or call `settle`";
+                return Err(reason.to_owned());
             }
             Status::Running | Status::Stuck => {}
         }

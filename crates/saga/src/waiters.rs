@@ -230,7 +230,12 @@ impl<L: SagaLog> Reader<L> {
                 return;
             };
             // Callers that come during this pause share the next read.
-            let earliest = after(began.elapsed().max(PAUSE).min(longest));
+            let shortest = if worker.is_in_outage("get") {
+                longest
+            } else {
+                PAUSE
+            };
+            let earliest = after(began.elapsed().max(shortest).min(longest));
             timeout_at(next, waiters.sooner.notified()).await.ok();
             sleep_until(earliest).await;
         }

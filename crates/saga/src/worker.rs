@@ -1,6 +1,6 @@
 //! The state that the clones of a runner share, and its work in the background.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::claims::Overflow;
 use crate::error::{BoxError, text};
-use crate::log::{SagaLog, Status};
+use crate::log::{Record, SagaLog, Status};
 use crate::policy::{Failure, Policy, Write};
 use crate::saga::Step;
 use crate::slots::Slots;
@@ -22,6 +22,10 @@ use crate::{Cause, Error, telemetry};
 const CLEAN_UP_BATCH: u32 = 1000;
 /// The longest pause between two measurements of the gauges, and between two cleanups.
 const UPKEEP: Duration = Duration::from_secs(10);
+/// An operation that has only failed for this time has an outage, and not just a lost reply.
+const OUTAGE: Duration = Duration::from_secs(1);
+/// The most sagas that keep failing, of which the check can name one.
+const REPORTED: usize = 64;
 
 pub(crate) struct Worker<L> {
     pub(crate) name: String,
@@ -39,8 +43,12 @@ pub(crate) struct Worker<L> {
     pub(crate) due: Notify,
     /// Notified if the number of stuck sagas has changed.
     pub(crate) stuck: Notify,
-    /// The operations of the log that failed last time.
-    pub(crate) failing: Mutex<BTreeSet<&'static str>>,
+    /// The operations of the log that failed last time, and the time of their first failures.
+    pub(crate) failing: Mutex<BTreeMap<&'static str, Instant>>,
+    /// In an outage of the log, the retries of all sagas take turns at this lock.
+    pub(crate) retry_turn: tokio::sync::Mutex<()>,
+    /// The ids and steps of sagas that keep failing. Another runner may have continued them.
+    pub(crate) reported: Mutex<BTreeMap<String, String>>,
     /// The last saga that was given up, until its step succeeds again.
     pub(crate) given_up: Mutex<Option<GivenUp>>,
 }
@@ -97,10 +105,13 @@ impl<L: SagaLog> Worker<L> {
             Ok(result) => result.map_err(Into::into),
             Err(_) => Err(format!("no response within {limit:?}").into()),
         };
-        let failing = || self.failing.lock().unwrap_or_else(PoisonError::into_inner);
-        let has_changed = match result {
-            Ok(_) => failing().remove(operation),
-            Err(_) => failing().insert(operation),
+        let has_changed = {
+            let mut failing = self.failing();
+            let since = failing.remove(operation);
+            if result.is_err() {
+                failing.insert(operation, since.unwrap_or_else(Instant::now));
+            }
+            since.is_some() != result.is_err()
         };
         match &result {
             Ok(_) if has_changed => telemetry::log_works(&self.name, operation),
@@ -112,12 +123,29 @@ impl<L: SagaLog> Worker<L> {
         result.map_err(Error::Log)
     }
 
+    /// Returns true if this operation of the log has only failed for a while.
+    pub(crate) fn is_in_outage(&self, operation: &str) -> bool {
+        let since = self.failing().get(operation).copied();
+        since.is_some_and(|since| since.elapsed() >= OUTAGE)
+    }
+
+    fn failing(&self) -> MutexGuard<'_, BTreeMap<&'static str, Instant>> {
+        self.failing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Publishes a write that the log has accepted.
     pub(crate) fn saved(&self, write: &Write) {
         telemetry::saved(write);
         if let Some(Failure::GivenUp(cause)) = &write.failure {
             let (id, cause, at) = (write.record.id.clone(), cause.clone(), Instant::now());
             *self.given_up() = Some(GivenUp { id, cause, at });
+        }
+        if let Some(Failure::KeepsFailing { .. }) = write.failure {
+            let mut reported = self.reported();
+            if reported.len() >= REPORTED {
+                reported.pop_last();
+            }
+            reported.insert(write.record.id.clone(), write.record.step.clone());
         }
         if write.record.status == Status::Stuck {
             self.stuck.notify_one();
@@ -127,6 +155,30 @@ impl<L: SagaLog> Worker<L> {
 
     pub(crate) fn given_up(&self) -> MutexGuard<'_, Option<GivenUp>> {
         self.given_up.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a reported saga that still fails at its step, and forgets those that do not.
+    pub(crate) async fn keeps_failing(&self) -> Result<Option<Record>, Error> {
+        let asked = self.reported().clone();
+        if asked.is_empty() {
+            return Ok(None);
+        }
+        let ids: Vec<_> = asked.keys().cloned().collect();
+        let mut found = self
+            .call("get", self.log.get_many(&self.name, &ids))
+            .await?;
+        found.retain(|record| {
+            let is_retried = record.status == Status::Running && !record.reason.is_empty();
+            is_retried && asked.get(&record.id) == Some(&record.step)
+        });
+        let fails = |id: &String| found.iter().any(|record| record.id == *id);
+        self.reported()
+            .retain(|id, _| fails(id) || !asked.contains_key(id));
+        Ok(found.into_iter().min_by(|one, other| one.id.cmp(&other.id)))
+    }
+
+    fn reported(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn measure(&self) {

@@ -3,6 +3,7 @@
 mod backlogs;
 mod failures;
 mod operators;
+mod outages;
 mod own_log;
 mod recovery;
 mod stored;

@@ -196,3 +196,29 @@ async fn pages_have_each_saga_once_and_all_are_retried_once() {
     let invalid = sagas.list(Status::Done, Some("\0"), 1).await;
     assert!(matches!(invalid, Err(Error::InvalidId(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn saga_of_a_dead_runner_is_settled_after_its_lease() {
+    let shop = Shop::new([("reserve", Take(50))]);
+    let (old, process) = shop.replica(SagaConfig::default());
+    let new = Runner::new(shop.saga(2), shop.log.clone(), SagaConfig::default()).unwrap();
+    old.start("7", State::new()).await.unwrap();
+    let seen = new.inspect("7").await.unwrap().revision();
+    let settle = async || {
+        new.settle("7", seen, Settled::Undone("by hand".into()))
+            .await
+    };
+    sleep(secs(45)).await;
+    assert!(is_not_allowed(settle().await, "wait for the lease"));
+    process.abort();
+    sleep(secs(20)).await;
+    assert!(is_not_allowed(settle().await, "wait for the lease"));
+    sleep(secs(10)).await;
+    assert!(settle().await.unwrap());
+    assert!(!settle().await.unwrap());
+    assert_eq!(
+        order(&shop.runner(), "7").await,
+        "undone at reserve: by hand"
+    );
+    assert_eq!(shop.called(), "reserve");
+}

@@ -107,3 +107,20 @@ async fn waiting_callers_share_their_reads_and_leave_none_behind() {
     sleep(secs(10)).await;
     assert_eq!(reads.load(SeqCst), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn settling_takes_no_other_saga_from_a_log_that_ignores_ids() {
+    let shop = Shop::default();
+    let log = Required(shop.log.clone());
+    let sagas = Runner::new(shop.saga(1), log, SagaConfig::default()).unwrap();
+    for (id, claims, due_in) in [("other", 0, 0), ("held", 1, 30)] {
+        let mut record = sagas.prepare(id, State::new()).unwrap();
+        record.claims = claims;
+        shop.log.create(&record, secs(due_in)).await.unwrap();
+    }
+    let seen = sagas.inspect("held").await.unwrap().revision();
+    let settled = sagas.settle("held", seen, mainstay_saga::Settled::Done(State::new()));
+    assert!(matches!(settled.await, Err(Error::NotAllowed(_))));
+    let due = shop.log.claim("checkout", 1, secs(30), 9).await.unwrap();
+    assert!(matches!(&*due, [only] if only.id == "other" && only.claims == 1));
+}

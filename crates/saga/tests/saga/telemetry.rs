@@ -18,7 +18,7 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::Act::Fail;
+use super::Act::{Decline, Fail};
 use super::{Shop, State, order, secs};
 
 async fn page(router: &Router) -> String {
@@ -173,12 +173,73 @@ async fn stuck_saga_giving_up_and_full_log_warn_once() {
     let saga = Saga::new("full.undone", 1).step("pay", fail, async |_, ()| Ok(()));
     let sagas = Runner::new(saga, log, SagaConfig::default().give_up(secs(0))).unwrap();
     assert!(sagas.start("7", ()).await.unwrap().outcome().await.is_ok());
+    let saga = Saga::new("full.failing", 1).then("ship", fail);
+    let sagas = Runner::new(saga, MemoryLog::new(), SagaConfig::default()).unwrap();
+    tokio::spawn(sagas.clone().run(std::future::pending()));
+    sagas.start("8", ()).await.unwrap();
+    sleep(secs(600)).await;
     let mut warnings = WARNINGS.lock().unwrap().clone();
     warnings.retain(|warning| warning.contains("saga full"));
     let expected = [
         "stuck saga full last ship down ",
         "the log fails saga full create the log in memory is full with 100000 sagas ",
         "given up saga full.undone 7 pay down ",
+        "keeps failing saga full.failing 8 ship down ",
     ];
     assert_eq!(warnings, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_last_step_or_undo_is_shown_within_a_minute() {
+    let id = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
+    for (first, failing, cause) in [
+        (None, "mail", "at mail: &lt;refused&gt;"),
+        (
+            Some(("ship", Decline)),
+            "refund",
+            "at charge: the undo fails",
+        ),
+    ] {
+        let shop = Shop::new(first.into_iter().chain([(failing, Fail); 100]));
+        let (sagas, process) = shop.replica(SagaConfig::default());
+        let checked = sagas.clone();
+        let check = Check::informative(move || checked.check());
+        let health = Health::new(&Registry::default()).check("checkout", check);
+        let router = health.router();
+        sagas.start(id, State::new()).await.unwrap();
+        sleep(secs(5)).await;
+        sagas.check().await.unwrap();
+        sleep(secs(50)).await;
+        let shown = page(&router).await;
+        assert!(shown.contains(id) && shown.contains(cause), "{shown}");
+
+        // Another replica ends the saga.
+        process.abort();
+        shop.script.lock().unwrap().clear();
+        order(&shop.runner(), id).await;
+        sagas.check().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_text_of_a_source_is_stored_once() {
+    #[derive(Debug)]
+    struct Transparent(std::fmt::Error);
+    impl std::fmt::Display for Transparent {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            std::fmt::Display::fmt(&self.0, f)
+        }
+    }
+    impl std::error::Error for Transparent {
+        fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+            Some(&self.0)
+        }
+    }
+    let fail = async |_, ()| Err(StepError::from(Transparent(std::fmt::Error)));
+    let saga = Saga::new("once", 1).then("ship", fail);
+    let sagas = Runner::new(saga, MemoryLog::new(), SagaConfig::default()).unwrap();
+    sagas.start("7", ()).await.unwrap();
+    sleep(secs(1)).await;
+    let seen = sagas.inspect("7").await.unwrap();
+    assert_eq!(seen.reason(), std::fmt::Error.to_string());
 }
