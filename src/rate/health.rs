@@ -17,7 +17,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_PER_WAIT: u32 = 4;
 /// Until the store has failed for this time, a call that the share would reject goes to the
 /// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
-const GRACE: Duration = Duration::from_secs(1);
+pub(super) const GRACE: Duration = Duration::from_secs(1);
 /// The most requests that go on after their calls. A store with replies after 200 ms then follows
 /// 20,000 calls a second.
 const LATE_REQUESTS: usize = 4096;

@@ -24,14 +24,11 @@ use crate::time::{self, Instant, Timer};
 use super::bucket::Bucket;
 use super::buckets::Owner;
 use super::future::{Place, Turn};
-use super::health::Remote;
+use super::health::{GRACE, Remote};
 use super::layer::Shared;
 use super::ledger::{Call, Ledger};
 use super::policy::{Arrivals, Decision, Limits, Payment};
 use super::store::{Charge, Charged};
-
-/// The limit of a request that goes on after its call. Then its call counts as charged.
-const LATE_LIMIT: Duration = Duration::from_secs(5);
 
 /// A call that asks for its turn.
 pub(super) struct Applicant {
@@ -216,7 +213,8 @@ impl Applicant {
 
     /// Waits for a late response, and records where it differs from the decision of the share.
     async fn follow(self, mut request: Request, has_passed: bool) {
-        let ends = time::after(time::now(), LATE_LIMIT);
+        // After the grace, the share has replaced the store, and the call counts as charged.
+        let ends = time::after(request.sent_at, GRACE);
         let Some(response) = within(ends, &mut request).await else {
             return;
         };

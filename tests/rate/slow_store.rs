@@ -38,9 +38,16 @@ fn pick<T: Copy>(rng: &Rng, values: &[T]) -> T {
 }
 
 impl Situation {
+    /// Returns the least part of the limit that must pass.
+    const fn least(self) -> f64 {
+        // A store that is away refills only one burst, and a busy process has only its share.
+        let is_away = self.stall + self.latency + self.jitter >= 1000;
+        if is_away { 0.4 } else { 0.85 }
+    }
+
     fn draw(rng: &Rng) -> Self {
         Self {
-            latency: pick(rng, &[2, 40, 50, 60, 100, 200, 400, 700]),
+            latency: pick(rng, &[2, 40, 50, 60, 100, 200, 400, 700, 1500]),
             jitter: pick(rng, &[0, 0, 30, 150]),
             stall: pick(rng, &[0, 0, 0, 100, 300, 2000]),
             processes: pick(rng, &[1, 2, 3, 10]),
@@ -145,9 +152,7 @@ async fn rate_holds_in_drawn_situations() {
         let (part, requests) = run(situation, rng).await;
         let seen = format!("seed {seed}: {part:.2} of the limit, {requests:.2} requests a call");
         println!("{seen}, {situation:?}");
-        // Without the store, the busy process of an uneven load has only its share.
-        let least = if situation.is_uneven { 0.5 } else { 0.85 };
-        if !(least..=1.15).contains(&part) || requests > 1.1 {
+        if !(situation.least()..=1.15).contains(&part) || requests > 1.1 {
             wrong.push(seen);
         }
     }
@@ -177,6 +182,6 @@ async fn late_requests_are_bounded_in_number_and_time() {
     let calls = (0..5000).map(|_| api.clone().oneshot(()));
     futures::future::try_join_all(calls).await.unwrap();
     assert!((4000..=4096).contains(&(Arc::strong_count(&store.0) - idle)));
-    sleep(SECOND * 6).await;
+    sleep(SECOND).await;
     assert_eq!(Arc::strong_count(&store.0), idle);
 }
