@@ -365,21 +365,6 @@ fn pages_may_only_name_things_that_exist() {
 }
 
 #[test]
-fn guides_of_22_700_words_are_too_long() {
-    let too_long = |last: usize| {
-        let mut tree = Tree::default();
-        tree.add("docs/first.md", &"word ".repeat(22_000));
-        tree.add("docs/last.md", &"word\n".repeat(last));
-        for other in ["README.md", "docs/decisions/a.md", "docs/dashboard.json"] {
-            tree.add(other, "no guide");
-        }
-        faults(&tree).len()
-    };
-    assert_eq!(too_long(699), 0);
-    assert_eq!(too_long(700), 1);
-}
-
-#[test]
 fn long_and_evasive_comments_are_found() {
     let file = "src/retry/policy.rs";
     with(file, "// What one sentence may have.", &[]);

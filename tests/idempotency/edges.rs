@@ -119,8 +119,9 @@ async fn claim_that_arrives_after_its_release_is_released_again() {
         app.node.next(Op::Claim, Fault::Late(SECOND * 4));
         assert_eq!(kind(&app.call(pay()).await), Kind::StoreUnavailable);
         sleep(SECOND * 3 + MS).await;
-        assert_eq!(kind(&app.call(pay()).await), Kind::InFlight, "it arrived");
+        assert_eq!(app.store.entries().len(), 1, "it arrived");
         sleep(LEASE / 3).await;
+        assert!(app.store.entries().is_empty());
         assert_eq!(text(&app.call(pay()).await), "run 1");
         assert_eq!(app.node.operations(Op::Release), 2, "and no more often");
         let drained = app.layer.handle().drain(Deadline::within(LEASE)).await;

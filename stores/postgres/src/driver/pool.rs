@@ -21,7 +21,7 @@ pub trait Pool: Clone + Send + Sync + 'static {
     /// The error of a pool that has no connection to lend.
     type Error: Into<BoxError> + Send;
 
-    /// Borrows a connection. It is called in a task of its own, and any operation may get the result.
+    /// Borrows a connection. It runs in a task of its own, and any operation may get the result.
     fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 
     /// Returns the size of the pool when it is full. [`Replicas`](crate::replicas::Replicas) keeps

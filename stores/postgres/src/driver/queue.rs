@@ -16,7 +16,7 @@ use crate::telemetry::{self, Warnings};
 use super::waiters::{Asked, Rank, Ticket, Waiters};
 use super::{Link, SILENCE, Source};
 
-/// The number of requests to a pool whose size is unknown. It is twice the default size of the
+/// The number of requests to a pool of unknown size. It is twice the default size of the
 /// pools of `sqlx` and `bb8`.
 const PLACES: usize = 20;
 /// How long the pool may take for a request. It is five times a slow login. A login that has
@@ -32,8 +32,8 @@ pub(crate) struct Queue<T = Box<dyn Link>> {
     pool: Arc<dyn Source>,
     borrow: Borrow<T>,
     waiters: Mutex<Waiters<Waiter<T>>>,
-    /// One request at a time holds this, and gets more than [`LOGIN`]. So a server whose logins are
-    /// all slower is still reached.
+    /// One request at a time holds this, and gets more than [`LOGIN`]. So a server with only slower
+    /// logins is still reached.
     patient: tokio::sync::Mutex<()>,
     sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) warnings: Warnings,

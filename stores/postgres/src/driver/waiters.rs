@@ -124,7 +124,7 @@ impl<W> Waiters<W> {
         self.waiting.remove(&chosen)
     }
 
-    /// Removes the waiter that gets the error of a request. A waiter that came later does not get it,
+    /// Removes the waiter that gets the error of a request. A later waiter does not get it,
     /// because the server may be back.
     pub(super) fn next_to_fail(&mut self, asked: Asked) -> Option<W> {
         let ranks = [Rank::Last, Rank::Normal, Rank::Claim, Rank::First];
