@@ -85,9 +85,15 @@ impl Requests {
             return Ok(response);
         }
         // It grows slowly, because a term depends on the duplicates if one member hangs.
-        let longer = patience.mul_f32(1.5).min(limit.mul_f32(0.55));
+        let is_silent = !running.is_empty();
+        let longest = if is_silent {
+            limit.mul_f32(0.55)
+        } else {
+            limit
+        };
+        let longer = patience.mul_f32(1.5).min(longest);
         *self.backoff() = longer.max(patience);
-        if !running.is_empty() || failure.as_ref().is_some_and(is_timeout) {
+        if is_silent || failure.as_ref().is_some_and(is_timeout) {
             self.login.after_silence(&self.client);
         }
         Err(failure.map_or(Error::TimedOut(limit), Error::Etcd))

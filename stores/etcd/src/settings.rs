@@ -22,6 +22,8 @@ use crate::requests::Requests;
 const PERIOD: Duration = Duration::from_secs(1);
 /// A request is sent again after this time, so that two attempts fit into one second.
 const PATIENCE: Duration = Duration::from_millis(400);
+/// The longest pause before another attempt to connect or to watch.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The lease for which [`Requests`] has this patience. A read may then take 2 s.
 const TTL: Duration = PATIENCE.saturating_mul(20);
 /// The limit of a TCP connect. The kernel would send a lost SYN again only after 1 s, then 2 s.
@@ -133,6 +135,7 @@ impl Source {
     /// Returns `None` if the endpoints are invalid. Only a client with a password needs etcd here.
     async fn connect(&mut self, endpoints: &[String], options: &ConnectOptions) -> Option<Client> {
         use etcd_client::Error::{InvalidArgs, InvalidUri};
+        let mut pause = PATIENCE;
         loop {
             let connect = Box::pin(Client::connect(endpoints, Some(options.clone())));
             let error = match timeout(LOGIN, connect).await {
@@ -146,7 +149,8 @@ impl Source {
                 Ok(Err(error)) => Error::Etcd(error),
                 Err(_) => Error::TimedOut(LOGIN),
             };
-            self.fail(&error, PATIENCE).await;
+            self.fail(&error, pause).await;
+            pause = longer(pause);
         }
     }
 
@@ -174,12 +178,19 @@ async fn watch(requests: Requests, changed: Arc<Notify>) {
         let key = requests.name().to_string();
         async move { client.watch(key, None).await }
     };
+    let mut pause = PATIENCE;
     loop {
         if let Ok(mut events) = requests.once("watch", open).await {
             while matches!(events.message().await, Ok(Some(message)) if !message.canceled()) {
                 changed.notify_one();
+                pause = PATIENCE;
             }
         }
-        sleep(PATIENCE).await;
+        sleep(pause).await;
+        pause = longer(pause);
     }
+}
+
+fn longer(pause: Duration) -> Duration {
+    pause.saturating_mul(2).min(PAUSE_MAX)
 }

@@ -11,6 +11,7 @@ use mainstay::stack::{Registry, Stack};
 use mainstay::switch::Switch;
 use mainstay_etcd::{EtcdConfig, EtcdLease, SettingsWatch};
 use mainstay_store_tests::{Command, Engine, Proxy, etcd_with, program};
+use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
 use support::{connect, eventually};
@@ -79,8 +80,8 @@ async fn restore(etcd: &mut Engine) {
     etcd.server.kill();
     std::fs::remove_dir_all(&data).unwrap();
     // From etcd 3.6, only `etcdutl` restores.
-    let etcdutl = Some(etcdctl.with_file_name("etcdutl")).filter(|path| path.is_file());
-    Command::new(etcdutl.unwrap_or(etcdctl))
+    let newer_tool = Some(etcdctl.with_file_name("etcdutl")).filter(|path| path.is_file());
+    Command::new(newer_tool.unwrap_or(etcdctl))
         .args(["snapshot", "restore", "--name=m0"])
         .args([
             backup.as_os_str(),
@@ -180,4 +181,34 @@ async fn lease_and_settings_work_again() {
 #[tokio::test]
 async fn lease_and_settings_log_in_after_a_restore() {
     Box::pin(recovers(Fault::Restore)).await;
+}
+
+/// As a balancer does when etcd has crashed.
+#[tokio::test]
+async fn server_that_closes_each_connection_gets_few() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let client = connect([address]).await;
+    let mut lease = EtcdLease::new("a", client, EtcdConfig::default()).unwrap();
+    let load = async {
+        let registry = Registry::new();
+        let _watch = SettingsWatch::start(&registry, KEY, [address.to_string()], None).await;
+        loop {
+            lease.acquire(None).await.unwrap_err();
+        }
+    };
+    let mut connections = 0;
+    let accept = async {
+        let began = Instant::now();
+        while listener.accept().await.is_ok() {
+            connections += u32::from(began.elapsed() > SECOND * 6);
+        }
+    };
+    tokio::select! {
+        () = load => {}
+        () = accept => {}
+        () = sleep(SECOND * 12) => {}
+    }
+    // In six seconds, a healthy server gets about 15 requests of both.
+    assert!((1..=20).contains(&connections), "{connections}");
 }
