@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mainstay::context::{TraceContext, TraceState};
 use mainstay_saga::log::{self, SagaLog as _};
 use mainstay_saga::{Ended, MemoryLog, Runner, Saga, SagaConfig, StepError};
 
@@ -39,6 +40,35 @@ async fn sample_continues_with_the_keys_of_its_release() {
     assert_eq!(record.fingerprint, "4f53cda18c2baa0c0354bb5f9a3ecbe5");
 }
 
+#[tokio::test(start_paused = true)]
+async fn traced_sample_is_still_written_and_continues_its_trace() {
+    let sample = include_str!("release-3685f7a6.json").trim_end().as_bytes();
+    let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    let trace: TraceContext = parent.parse().unwrap();
+    let trace = trace.with_state(TraceState::parse(b"vendor=7").unwrap());
+    let shop = Shop::new([("charge", super::Act::Take(50))]);
+    let (sagas, process) = shop.replica(SagaConfig::default());
+    let start = sagas.start("7", State::new());
+    trace.clone().in_scope(start).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    process.abort();
+    let mut record = shop.log.get("checkout", "7").await.unwrap().unwrap();
+    assert_eq!(record.data, sample);
+
+    let charge = move |_, state: State| {
+        assert_eq!(TraceContext::current(), Some(trace.clone()));
+        async { Ok(state) }
+    };
+    let saga = Saga::new("checkout", 1).then("reserve", async |_, _| Err("ran again".into()));
+    let log = MemoryLog::new();
+    record.data = sample.to_vec();
+    log.create(&record, Duration::ZERO).await.unwrap();
+    let sagas = Runner::new(saga.then("charge", charge), log, SagaConfig::default()).unwrap();
+    tokio::spawn(sagas.clone().run(std::future::pending()));
+    let ended = sagas.outcome("7").await.unwrap();
+    assert_eq!(ended, Ended::Done(vec!["reserve".to_owned()]));
+}
+
 /// Runners of the first release reject unknown fields.
 #[tokio::test(start_paused = true)]
 async fn traced_saga_has_only_the_fields_of_the_first_release() {
@@ -49,7 +79,7 @@ async fn traced_saga_has_only_the_fields_of_the_first_release() {
         names.cloned().collect::<Vec<_>>()
     };
     let sagas = Shop::default().idle(SagaConfig::default());
-    let trace = mainstay::context::TraceContext::root(&mainstay::Rng::seeded(1));
+    let trace = TraceContext::root(&mainstay::Rng::seeded(1));
     let record = trace.in_scope(async { sagas.prepare("7", State::new()) });
     assert_eq!(
         fields(&record.await.unwrap().data),
