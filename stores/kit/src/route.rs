@@ -171,7 +171,7 @@ async fn serve(client: TcpStream, shared: Arc<Shared>) {
             () = swallowed => is_silent = true,
             () = forward(&shared, &mut server, requests, &mut to_client, &mut login) => return,
         }
-        pending().await
+        pending::<()>().await;
     };
     let reading = async {
         while let Some(request) = read(&mut from_client).await {
@@ -181,7 +181,7 @@ async fn serve(client: TcpStream, shared: Arc<Shared>) {
     };
     let counting = async {
         Login::count(&shared).await;
-        pending().await
+        pending::<()>().await;
     };
     tokio::select! {
         biased;
@@ -222,7 +222,7 @@ async fn forward(
             sender.send((Instant::now() + shared.delay(), reply)).ok();
         }
         drop(sender);
-        pending().await
+        pending::<()>().await;
     };
     let replying = async {
         while let Some((due, reply)) = replies.recv().await {

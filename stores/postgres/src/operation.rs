@@ -8,10 +8,53 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::telemetry::{self, Waited, Warnings};
 
+/// The state that the operations on one pool share.
+#[derive(Default)]
+pub(crate) struct PoolWatch {
+    warnings: Warnings,
+    /// The starts of the logins, and of the pool's tests of connections, that are under way.
+    connecting: Mutex<Vec<Instant>>,
+}
+
+/// A login or a test that is under way.
+pub(crate) struct Connecting<'a> {
+    watch: &'a PoolWatch,
+    since: Instant,
+}
+
+impl PoolWatch {
+    /// Records that the pool waits for the server, until the result is dropped.
+    pub(crate) fn connecting(&self) -> Connecting<'_> {
+        let since = Instant::now();
+        self.starts().push(since);
+        Connecting { watch: self, since }
+    }
+
+    fn longest_connecting(&self) -> Duration {
+        let oldest = self.starts().iter().min().copied();
+        oldest.map(|since| since.elapsed()).unwrap_or_default()
+    }
+
+    fn starts(&self) -> MutexGuard<'_, Vec<Instant>> {
+        self.connecting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Connecting<'_> {
+    fn drop(&mut self) {
+        let mut starts = self.watch.starts();
+        if let Some(index) = starts.iter().position(|since| *since == self.since) {
+            starts.swap_remove(index);
+        }
+    }
+}
+
 /// An operation that runs. If its time runs out, the log and the metrics name the longer wait.
 pub(crate) struct Operation<'a> {
     name: &'static str,
-    warnings: &'a Warnings,
+    watch: &'a PoolWatch,
     started: Instant,
     state: Mutex<State>,
 }
@@ -26,10 +69,10 @@ struct State {
 }
 
 impl<'a> Operation<'a> {
-    pub(crate) fn begin(name: &'static str, warnings: &'a Warnings) -> Self {
+    pub(crate) fn begin(name: &'static str, watch: &'a PoolWatch) -> Self {
         Self {
             name,
-            warnings,
+            watch,
             started: Instant::now(),
             state: Mutex::default(),
         }
@@ -62,13 +105,18 @@ impl<'a> Operation<'a> {
 
     /// Logs and counts the longer wait.
     pub(crate) fn timed_out(&self) {
+        // While the pool itself waits for the server, the server is the cause.
+        let connecting = self.watch.longest_connecting();
         let pool = {
             let state = self.state();
             let waiting = state.in_pool_since.map(|since| since.elapsed());
-            state.in_pool.saturating_add(waiting.unwrap_or_default())
+            let waiting = waiting.unwrap_or_default().saturating_sub(connecting);
+            state.in_pool.saturating_add(waiting)
         };
         let server = self.started.elapsed().saturating_sub(pool);
-        self.warnings.timed_out(self.name, Waited { pool, server });
+        self.watch
+            .warnings
+            .timed_out(self.name, Waited { pool, server });
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

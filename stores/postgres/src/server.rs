@@ -136,7 +136,7 @@ impl Server {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let operation = Operation::begin(operation, &self.queue.warnings);
+        let operation = Operation::begin(operation, &self.queue.watch);
         if self.has_outer_timeout {
             operation.expect_outer_timeout();
         }
@@ -164,7 +164,7 @@ impl Server {
         operation: &'static str,
         run: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let operation = Operation::begin(operation, &self.queue.warnings);
+        let operation = Operation::begin(operation, &self.queue.watch);
         let result = within(self.limit, run).await;
         operation.end(&result);
         result

@@ -29,8 +29,7 @@ impl Warnings {
     /// Counts a timeout by its longer wait, and logs it unless that is a repetition.
     pub(crate) fn timed_out(&self, operation: &'static str, waited: Waited) {
         let (waited_for, last, message) = if waited.pool > waited.server {
-            let message = "an operation timed out while it waited for a connection of the pool; \
-                           all connections are in use, or a login is slow";
+            let message = "an operation timed out while it waited for a connection of the pool";
             ("pool", &self.pool, message)
         } else {
             let message = "an operation timed out while it waited for a response of PostgreSQL";

@@ -74,7 +74,7 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
         law::end(situation, &mut member.server, &route).await;
         until(async || put(survivor, has_password, "other", "").await.is_ok()).await;
     };
-    Some(set_up.endure(situation, fault).await)
+    Some(set_up.endure(situation, Box::pin(fault)).await)
 }
 
 fn election(client: &Client, node: u32) -> LeaderElection {

@@ -57,7 +57,7 @@ fn run(situation: &Situation) -> Vec<String> {
             Engine::Sqlx0_8 => postgres::run::<sqlx::PgPool>(situation).await,
             Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(situation).await,
             Engine::Redis => redis::run(situation).await,
-            Engine::Etcd => etcd::run(situation).await,
+            Engine::Etcd => Box::pin(etcd::run(situation)).await,
         }
     });
     // The server is not installed.

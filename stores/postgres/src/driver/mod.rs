@@ -51,8 +51,17 @@ pub(crate) trait Source: Send + Sync + 'static {
     /// Returns the most connections that the pool opens, if that is known.
     fn size(&self) -> Option<usize>;
 
-    /// Returns the number of connections that are open and not in use, or 0 if that is unknown.
-    fn idle(&self) -> usize;
+    /// Returns the use of the pool at this moment, if that is known.
+    fn usage(&self) -> Option<Usage>;
+}
+
+/// The use of a pool at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Usage {
+    /// The number of connections that are open and not in use.
+    pub(crate) idle: usize,
+    /// True if a request has to wait for a place.
+    pub(crate) is_full: bool,
 }
 
 /// A connection of any driver. Dropping it returns it to its [`Source`].

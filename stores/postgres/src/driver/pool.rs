@@ -9,7 +9,7 @@ use tokio_postgres::{Client, Statement};
 use crate::Error;
 use crate::error::BoxError;
 
-use super::{Link, Request, Row, Source};
+use super::{Link, Request, Row, Source, Usage};
 
 /// Lends connections of `tokio-postgres`. A pool of `deadpool-postgres` 0.14 does, and with the
 /// feature `deadpool-postgres-0_15` one of 0.15. Implement it for other pools.
@@ -25,8 +25,7 @@ pub trait Pool: Clone + Send + Sync + 'static {
     fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 
     /// Returns the size of the pool when it is full. [`Replicas`](crate::replicas::Replicas) keeps
-    /// half of the primary's pool free of reads, and no more calls of `get` are under way. The
-    /// default is `None`: reads may use all of the pool, and up to 20 calls are under way.
+    /// half of the primary's pool free of reads. The default is `None`: reads may use all of it.
     fn most_connections(&self) -> Option<usize> {
         None
     }
@@ -63,7 +62,9 @@ macro_rules! deadpool_driver {
             use deadpool::managed::Manager as _;
             use $deadpool::{ClientWrapper, Object};
 
-            use super::{Any, Borrowed, BoxFuture, Client, Error, Link, Pool, Statement, Type};
+            use super::{
+                Any, Borrowed, BoxFuture, Client, Error, Link, Pool, Statement, Type, Usage,
+            };
 
             impl Pool for $deadpool::Pool {
                 type Connection = Object;
@@ -130,8 +131,14 @@ macro_rules! deadpool_driver {
             }
 
             /// Returns `None` if the pool has another type.
-            pub(super) fn idle(pool: &dyn Any) -> Option<usize> {
-                Some(pool.downcast_ref::<$deadpool::Pool>()?.status().available)
+            pub(super) fn usage(pool: &dyn Any) -> Option<Usage> {
+                let status = pool.downcast_ref::<$deadpool::Pool>()?.status();
+                // A login counts as a waiter, and not for the size.
+                let wanted = status.size.saturating_add(status.waiting);
+                Some(Usage {
+                    idle: status.available,
+                    is_full: status.available == 0 && wanted >= status.max_size,
+                })
             }
 
             /// Returns the connection as the error if it has another type.
@@ -170,8 +177,8 @@ impl<P: Pool> Source for P {
         self.most_connections()
     }
 
-    fn idle(&self) -> usize {
-        v0_14::idle(self).or_else(|| v0_15::idle(self)).unwrap_or(0)
+    fn usage(&self) -> Option<Usage> {
+        v0_14::usage(self).or_else(|| v0_15::usage(self))
     }
 }
 

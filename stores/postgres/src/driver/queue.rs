@@ -3,25 +3,33 @@
 //! Operations do not wait in the pool itself. A pool logs in for its oldest waiter, and throws the
 //! login away when that waiter gives up. Under steady load, no slow login would ever end.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::Error;
-use crate::telemetry::{self, Warnings};
+use crate::operation::PoolWatch;
+use crate::telemetry;
 
 use super::waiters::{Asked, Rank, Ticket, Waiters};
 use super::{Link, SILENCE, Source};
 
-/// The number of requests to a pool of unknown size. It is twice the default size of the
-/// pools of `sqlx` and `bb8`.
+/// The size that is assumed for a pool of unknown size. It is twice the default size of the pools
+/// of `sqlx` and `bb8`.
 const PLACES: usize = 20;
-/// How long the pool may take for a request. It is five times a slow login. A login that has
-/// vanished keeps its place for this long, and with 5 s a busy pool took over 10 s to recover.
+/// How long a login, or the pool's test of a connection, may make no progress. It is five times a
+/// slow login. A login that has vanished keeps its place for this long, and with 5 s a busy pool
+/// took over 10 s to recover.
 const LOGIN: Duration = Duration::from_millis(2_500);
+/// How long a request waits for a place in a full pool. It is above the limits of the callers, and
+/// matters only if the pool had a free place after all.
+const QUEUED: Duration = Duration::from_secs(60);
 /// How long an idle connection may take to respond in a sweep. It runs no statement.
 const SWEEP: Duration = Duration::from_secs(2);
 
@@ -36,7 +44,7 @@ pub(crate) struct Queue<T = Box<dyn Link>> {
     /// logins is still reached.
     patient: tokio::sync::Mutex<()>,
     sweeping: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) warnings: Warnings,
+    pub(crate) watch: PoolWatch,
 }
 
 struct Waiter<T> {
@@ -67,7 +75,7 @@ impl<T: Send + 'static> Queue<T> {
             waiters: Mutex::new(Waiters::new()),
             patient: tokio::sync::Mutex::default(),
             sweeping: Arc::default(),
-            warnings: Warnings::default(),
+            watch: PoolWatch::default(),
         })
     }
 
@@ -105,7 +113,8 @@ impl<T: Send + 'static> Queue<T> {
         };
         let pool = Arc::clone(&self.pool);
         tokio::spawn(async move {
-            join_all((0..pool.idle()).map(|_| test_idle(&*pool))).await;
+            let idle = pool.usage().map_or(0, |usage| usage.idle);
+            join_all((0..idle).map(|_| test_idle(&*pool))).await;
             drop(sweeping);
         });
     }
@@ -123,6 +132,35 @@ impl<T: Send + 'static> Queue<T> {
         let mut waiters = self.waiters();
         let (asked, waiter) = waiters.ask(places)?;
         Some((asked, waiter.patience))
+    }
+
+    /// Borrows a connection, or returns `None` if the pool has gone silent.
+    ///
+    /// No pool reports whether a request still waits for a place. But a waiting request is woken
+    /// when it gets one, and then with each step of a login. So the time counts from the last wake.
+    async fn borrow_unless_silent(&self, patience: Duration) -> Option<Result<T, Error>> {
+        let patient = self.patient.try_lock();
+        let limit = if patient.is_ok() { patience } else { LOGIN };
+        let (first_limit, mut connecting) = match self.pool.usage() {
+            Some(usage) if usage.is_full => (QUEUED.max(patience), None),
+            Some(_) => (limit, Some(self.watch.connecting())),
+            None => (patience, None),
+        };
+        let mut request = (self.borrow)();
+        let mut silence = pin!(sleep(first_limit));
+        let mut is_woken = false;
+        poll_fn(|cx| {
+            if let Poll::Ready(lent) = request.as_mut().poll(cx) {
+                return Poll::Ready(Some(lent));
+            }
+            if is_woken && !silence.is_elapsed() {
+                silence.set(sleep(limit));
+                connecting.get_or_insert_with(|| self.watch.connecting());
+            }
+            is_woken = true;
+            silence.as_mut().poll(cx).map(|()| None)
+        })
+        .await
     }
 
     fn serve(&self, asked: Asked, lent: Result<T, Error>) {
@@ -161,14 +199,11 @@ struct Request<T>(Arc<Queue<T>>);
 impl<T: Send + 'static> Request<T> {
     async fn run(self, asked: Asked, patience: Duration) {
         let queue = Arc::clone(&self.0);
-        let patient = queue.patient.try_lock();
-        let limit = if patient.is_ok() { patience } else { LOGIN };
-        match timeout(limit, (queue.borrow)()).await {
-            Ok(lent) => queue.serve(asked, lent),
+        match queue.borrow_unless_silent(patience).await {
+            Some(lent) => queue.serve(asked, lent),
             // The pool may have tested a dead connection.
-            Err(_) => queue.sweep(),
+            None => queue.sweep(),
         }
-        drop(patient);
         drop(self);
         queue.ask();
     }

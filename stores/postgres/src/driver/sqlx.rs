@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_postgres::types::{self, FromSql, Type};
 
-use crate::driver::{Driver, Link, Parameter, Request, Row, SILENCE, Source, SqlxTransaction};
+use crate::driver::{
+    Driver, Link, Parameter, Request, Row, SILENCE, Source, SqlxTransaction, Usage,
+};
 use crate::{Error, telemetry};
 
 use super::{AnyRow, LEAKS_TRANSACTIONS, sqlx, statement};
@@ -87,8 +89,10 @@ impl Source for PgPool {
         self.options().get_max_connections().try_into().ok()
     }
 
-    fn idle(&self) -> usize {
-        self.num_idle()
+    fn usage(&self) -> Option<Usage> {
+        let idle = self.num_idle();
+        let is_full = idle == 0 && Self::size(self) >= self.options().get_max_connections();
+        Some(Usage { idle, is_full })
     }
 }
 

@@ -28,12 +28,15 @@ pub(super) struct Lender<P> {
     /// because `Replicas<P>` has no bound on `P`.
     pub(super) queue: Arc<Queue<Box<dyn Any + Send>>>,
     orphans: Arc<Orphans>,
+    patience: Duration,
     pool: PhantomData<P>,
 }
 
 impl<P: ReplicaDriver> Lender<P> {
-    pub(super) fn new(pool: P) -> Self {
+    pub(super) fn new(pool: P, time_limit: Duration) -> Self {
         let source = pool.clone().erase().0;
+        // A wait in a pool of the user's own looks like silence, so it gets the whole time.
+        let patience = source.usage().map_or(time_limit, |_| SILENCE);
         let orphans = Arc::new(Orphans::new(Arc::clone(&source)));
         let queue = Queue::with_borrow(source, move || {
             let pool = pool.clone();
@@ -42,12 +45,18 @@ impl<P: ReplicaDriver> Lender<P> {
         Self {
             queue,
             orphans,
+            patience,
             pool: PhantomData,
         }
     }
 
     pub(super) async fn lend(&self) -> Result<Loan<P::Client>, Error> {
-        let Ok(lent) = self.queue.lend(Rank::Normal, SILENCE).await?.downcast() else {
+        let Ok(lent) = self
+            .queue
+            .lend(Rank::Normal, self.patience)
+            .await?
+            .downcast()
+        else {
             unreachable!("the queue returns the connections that `new` borrows");
         };
         Ok(Loan {

@@ -31,8 +31,7 @@ pub(super) struct Primary<P> {
 }
 
 impl<P: ReplicaDriver> Primary<P> {
-    pub(super) fn new(pool: P, search: Arc<Search<P>>) -> Self {
-        let pool = Lender::new(pool);
+    pub(super) fn new(pool: Lender<P>, search: Arc<Search<P>>) -> Self {
         let size = pool.queue.pool().size().filter(|_| search.has_replicas());
         let half = size.map_or(usize::MAX, |size| (size / 2).max(1));
         Self {
@@ -53,7 +52,7 @@ impl<P: ReplicaDriver> Primary<P> {
 
     /// Begins to measure the waits of a call.
     pub(super) fn operation(&self, name: &'static str) -> Operation<'_> {
-        Operation::begin(name, &self.pool.queue.warnings)
+        Operation::begin(name, &self.pool.queue.watch)
     }
 
     /// Returns a connection to the primary, and its position. The caller limits the time.

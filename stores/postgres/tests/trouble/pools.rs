@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use deadpool_postgres::{Manager, Pool};
 use futures::future::join_all;
 use mainstay::idempotency::Store as _;
 use mainstay_postgres::{Database, Driver, PostgresStore};
 use mainstay_store_tests::{Distance, Route, Weather};
 use metrics_util::debugging::DebuggingRecorder;
 use tokio::time::{sleep, timeout};
+use tokio_postgres::NoTls;
 
 use super::support::events::Events;
-use super::support::{Postgres, pool};
+use super::support::{Postgres, config, pool};
 use super::{claim, count, eventually, sqlx_pool, stall};
 
 const IMPATIENT: Duration = Duration::from_millis(50);
@@ -42,6 +44,50 @@ async fn login_outlasts_its_caller_and_joins_the_pool() {
     let route = Route::new(postgres.server.address(), distance).await;
     check(pool(route.address(), 1), &route).await;
     check(sqlx_pool(route.address(), 1), &route).await;
+}
+
+/// The wait is longer than the limit for a silent login, and the user's queue never gets shorter.
+#[tokio::test]
+async fn operations_keep_their_place_among_the_users_queries() {
+    async fn check<F>(pool: impl Driver, query: impl Fn() -> F)
+    where
+        F: Future<Output = ()>,
+    {
+        let database = Database::new(pool).time_limit(Duration::from_secs(20));
+        let store = PostgresStore::new(&database);
+        let queries = join_all((0..24).map(|_| async {
+            loop {
+                query().await;
+            }
+        }));
+        let claims = async {
+            sleep(IMPATIENT).await;
+            join_all((0..8).map(|_| is_served(&store, Duration::MAX))).await
+        };
+        tokio::select! {
+            _ = queries => unreachable!("they never end"),
+            served = claims => assert_eq!(served, [true; 8]),
+        }
+    }
+
+    const QUERY: Duration = Duration::from_millis(250);
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let manager = Manager::new(config(postgres.server.address()), NoTls);
+    let deadpool = Pool::builder(manager).max_size(1).build().unwrap();
+    let sqlx = sqlx_pool(postgres.server.address(), 1);
+    tokio::join!(
+        check(deadpool.clone(), || async {
+            let _client = deadpool.get().await;
+            sleep(QUERY).await;
+        }),
+        check(sqlx.clone(), || async {
+            let _connection = sqlx.acquire().await;
+            sleep(QUERY).await;
+        }),
+    );
 }
 
 /// A service with few calls must not spend one of them on each dead connection.
@@ -136,8 +182,16 @@ async fn timeout_names_the_pool_or_the_server() {
     assert!(!names.contains("waited_for = server"), "{names}");
 
     drop(held);
+    let sqlx = sqlx_pool(postgres.server.address(), 1);
+    drop(sqlx.acquire().await.unwrap());
+    eventually(async || sqlx.num_idle() == 1).await;
     postgres.server.pause();
     assert!(!is_served(&store, Duration::from_secs(1)).await);
     assert_eq!(logs.warnings("for a response of PostgreSQL"), 1);
     assert!(measured().contains("[operation = claim, waited_for = server]"));
+
+    // Here, the hang is met in the pool's test of its connection.
+    let store = PostgresStore::new(&Database::new(sqlx));
+    assert!(!is_served(&store, Duration::from_secs(1)).await);
+    assert_eq!(logs.warnings("for a response of PostgreSQL"), 2);
 }
