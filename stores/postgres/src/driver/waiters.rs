@@ -1,7 +1,7 @@
 //! Decides which operation gets the next connection, and when to ask the pool for one.
 //!
-//! 1. A request to the pool begins only while fewer are under way than waiters and places together.
-//!    So the requests of waiters that have left do not pile up.
+//! 1. A request to the pool begins only while the surplus of requests over waiters stays below the
+//!    pool's places. So the requests of waiters that have left do not pile up.
 //! 2. While an operation waits, at least one request is under way.
 //! 3. A higher rank goes first. But claims leave one of [`TURNS`] connections to normal operations,
 //!    so that a flood of requests does not stop a relay.
@@ -91,7 +91,11 @@ impl<W> Waiters<W> {
     pub(super) fn ask(&mut self, places: usize) -> Option<(Asked, &W)> {
         let newest = self.tickets(self.next_rank()?, u64::MAX).next_back()?;
         let is_needed = self.unasked > 0 || self.requests < self.waiting.len();
-        if !is_needed || self.requests >= self.waiting.len().saturating_add(places) {
+        let surplus = self
+            .requests
+            .saturating_add(1)
+            .saturating_sub(self.waiting.len());
+        if !is_needed || surplus >= places.max(1) {
             return None;
         }
         self.requests = self.requests.saturating_add(1);
@@ -201,18 +205,18 @@ mod tests {
     #[test]
     fn each_waiter_gets_a_request_until_too_many_are_left() {
         let mut waiters = Waiters::new();
-        assert!(waiters.ask(1).is_none());
+        assert!(waiters.ask(2).is_none());
         for expected in [true, true, false] {
             let ticket = waiters.enter(Rank::Normal, 'a');
-            assert_eq!(waiters.ask(1).is_some(), expected, "invariant 1");
-            assert!(waiters.ask(1).is_none());
+            assert_eq!(waiters.ask(2).is_some(), expected, "invariant 1");
+            assert!(waiters.ask(2).is_none());
             waiters.leave(ticket);
         }
         waiters.enter(Rank::Normal, 'b');
         waiters.answered();
-        assert!(waiters.ask(1).is_some(), "the other request may hang");
+        assert!(waiters.ask(2).is_some(), "the other request may hang");
         waiters.answered();
-        assert!(waiters.ask(1).is_none());
+        assert!(waiters.ask(2).is_none());
         waiters.answered();
         assert!(waiters.ask(0).is_some(), "invariant 2");
     }

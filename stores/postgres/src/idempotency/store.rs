@@ -125,7 +125,8 @@ impl<P: Driver> PostgresStore<P> {
             if !finished.await?.is_empty() {
                 return Ok(Fenced::Applied);
             }
-            let found = self.find(&mut connection, &claim.key).await?;
+            // An earlier call may have committed without its standby.
+            let found = self.find_to_replay(&mut connection, &claim.key).await?;
             if let Some(response) = found.and_then(|entry| entry.finish(claim)) {
                 return Ok(response);
             }

@@ -59,8 +59,13 @@ async fn result_is_not_replayed_until_the_standby_has_it() {
 
         let hasty = PostgresStore::new(&database.time_limit(Duration::from_millis(500)));
         let again = duplicate(&first);
-        let (replayed, stored) = tokio::join!(hasty.claim(&again), hasty.stored(&first));
+        let (replayed, stored, finished) = tokio::join!(
+            hasty.claim(&again),
+            hasty.stored(&first),
+            hasty.finish(&first, record("again"))
+        );
         assert!(replayed.is_err(), "{ending}: {replayed:?}");
+        assert!(finished.is_err(), "{ending}: {finished:?}");
         assert!(stored.is_err(), "{ending}: {stored:?}");
 
         standby.server.restart().await;
