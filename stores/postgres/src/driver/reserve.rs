@@ -86,20 +86,22 @@ impl Reserve {
 }
 
 async fn fill(mut slot: OwnedMutexGuard<Slot>, pool: Arc<Queue>) -> Result<Box<dyn Link>, Error> {
+    let is_full = pool.pool().usage().is_some_and(|usage| usage.is_full);
     let pooled = pool.lend(Rank::First, SILENCE);
     let lent = match pool.pool().open() {
         None => within(SILENCE, pooled).await?,
-        Some(open) => {
-            if let Ok(Ok(lent)) = timeout(POOL_WAIT, pooled).await {
-                lent
-            } else {
+        Some(open) => match timeout(POOL_WAIT, pooled).await {
+            Ok(Ok(lent)) => lent,
+            // The pool's login has failed, and a second one would only double the work.
+            Ok(Err(error)) if !is_full => return Err(error),
+            Ok(Err(_)) | Err(_) => {
                 let opened = within(SILENCE, open).await?;
                 if slot.successor.is_empty() {
                     slot.successor.spawn(successor(Arc::clone(&pool)));
                 }
                 opened
             }
-        }
+        },
     };
     Ok(match lent.detach() {
         Ok(detached) => {

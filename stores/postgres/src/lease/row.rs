@@ -95,13 +95,11 @@ impl LeaseRow {
         rows.await?.iter().map(|row| row.get("pid")).collect()
     }
 
-    /// Returns true if the lease is known to be free.
-    pub(super) async fn is_free(&self) -> bool {
+    pub(super) async fn is_free(&self) -> Result<bool, Error> {
         let found = self.server.run("observe", |mut connection| async move {
             self.find(&mut connection).await
         });
-        let is_free = |found: Option<Found>| found.is_none_or(|found| found.left.is_none());
-        found.await.is_ok_and(is_free)
+        Ok(found.await?.is_none_or(|found| found.left.is_none()))
     }
 
     /// Returns false if another term has begun.

@@ -36,6 +36,8 @@ pub struct PostgresLease<P: Driver = deadpool_postgres::Pool> {
     attempt: Option<Attempt>,
     /// True if the last attempt found another holder.
     found_leader: bool,
+    /// True if the last attempt, or the last look at the row, has failed.
+    is_failing: bool,
     /// The token of the last term that could not be followed, and the number of such attempts.
     blocked: (i64, u32),
     releasing: Option<JoinHandle<()>>,
@@ -70,6 +72,7 @@ impl<P: Driver> PostgresLease<P> {
             timing,
             attempt: None,
             found_leader: false,
+            is_failing: false,
             blocked: (0, 0),
             releasing: None,
         })
@@ -151,6 +154,11 @@ impl<P: Driver> PostgresLease<P> {
         let most = self.timing.ttl().checked_div(20).unwrap_or_default();
         Rng::thread().duration(most.checked_div(4).unwrap_or_default()..=most)
     }
+
+    /// Returns the wait after a failure. It is longer, because each attempt may cost a login.
+    fn later(&self) -> Duration {
+        self.soon().saturating_mul(5)
+    }
 }
 
 impl<P: Driver> LeaseStore for PostgresLease<P> {
@@ -175,6 +183,7 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
             grant: None,
         });
         self.found_leader = false;
+        self.is_failing = false;
         match self.take(holder, floor).await {
             Ok(Ok(grant)) => {
                 self.attempt = Some(Attempt {
@@ -198,10 +207,17 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
             Err(error) if error.is(&SqlState::NUMERIC_VALUE_OUT_OF_RANGE) => {
                 Err(AcquireError::Exhausted)
             }
-            Err(error) => Err(AcquireError::Unavailable {
-                retry: self.soon(),
-                source: Some(shared(error)),
-            }),
+            Err(error) => {
+                // Without a connection, nothing was sent that needs a release.
+                if matches!(error, Error::Pool(_)) {
+                    self.attempt = None;
+                }
+                self.is_failing = true;
+                Err(AcquireError::Unavailable {
+                    retry: self.later(),
+                    source: Some(shared(error)),
+                })
+            }
         }
     }
 
@@ -257,8 +273,15 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
     /// Looks at the row at short intervals, because notifications do not pass a pooler.
     async fn freed(&mut self) {
         loop {
-            sleep(self.soon()).await;
-            if self.row.is_free().await {
+            let pause = if self.is_failing {
+                self.later()
+            } else {
+                self.soon()
+            };
+            sleep(pause).await;
+            let is_free = self.row.is_free().await;
+            self.is_failing = is_free.is_err();
+            if matches!(is_free, Ok(true)) {
                 return;
             }
         }
