@@ -131,7 +131,8 @@
 //!   goes on in a task. If the store rejects a call that the share has admitted, the process
 //!   reports that call too. If the store charges a call that the share has rejected, the next call
 //!   gets its units. So the rate holds, but one burst can be up to twice as large.
-//! - A request without a response within a second counts as charged.
+//! - A request without a response within a second counts as charged. While a store stands still
+//!   again and again, for most of the time, less than half of the limit may pass.
 //! - A limit keeps its used units also while the processes have different settings. A new period
 //!   starts with the use that the calling process knows of.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.

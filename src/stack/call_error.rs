@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-use crate::error::{Cause, Error, Executed, Rejection};
+use crate::error::{Cause, Class, Error, Executed, Rejection};
 
 /// The error of [`run`](super::FunctionStack::run), [`run_if`](super::FunctionStack::run_if) and
 /// `send_with`: a rejection, or the error `E` of the last attempt.
@@ -12,8 +12,8 @@ use crate::error::{Cause, Error, Executed, Rejection};
 /// `anyhow::Error` contains the [`Rejection`] or the `E`, and its `{:#}` has that text twice. After
 /// [`into_error`](Self::into_error) or [`merge`](Self::merge), the chain has it once.
 ///
-/// Layers and relays recognise the rejection also after `?` has boxed this error. For them it is no
-/// proof that nothing ran.
+/// After `?` has boxed this error, layers and relays still recognise a timeout, and a rejection
+/// such as an open circuit that let no attempt run. For them it is no proof that nothing ran.
 ///
 /// | Your function returns | Write |
 /// |---|---|
@@ -30,8 +30,10 @@ pub struct CallError<E> {
 impl<E> CallError<E> {
     pub(super) fn new(error: Error<E>, executed: Executed, is_outage: bool) -> Self {
         let error = match error {
-            Error::Rejected(rejection) => Error::Rejected(rejection.of_call()),
-            Error::Inner(error) => Error::Inner(error),
+            Error::Rejected(rejection) if is_forwarded(&rejection, executed) => {
+                Error::Rejected(rejection.of_call())
+            }
+            other => other,
         };
         Self {
             error,
@@ -91,6 +93,13 @@ impl<E> CallError<E> {
     {
         self.error.merge()
     }
+}
+
+/// Returns true if outer layers may see the rejection. They ignore most rejections, so a call that
+/// ran or can never pass must stay a failure for them. Otherwise a relay would send it for ever.
+fn is_forwarded(rejection: &Rejection, executed: Executed) -> bool {
+    let class = rejection.kind().entry().class;
+    class == Class::Failure || (class == Class::Passing && executed == Executed::No)
 }
 
 impl<E: fmt::Display> fmt::Display for CallError<E> {

@@ -107,3 +107,27 @@ async fn keyed_handler_counts_it_as_any_other_error() {
     assert_eq!(charges(IdempotencyConfig::at_most_once()).await, 1);
     assert_eq!(charges(IdempotencyConfig::at_least_once()).await, 3);
 }
+
+/// A relay must count these, or it would send their messages for ever.
+#[tokio::test(start_paused = true)]
+async fn call_that_has_run_stays_a_failure() {
+    let (second, stack) = (Duration::from_secs(1), || Stack::plain_client("mail"));
+    let hangs = std::future::pending::<io::Result<()>>;
+    let fails = async || Err::<(), _>(io::Error::other("refused"));
+    let limited = stack().timeout(second).without_retry().build().unwrap();
+    let opens = stack().breaker(opens_at_once()).build().unwrap();
+    let plain = stack().build().unwrap();
+    let late = mainstay::Deadline::within(second).scope(async { plain.run(hangs).await });
+    for (result, kind) in [
+        (late.await, Kind::DeadlineExceeded),
+        (limited.run(hangs).await, Kind::Timeout),
+        (opens.run(fails).await, Kind::CircuitOpen),
+    ] {
+        let error = result.unwrap_err();
+        assert_eq!(error.rejection().unwrap().kind(), kind);
+        assert!(
+            of_error(&BoxError::from(error)).failure().is_some(),
+            "{kind:?}"
+        );
+    }
+}

@@ -149,6 +149,10 @@ impl Policy {
                 due_in = self.config.lease;
                 (Status::Running, 1, String::new())
             }
+            // An empty reason stands for a step that has not failed.
+            Next::Retry(reason) if reason.is_empty() => {
+                (Status::Running, 0, "an error without a text".to_owned())
+            }
             Next::Retry(reason) => (Status::Running, 0, reason),
             Next::Stuck(reason) => (Status::Stuck, 0, reason),
             Next::End(status) => (status, 0, String::new()),

@@ -166,7 +166,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// Returns [`Error::Stuck`], [`Error::Log`], or [`Error::Overdue`] if a saga has been due for
     /// ten leases. Returns [`Error::GivenUp`] for up to five minutes after a saga was given up.
     /// Returns [`Error::Failing`] if this runner has retried a half-done saga that has failed for
-    /// 20 s, until that saga continues.
+    /// about 20 s, until that saga continues.
     pub fn check(&self) -> impl Future<Output = Result<(), Error>> + Send + use<T, L> {
         let runner = self.clone();
         async move {

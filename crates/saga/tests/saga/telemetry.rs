@@ -191,10 +191,12 @@ async fn stuck_saga_giving_up_and_full_log_warn_once() {
 
 #[tokio::test(start_paused = true)]
 async fn failing_last_step_or_undo_is_shown_within_a_minute() {
-    let id = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
-    for (first, failing, cause) in [
-        (None, "mail", "at mail: &lt;refused&gt;"),
+    let hash = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
+    let path = "tenant:7/ord_3NkXa9LdIwHu7ix0B3n0W8b";
+    for (id, first, failing, cause) in [
+        (hash, None, "mail", "at mail: &lt;refused&gt;"),
         (
+            path,
             Some(("ship", Decline)),
             "refund",
             "at charge: the undo fails",
@@ -242,4 +244,14 @@ async fn repeated_text_of_a_source_is_stored_once() {
     sleep(secs(1)).await;
     let seen = sagas.inspect("7").await.unwrap();
     assert_eq!(seen.reason(), std::fmt::Error.to_string());
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_without_a_text_fails_the_check_too() {
+    let saga = Saga::new("silent", 1).then("ship", async |_, ()| Err(StepError::from("")));
+    let sagas = Runner::new(saga, MemoryLog::new(), SagaConfig::default()).unwrap();
+    tokio::spawn(sagas.clone().run(std::future::pending()));
+    sagas.start("7", ()).await.unwrap();
+    sleep(secs(30)).await;
+    assert!(matches!(sagas.check().await, Err(Error::Failing { .. })));
 }

@@ -35,6 +35,9 @@ pub(super) struct Worker<S: Service<Delivery>, P, C> {
     pause: Duration,
     /// No message is claimed before this instant: the service has just rejected all of them.
     resume: Instant,
+    /// The number of rejections since `counted_from`, which is at most a `poll_interval` ago.
+    rejections: usize,
+    counted_from: Instant,
     /// The last operation on the database failed.
     is_down: bool,
     health: Health,
@@ -56,6 +59,8 @@ where
             results: Vec::new(),
             pause: SHORTEST,
             resume: Instant::now(),
+            rejections: 0,
+            counted_from: Instant::now(),
             is_down: false,
             health: Health::default(),
         }
@@ -222,14 +227,28 @@ where
     /// Writes the results to the database.
     async fn settle(&mut self) -> Result<(), Error> {
         self.relay.outbox.queues.settle(&self.results).await?;
-        if !self.results.is_empty() && self.results.iter().all(Settled::is_rejected) {
-            let pause = Instant::now().checked_add(self.relay.config.poll_interval);
-            self.resume = pause.unwrap_or(self.resume);
-        }
+        self.pause_after_rejections();
         for settled in self.results.drain(..) {
             self.relay.telemetry.settled(&settled);
         }
         Ok(())
+    }
+
+    /// Stops claims for a while if the service rejects a backlog. A few rejected keys cost little,
+    /// and must not delay the others.
+    fn pause_after_rejections(&mut self) {
+        let (config, now) = (&self.relay.config, Instant::now());
+        if self.results.is_empty() || !self.results.iter().all(Settled::is_rejected) {
+            return;
+        }
+        if now.duration_since(self.counted_from) >= config.poll_interval {
+            self.rejections = 0;
+            self.counted_from = now;
+        }
+        self.rejections = self.rejections.saturating_add(self.results.len());
+        if self.rejections >= config.concurrency.get() {
+            self.resume = now.checked_add(config.poll_interval).unwrap_or(self.resume);
+        }
     }
 
     /// Ends the waits of some messages that failed in an outage of the service, which is over.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use mainstay::{Failure, Outcome, Pushback};
+use mainstay::{Executed, Failure, Kind, Outcome, Pushback, Rejection};
 use mainstay_postgres::outbox::{Delivery, Message, Relay};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, service_fn};
@@ -101,4 +101,26 @@ async fn new_messages_do_not_hurry_a_relay_that_fails() {
     let mend = format!("DROP TRIGGER fail ON {schema}.outbox_arrivals");
     client.batch_execute(&mend).await.unwrap();
     received.wait_for(100).await;
+}
+
+#[tokio::test]
+async fn few_rejected_keys_do_not_delay_the_others() {
+    let Some(fixture) = Fixture::new().await else {
+        return;
+    };
+    let received = Received::default();
+    // A pause would last for an hour.
+    let config = quick().poll_interval(HOUR).base_delay(HOUR).max_delay(HOUR);
+    fixture
+        .commit((0..10).map(|_| Message::new("dead", "")))
+        .await;
+    let _relay = received.relay(&fixture.outbox, config, |delivery| async move {
+        let open = Rejection::new(Kind::CircuitOpen, Executed::No, "tenant".into());
+        let is_dead = delivery.message().topic() == "dead";
+        if is_dead { Err(open.into()) } else { Ok(()) }
+    });
+    let waits = "lost = 0 AND due > now() + interval '1 minute'";
+    eventually(async || fixture.count("queues", waits).await == 10).await;
+    fixture.commit([Message::new("healthy", "")]).await;
+    eventually(async || fixture.count("messages", "state = 1").await == 1).await;
 }
