@@ -64,7 +64,8 @@
 //! | lifetime | `s-maxage` in a shared cache, `max-age`, `Expires`, less `Age`. Otherwise the `ttl`, only for a 200. It is never guessed. Without a `ttl`, such a 200 is stale at once, and can still answer in the stale windows |
 //! | never stored | 5xx, 1xx, 206, 408, 428, 429, 431, event streams, and the response of a fallback |
 //! | stale responses | the directives `stale-while-revalidate` and `stale-if-error` override the settings. `no-cache` and `must-revalidate` forbid them; in a shared cache also `proxy-revalidate`. There `s-maxage` turns off the settings, but not the directives |
-//! | validation | a fetch sends the stored `ETag` and `Last-Modified`. A 304 never opens a response to further users. The cache answers a caller's own conditions |
+//! | validation | a fetch sends the stored `ETag` and `Last-Modified`. A 304 never opens a response to further users |
+//! | a caller's own conditions | a usable stored response answers them. Otherwise the fetch sends them in place of the cache's, and only calls with equal conditions share it. A 304 with a lifetime is stored for that user and these conditions |
 //! | shared fetches | a call that joins a running fetch does not take a response that was already stale for it, as with `no-cache` or `max-age=0`. Such calls share the next fetch |
 //! | requests | `no-cache`, `no-store`, `max-age`, `min-fresh`, `max-stale` and `only-if-cached` apply, also as default headers with `build_with` and `send_with`. HEAD, ranges and `If-Match` pass |
 //! | writes | a response below 400, a 409 or a 412 invalidates the URL for all users. The same holds for its `Location`, its `Content-Location` and the last URL of its redirects, within the origin. After a write without a response, call `invalidate(&url)` |
@@ -77,7 +78,7 @@
 //! gRPC calls pass, as all POSTs do.
 //!
 //! # Users
-//! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, conditions, or
+//! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, or
 //! the trace headers of W3C, B3, Jaeger, Datadog, Sentry, New Relic and other common tracers.
 //! `around_call` and `around_attempt` are both inside of the cache, and a fetch has no task-local
 //! value of its caller.

@@ -27,6 +27,8 @@ impl CacheLayer<ByUrl, ServerErrors> {
 impl<K> CacheLayer<ByUrl, K> {
     /// Declares all of a user's identity that is not in the URL or in a header. Requests with
     /// different scopes never share a response. If there is no such identity, return `""`.
+    /// A [shared](Self::shared) cache ignores most headers: return the tenant there, also if it is
+    /// in a header.
     ///
     /// **A scope sees only the request.** It cannot see the token, the cookies or the address of a
     /// client, so each client needs a cache of its own.

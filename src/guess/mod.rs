@@ -16,11 +16,14 @@
 //! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
 //! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
 //! | reqwest drops a body when it follows a 301, 302 or 303 | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/calls/send_with.rs`, `tests/balance/failover.rs` |
+//! | reqwest wakes its own task when it follows a redirect | the same, for a stream or behind a middleware | the same | `tests/calls/redirects.rs` |
 
 #[cfg(all(feature = "reqwest", feature = "stack"))]
 pub(crate) mod client_text;
 #[cfg(feature = "hyper")]
 pub(crate) mod error_texts;
+#[cfg(all(feature = "reqwest", feature = "http"))]
+pub(crate) mod redirect;
 #[cfg(all(feature = "reqwest", feature = "http"))]
 pub(crate) mod reqwest;
 pub(crate) mod type_names;

@@ -326,7 +326,7 @@ pub(crate) use hold::limit_permits;
 #[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
-pub(crate) use idempotency::{Ending, Judge, Verdicts};
+pub(crate) use idempotency::{Ending, Judge, Passage, Verdicts};
 #[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, RecordResponse, ResultPolicy, Verdict};
 #[cfg(feature = "quota")]
@@ -343,9 +343,13 @@ pub use request_body::{
 pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
 #[cfg(feature = "reqwest")]
-pub use reqwest::{ReqwestFuture, ReqwestService};
+pub(crate) use reqwest::{Fetch, Spare, at_url, with_url};
 #[cfg(feature = "reqwest")]
-pub(crate) use reqwest::{Spare, at_url, is_fetch, with_url};
+pub use reqwest::{ReqwestFuture, ReqwestService};
+#[cfg(feature = "shutdown")]
+pub(crate) use respond::Notice;
+#[cfg(feature = "stack")]
+pub(crate) use respond::Registries;
 pub(crate) use respond::{Answer, Answers, hint};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;

@@ -10,6 +10,7 @@ use http::{Extensions, Request, Response, StatusCode};
 use pin_project::pin_project;
 use tower::{BoxError, Service};
 
+use crate::guess::redirect::RedirectWatch;
 use crate::guess::reqwest::{BodyMark, mark_body};
 
 use super::ReplayBody;
@@ -81,14 +82,16 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 
     fn call(&mut self, request: Request<B>) -> ReqwestFuture {
-        let is_fetch = is_fetch(request.extensions());
+        let fetch = Fetch::of(request.extensions());
         let mut request = ::reqwest::Request::try_from(request);
         let not_safe = request.as_mut().ok().filter(|it| !it.method().is_safe());
         let write = not_safe.map(|request| (request.url().clone(), mark_body(request)));
-        let fetch = request.as_ref().ok().filter(|_| is_fetch);
+        let has_stream = matches!(write, Some((_, None)));
+        let fetch = request.as_ref().ok().zip(fetch);
         ReqwestFuture {
             write,
-            fetch: fetch.map(|request| (self.client.clone(), Spare::of(request))),
+            redirects: has_stream.then(RedirectWatch::default),
+            fetch: fetch.map(|(request, fetch)| (self.client.clone(), Spare::of(request, fetch))),
             state: match request {
                 Ok(request) => State::Called(self.client.call(request)),
                 Err(wrong) => State::Wrong(Some(wrong)),
@@ -105,6 +108,8 @@ pub struct ReqwestFuture {
     state: State,
     /// The URL and the body's mark of a request that is not safe, to recognise a redirect.
     write: Option<(::reqwest::Url, Option<BodyMark>)>,
+    /// Only for such a request with a stream, which has no mark.
+    redirects: Option<RedirectWatch>,
     /// Only for the fetch of a cache.
     fetch: Option<(Client, Spare)>,
 }
@@ -130,7 +135,10 @@ impl Future for ReqwestFuture {
         let is_dropped = matches!(&*this.write, Some((_, Some(mark))) if !mark.is_held());
         let mut response = loop {
             let mut response = match this.state.as_mut().project() {
-                StateProjection::Called(call) => ready!(call.poll(cx)),
+                StateProjection::Called(call) => ready!(match this.redirects {
+                    Some(redirects) => redirects.poll(cx, |cx| call.poll(cx)),
+                    None => call.poll(cx),
+                }),
                 StateProjection::Wrong(wrong) => Err(wrong.take().expect("polled after ready")),
             }?;
             let Some((mut client, spare)) = this.fetch.take() else {
@@ -141,7 +149,9 @@ impl Future for ReqwestFuture {
                 None => break response,
             }
         };
-        if is_dropped || matches!(&*this.write, Some((url, _)) if url != response.url()) {
+        let has_moved = matches!(&*this.write, Some((url, _)) if url != response.url());
+        let has_seen_redirect = matches!(this.redirects, Some(it) if it.has_seen_redirect());
+        if is_dropped || has_moved || has_seen_redirect {
             response.extensions_mut().insert(super::Redirected);
         }
         Poll::Ready(Ok(with_url(response)))
@@ -169,15 +179,25 @@ pub(crate) fn at_url(response: ::reqwest::Response, url: ::reqwest::Url) -> Resp
     response
 }
 
-/// Returns true for the request of a cache's fetch, which belongs to no caller.
-#[cfg(feature = "cache")]
-pub(crate) fn is_fetch(extensions: &Extensions) -> bool {
-    extensions.get::<super::Detached>().is_some()
+/// The request of a cache's fetch, which belongs to no caller.
+#[derive(Clone, Copy)]
+pub(crate) struct Fetch {
+    has_callers_conditions: bool,
 }
 
-#[cfg(not(feature = "cache"))]
-pub(crate) const fn is_fetch(_: &Extensions) -> bool {
-    false
+impl Fetch {
+    #[cfg(feature = "cache")]
+    pub(crate) fn of(extensions: &Extensions) -> Option<Self> {
+        let detached = extensions.get::<super::Detached>()?;
+        Some(Self {
+            has_callers_conditions: detached.has_callers_conditions,
+        })
+    }
+
+    #[cfg(not(feature = "cache"))]
+    pub(crate) const fn of(_: &Extensions) -> Option<Self> {
+        None
+    }
 }
 
 /// Marks the response to a cache's fetch that came from the request's own URL.
@@ -187,19 +207,25 @@ pub(super) struct Direct;
 /// A copy of a cache's fetch, without its conditions.
 ///
 /// reqwest also sends the conditions to the target of a redirect. A 304 from there confirms nothing
-/// that is stored, and has no body for the caller.
+/// that is stored. It answers only a caller whose own conditions were sent.
 #[derive(Debug)]
-pub(crate) struct Spare(Box<::reqwest::Request>);
+pub(crate) struct Spare {
+    copy: Box<::reqwest::Request>,
+    has_callers_conditions: bool,
+}
 
 impl Spare {
-    pub(crate) fn of(fetch: &::reqwest::Request) -> Self {
-        let mut copy = ::reqwest::Request::new(fetch.method().clone(), fetch.url().clone());
-        *copy.version_mut() = fetch.version();
-        copy.headers_mut().clone_from(fetch.headers());
+    pub(crate) fn of(request: &::reqwest::Request, fetch: Fetch) -> Self {
+        let mut copy = ::reqwest::Request::new(request.method().clone(), request.url().clone());
+        *copy.version_mut() = request.version();
+        copy.headers_mut().clone_from(request.headers());
         for name in [IF_NONE_MATCH, IF_MODIFIED_SINCE] {
             copy.headers_mut().remove(name);
         }
-        Self(Box::new(copy))
+        Self {
+            copy: Box::new(copy),
+            has_callers_conditions: fetch.has_callers_conditions,
+        }
     }
 
     /// Returns the copy if it must be sent. Marks a response that is [`Direct`].
@@ -207,10 +233,11 @@ impl Spare {
         self,
         response: &mut ::reqwest::Response,
     ) -> Option<::reqwest::Request> {
-        if response.url() == self.0.url() {
+        if response.url() == self.copy.url() {
             response.extensions_mut().insert(Direct);
             return None;
         }
-        (response.status() == StatusCode::NOT_MODIFIED).then_some(*self.0)
+        let is_useless = response.status() == StatusCode::NOT_MODIFIED;
+        (is_useless && !self.has_callers_conditions).then_some(*self.copy)
     }
 }

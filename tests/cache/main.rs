@@ -2,8 +2,10 @@
 
 mod bodies;
 mod clients;
+mod conditions;
 mod fetches;
 mod freshness;
+mod gateway;
 mod kit;
 mod limits;
 mod memory;

@@ -146,6 +146,21 @@ async fn not_modified_from_another_url_renews_nothing() {
 }
 
 #[tokio::test]
+async fn callers_own_304_after_a_redirect_is_not_fetched_again() {
+    let origin = serve(|request, _| match request.uri().path() {
+        "/a" => (302, "location: /b".to_owned()),
+        _ if request.headers().contains_key("if-none-match") => (304, String::new()),
+        _ => (200, "etag: \"1\"".to_owned()),
+    });
+    let (origin, stack) = (origin.await, stack_with(http(config())));
+    let request = client(None).get(format!("{origin}/a"));
+    let response = request.header("if-none-match", "\"1\"").send_with(&stack);
+    assert_eq!(response.await.unwrap().status(), 304);
+    let next = client(None).get(format!("{origin}/b")).send().await;
+    assert_eq!(next.unwrap().text().await.unwrap(), "/b 3");
+}
+
+#[tokio::test]
 async fn invalidation_finds_a_url_that_reqwest_has_normalised() {
     for path in ["/o?n=o'b", "/a/../b", "/a/%2E/{b}"] {
         let (cache, origin) = (http(config()), serve(|_, _| fresh()).await);

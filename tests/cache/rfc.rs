@@ -136,7 +136,7 @@ async fn not_modified_renews_the_stored_response() {
     web.get("/", "").await;
     sleep(MINUTE).await;
     web.responds(304, "both: 2\ncontent-length: 0");
-    let (renewed, shared) = futures::join!(web.get("/", "if-none-match: \"b\""), web.get("/", ""));
+    let (renewed, shared) = futures::join!(web.get("/", ""), web.get("/", ""));
     assert_eq!(web.last().headers["if-none-match"], "\"a\"");
     assert_eq!(web.last().headers["if-modified-since"], NOON);
     sleep(50 * SECOND).await;
@@ -163,12 +163,13 @@ async fn condition_of_one_caller_gives_no_other_a_304() {
     let since = format!("if-modified-since: {NOON}");
     let both = format!("{since}\nif-none-match: \"b\"");
     let conditions = ["if-none-match: \"b\", W/\"a\"", "", &since, &both];
-    for _ in 0..2 {
+    // The first round has one fetch for each condition. The store keeps the last response.
+    for plain in ["2", "4"] {
         let replies = join_all(conditions.map(|lines| web.get("/", lines))).await;
         let replies: Vec<_> = replies.iter().map(|it| (it.code, &*it.text)).collect();
-        assert_eq!(replies, [(304, ""), (200, "1"), (304, ""), (200, "1")]);
+        assert_eq!(replies, [(304, ""), (200, plain), (304, ""), (200, "4")]);
     }
-    assert!(web.last().headers.is_empty());
+    assert_eq!(web.fetches(), conditions.len());
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@ mod memory;
 mod middleware;
 mod mock;
 mod one_type;
+mod redirects;
 mod requests;
 mod send_with;
 #[path = "../support/mod.rs"]

@@ -6,10 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use http::header::{
-    CONTENT_LOCATION, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LOCATION,
-    TRANSFER_ENCODING,
-};
+use http::header::{CONTENT_LOCATION, HeaderName, HeaderValue, LOCATION, TRANSFER_ENCODING};
 use http::response::Parts;
 use http::{HeaderMap, Request, Response, StatusCode, Uri};
 use http_body::Body;
@@ -22,7 +19,7 @@ use crate::time::{self, Instant, Timer};
 
 use super::ByUrl;
 use super::identity::{DEADLINES, Detached};
-use super::request::{Query, resolve, spellings};
+use super::request::{Query, conditions, resolve, spellings};
 use super::reqwest_url::{final_url, is_redirected};
 use super::response::Terms;
 use super::stored::{Stored, apply_conditions};
@@ -93,17 +90,19 @@ where
     }
 
     fn detach(request: &mut Request<A>, stale: Option<&Stored>) {
+        // Without its conditions, the caller's request could cost a whole response and not a 304.
+        let has_callers_conditions = !conditions(request.headers()).is_empty();
+        let stale = stale.filter(|_| !has_callers_conditions);
         let extensions = request.extensions_mut();
         extensions.remove::<Deadline>();
         extensions.remove::<Priority>();
-        extensions.insert(Detached);
+        extensions.insert(Detached {
+            has_callers_conditions,
+        });
         let headers = request.headers_mut();
         for name in DEADLINES {
             headers.remove(name);
         }
-        // A 304 for one caller's condition would be of no use to the others.
-        headers.remove(IF_NONE_MATCH);
-        headers.remove(IF_MODIFIED_SINCE);
         for (name, value) in stale.into_iter().flat_map(Stored::conditions) {
             drop(headers.try_insert(name, value));
         }
@@ -114,7 +113,7 @@ where
         let stale = fetch.stale.map(|entry| &entry.value);
         // The cache has not seen the redirect, which may be for one user or for one moment.
         let is_direct = !is_redirected(&head.extensions, &fetch.query.url);
-        let confirmed = stale.filter(|_| is_direct && head.status == StatusCode::NOT_MODIFIED);
+        let confirmed = stale.filter(|it| is_direct && it.is_confirmed_by(&head, fetch.query));
         if let Some(stored) = confirmed {
             stored.complete(&mut head);
         }

@@ -101,7 +101,10 @@ pub(crate) struct Sender {
 
 /// Marks the request of a fetch, which must not have the timeout of one caller.
 #[derive(Clone, Copy)]
-pub(crate) struct Detached;
+pub(crate) struct Detached {
+    /// True if the conditions of the request are the caller's, and not the cache's.
+    pub(crate) has_callers_conditions: bool,
+}
 
 pub(super) fn is_of_call(name: &HeaderName) -> bool {
     OF_CALL.contains(&name.as_str()) || DEADLINES.contains(&name.as_str())

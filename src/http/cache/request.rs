@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{
-    HOST, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
-    UPGRADE,
+    HOST, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
+    IF_UNMODIFIED_SINCE, RANGE, UPGRADE,
 };
 use http::request::Parts;
 use http::uri::Authority;
@@ -31,6 +31,8 @@ pub struct Query {
     pub(super) scope: Vec<u8>,
     /// The scope and the headers. Must be equal for a response that is not public.
     pub(super) identity: Arc<[u8]>,
+    /// The caller's own conditions, or nothing. Must be equal for a 304 of the service.
+    pub(super) conditions: Vec<u8>,
     pub(super) headers: HeaderMap,
     pub(super) baggage: Baggage,
     pub(super) client_adds_credentials: bool,
@@ -69,6 +71,7 @@ impl ByUrl {
             url: url(),
             scope,
             identity: identity.into(),
+            conditions: conditions(headers),
             headers: headers.clone(),
             baggage,
             client_adds_credentials: sender.is_some_and(|sender| sender.adds_credentials),
@@ -101,6 +104,18 @@ impl ByUrl {
         }
         key
     }
+}
+
+/// Returns the conditions of a request as the last part of a key.
+pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
+    let mut key = Vec::new();
+    for name in [IF_NONE_MATCH, IF_MODIFIED_SINCE] {
+        for value in headers.get_all(&name) {
+            push(&mut key, name.as_ref());
+            push(&mut key, value.as_bytes());
+        }
+    }
+    key
 }
 
 fn wishes(head: &Parts, directives: &Directives<'_>) -> Wishes {

@@ -41,7 +41,9 @@ impl Terms {
         let (headers, directives) = (&head.headers, Directives::of(&head.headers));
         let status = head.status.as_u16();
         first_reason([
-            (matches!(status, ..200 | 206 | 304), "status"),
+            (matches!(status, ..200 | 206), "status"),
+            // A 304 is a response of its own only for the conditions of a caller.
+            (status == 304 && fetch.query.conditions.is_empty(), "status"),
             (directives.has("no-store"), "no-store"),
             (headers.contains_key(SET_COOKIE), "set-cookie"),
             (head.extensions.get::<Degraded>().is_some(), "fallback"),
@@ -71,6 +73,7 @@ impl Terms {
         let is_for_reuse = life.is_fresh(fetch.config, fetch.received)
             || reuses.into_iter().any(|name| directives.has(name));
         let is_public = fetch.query.is_shared_cache
+            && status != 304
             && has_lifetime
             && is_permitted
             && is_for_reuse

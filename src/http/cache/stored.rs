@@ -17,6 +17,7 @@ use crate::http::ReadBody;
 
 use super::directives::members;
 use super::identity::is_of_call;
+use super::request::Query;
 use super::reqwest_url::only_url;
 use super::response::time_of;
 
@@ -93,8 +94,36 @@ impl Stored {
     /// Returns the conditions with which a fetch asks whether this response is still valid.
     pub(super) fn conditions(&self) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         let pairs = [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)];
-        let pairs = pairs.into_iter();
+        let pairs = pairs.into_iter().filter(|_| !self.is_for_conditions());
         pairs.filter_map(|(validator, name)| Some((name, self.headers.get(validator)?.clone())))
+    }
+
+    /// Returns true for a 304, which answers only requests with the conditions of its own request.
+    pub(super) fn is_for_conditions(&self) -> bool {
+        self.status == StatusCode::NOT_MODIFIED
+    }
+
+    /// Returns true if `head` is a 304 for this response, and not for another copy that the caller
+    /// of `query` has (§4.3.4).
+    pub(super) fn is_confirmed_by(&self, head: &Parts, query: &Query) -> bool {
+        if head.status != StatusCode::NOT_MODIFIED || self.is_for_conditions() {
+            return false;
+        }
+        if query.conditions.is_empty() {
+            return true;
+        }
+        let asked = &query.headers;
+        let Some(own) = self.headers.get(ETAG) else {
+            return !asked.contains_key(IF_NONE_MATCH)
+                && asked.get(IF_MODIFIED_SINCE) == self.headers.get(LAST_MODIFIED);
+        };
+        let is_own = |tag: &HeaderValue| opaque(tag.as_bytes()) == opaque(own.as_bytes());
+        match head.headers.get(ETAG) {
+            Some(tag) => is_own(tag),
+            None => {
+                asked.contains_key(IF_NONE_MATCH) && asked.get_all(IF_NONE_MATCH).iter().all(is_own)
+            }
+        }
     }
 
     /// Turns the head of a 304 into that of this response, with the newer headers (§4.3.4).

@@ -24,7 +24,8 @@ const ITEM_BYTES: usize = 680;
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub enum Slot {
     Index(Arc<str>),
-    /// By group, and by the identity or else the scope and the headers that `Vary` names.
+    /// By group, and by the identity or else the scope and the headers that `Vary` names. A 304 is
+    /// stored by the identity and the conditions.
     Response(u64, Arc<[u8]>),
 }
 
@@ -86,6 +87,16 @@ impl Index {
         Slot::Response(self.personal, Arc::clone(&query.identity))
     }
 
+    fn not_modified(&self, query: &Query) -> Option<Slot> {
+        let slot = || {
+            Slot::Response(
+                self.personal,
+                with_conditions(&query.identity, query).into(),
+            )
+        };
+        (!query.conditions.is_empty()).then(slot)
+    }
+
     fn public(&self, query: &Query) -> Option<Slot> {
         let vary = self.vary.as_ref().filter(|_| query.is_shared_cache)?;
         Some(Slot::Response(self.public, selected(query, vary).into()))
@@ -104,6 +115,10 @@ impl Index {
         }
         let (group, key) = match vary {
             Some(vary) => (self.public, selected(query, vary).into()),
+            None if entry.value.is_for_conditions() => {
+                let key = with_conditions(&query.identity, query);
+                (self.personal, key.into())
+            }
             None => (self.personal, Arc::clone(&query.identity)),
         };
         let sizes = [
@@ -125,6 +140,11 @@ impl Index {
 
 fn hash(part: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(part)
+}
+
+/// Appends the caller's own conditions to a key. No identity has their headers.
+fn with_conditions(key: &[u8], query: &Query) -> Vec<u8> {
+    [key, &query.conditions].concat()
 }
 
 /// Returns the scope and the values of the headers in `vary`, with the normal forms of
@@ -171,7 +191,11 @@ impl Storage for ByUrl {
 
     fn find(store: &StoreOf<Self>, query: &Query) -> Option<EntryOf<Self>> {
         let index = Index::of(store, &query.url)?;
-        let slots = [index.public(query), Some(index.personal(query))];
+        let slots = [
+            index.public(query),
+            Some(index.personal(query)),
+            index.not_modified(query),
+        ];
         let responses = slots
             .iter()
             .filter_map(|slot| match store.get(slot.as_ref()?)? {
@@ -187,7 +211,16 @@ impl Storage for ByUrl {
             None if entry.is_none() && !query.is_shared_cache => return,
             None => Index::new(),
         };
-        store.remove(&index.personal(query));
+        // A 304 for a caller's own copy replaces no response with a body.
+        if !entry
+            .as_ref()
+            .is_some_and(|it| it.value.is_for_conditions())
+        {
+            store.remove(&index.personal(query));
+        }
+        if let Some(slot) = index.not_modified(query) {
+            store.remove(&slot);
+        }
         if let Some(slot) = index.public(query).filter(|_| entry.is_none()) {
             store.remove(&slot);
         }
@@ -240,21 +273,22 @@ impl Storage for ByUrl {
     }
 
     fn variant(store: &StoreOf<Self>, query: &Query, only_equal: bool) -> Vec<u8> {
+        // A fetch has the conditions of its caller, so its 304 suits no call with others.
         if only_equal || !query.is_shared_cache {
-            return query.identity.to_vec();
+            return with_conditions(&query.identity, query);
         }
         match Index::of(store, &query.url).as_deref() {
-            None => query.scope.clone(),
+            None => with_conditions(&query.scope, query),
             Some(Index {
                 vary: Some(vary),
                 was_reusable: true,
                 ..
-            }) => selected(query, vary),
-            Some(_) => query.identity.to_vec(),
+            }) => with_conditions(&selected(query, vary), query),
+            Some(_) => with_conditions(&query.identity, query),
         }
     }
 
     fn is_equal(query: &Query, other: &Query) -> bool {
-        query.identity == other.identity
+        query.identity == other.identity && query.conditions == other.conditions
     }
 }

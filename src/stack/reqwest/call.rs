@@ -17,9 +17,7 @@ use tower::{BoxError, Service};
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError as _};
 use crate::guess;
-use crate::http::{
-    BodyLimits, ReplayBody, Spare, TimedBody, UploadBody, at_url, is_fetch, with_url,
-};
+use crate::http::{BodyLimits, Fetch, ReplayBody, Spare, TimedBody, UploadBody, at_url, with_url};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
@@ -165,9 +163,8 @@ impl Outgoing {
             None => Some(Body::wrap(witness.mark(body))),
         };
         let mut request = original.restore(head)?;
-        let is_stream = body.as_ref().is_some_and(|body| body.as_bytes().is_none());
-        witness.stream_url = is_stream.then(|| request.url().clone());
         *request.body_mut() = body;
+        witness.note(&request, original.has_readers);
         let witness = Some(witness);
         Ok(Self { request, witness })
     }
@@ -329,12 +326,12 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let is_fetch = is_fetch(request.extensions());
+        let fetch = Fetch::of(request.extensions());
         let mut spare = None;
         let sent: Sent<'a> = match Outgoing::new(request, &self.0.original) {
             Ok(mut outgoing) => {
-                if is_fetch {
-                    spare = Some(Spare::of(&outgoing.request));
+                if let Some(fetch) = fetch {
+                    spare = Some(Spare::of(&outgoing.request, fetch));
                     self.lift_timeout(&mut outgoing.request);
                 }
                 (self.0.send)(outgoing)

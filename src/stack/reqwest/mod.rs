@@ -64,10 +64,10 @@ pub trait SendWith {
     /// does not show whether a redirect came first. If the client follows no redirects,
     /// [`Resend::Rejected`](crate::retry::Resend::Rejected) covers these too.
     ///
-    /// A 421, 429 or 529 after a redirect does not send the POST again. `send_with`, the middleware
-    /// and `ReqwestService` recognise a redirect by the response's URL. They recognise a redirect
-    /// to the same URL only for a body in memory, without `replay_bodies`. Otherwise, follow
-    /// redirects outside of the stack, or send an idempotency key.
+    /// After a redirect, no status sends the POST again: neither a 421, 429 or 529, nor one of a
+    /// balancer's `failover_on`. This holds for `send_with`, the middleware and `ReqwestService`,
+    /// also if the redirect leads to the same URL. A later middleware that changes the URL counts
+    /// as a redirect, so add such a middleware before the stack.
     ///
     /// # Connections
     /// Set the client's `connect_timeout` below the attempt's limit. Set `pool_idle_timeout` below

@@ -7,17 +7,21 @@
 //! - reqwest still held the body. It drops the body when it follows a 301, 302 or 303, as it may
 //!   from a server that has just stopped listening.
 //!
+//! The body shows nothing if it is a stream, or if a later middleware keeps a copy. A
+//! [`RedirectWatch`] then looks for the redirect too.
+//!
 //! `docs/decisions/errors.md` has the limits.
 
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::pin;
 
-use reqwest::{Response, Url};
+use reqwest::{Request, Response, Url};
 use tokio::task::spawn_blocking;
 use tower::BoxError;
 
 use crate::guess::error_texts::failed_address;
+use crate::guess::redirect::RedirectWatch;
 use crate::guess::reqwest::{BodyMark, Marked};
 use crate::http::Redirected;
 use crate::transport::Unsent;
@@ -27,9 +31,11 @@ use crate::transport::Unsent;
 pub(super) struct Witness {
     /// `None` for a safe request without a body.
     body: Option<BodyMark>,
-    /// The URL of a request with a stream. reqwest drops a stream once it is sent, so only the URL
-    /// shows a redirect.
-    pub(super) stream_url: Option<Url>,
+    /// The URL of a request with a body.
+    url: Option<Url>,
+    /// reqwest drops a stream once it is sent, so its mark shows no redirect.
+    is_stream: bool,
+    redirects: Option<RedirectWatch>,
 }
 
 impl Witness {
@@ -40,9 +46,20 @@ impl Witness {
         body
     }
 
+    /// Notes the request that is about to be sent. `is_in_chain` is true if a later middleware gets
+    /// it.
+    pub(super) fn note(&mut self, request: &Request, is_in_chain: bool) {
+        let Some(body) = request.body() else {
+            return;
+        };
+        self.url = Some(request.url().clone());
+        self.is_stream = body.as_bytes().is_none();
+        self.redirects = (self.is_stream || is_in_chain).then(RedirectWatch::default);
+    }
+
     /// Starts and runs the attempt. If its request never left, the error is an [`Unsent`]. A
-    /// response after a 301, 302 or 303 is marked as [`Redirected`].
-    pub(super) async fn watch<F>(self, start: impl FnOnce() -> F) -> Result<Response, BoxError>
+    /// response after a redirect is marked as [`Redirected`].
+    pub(super) async fn watch<F>(mut self, start: impl FnOnce() -> F) -> Result<Response, BoxError>
     where
         F: Future<Output = Result<Response, BoxError>>,
     {
@@ -50,15 +67,23 @@ impl Witness {
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
             is_held = self.body.as_ref().is_none_or(BodyMark::is_held);
-            attempt.as_mut().poll(cx)
+            match &mut self.redirects {
+                Some(redirects) => redirects.poll(cx, |cx| attempt.as_mut().poll(cx)),
+                None => attempt.as_mut().poll(cx),
+            }
         });
-        let error = match result.await {
-            Err(error) if is_held => error.downcast::<reqwest::Error>()?,
-            Ok(mut response) if !is_held && self.stream_url.as_ref() != Some(response.url()) => {
-                response.extensions_mut().insert(Redirected);
+        let result = result.await;
+        let has_seen_redirect = self.redirects.is_some_and(|it| it.has_seen_redirect());
+        let error = match result {
+            Ok(mut response) => {
+                let has_moved = self.url.is_some_and(|url| url != *response.url());
+                if has_seen_redirect || has_moved || !(is_held || self.is_stream) {
+                    response.extensions_mut().insert(Redirected);
+                }
                 return Ok(response);
             }
-            other => return other,
+            Err(error) if is_held && !has_seen_redirect => error.downcast::<reqwest::Error>()?,
+            Err(error) => return Err(error),
         };
         if failed_at_own_address(&error).await == Some(true) {
             return Err(Unsent(*error).into());

@@ -1,0 +1,81 @@
+//! Recognises a redirect that leaves no other sign: one to the same URL, of a request whose body is
+//! a stream or is still held by a middleware.
+//!
+//! When reqwest follows a redirect, it wakes its own task by reference and returns `Pending`. Its
+//! other wakes come from another thread, between two polls, or by value.
+
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::thread::{self, ThreadId};
+
+use crate::sync::Lock;
+
+/// Watches the polls of one request.
+#[derive(Debug, Default)]
+pub(crate) struct RedirectWatch {
+    relay: Option<Arc<Relay>>,
+    has_seen_redirect: bool,
+}
+
+impl RedirectWatch {
+    /// Calls `poll`, which must poll nothing but the request.
+    pub(crate) fn poll<T>(
+        &mut self,
+        cx: &Context<'_>,
+        poll: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        self.relay
+            .take_if(|relay| !relay.task.will_wake(cx.waker()));
+        let relay = self.relay.get_or_insert_with(|| {
+            Arc::new(Relay {
+                task: cx.waker().clone(),
+                phase: Lock::new(Phase::Idle),
+            })
+        });
+        *relay.phase.lock() = Phase::PolledBy(thread::current().id());
+        let waker = Waker::from(Arc::clone(relay));
+        let output = poll(&mut Context::from_waker(&waker));
+        let phase = std::mem::replace(&mut *relay.phase.lock(), Phase::Idle);
+        self.has_seen_redirect |= phase == Phase::WokeItself;
+        output
+    }
+
+    /// Returns true if the request may have been redirected. A task that yields outside of tokio's
+    /// workers wakes itself in the same way. That costs only a further attempt.
+    pub(crate) const fn has_seen_redirect(&self) -> bool {
+        self.has_seen_redirect
+    }
+}
+
+/// Passes wakes on to the task.
+#[derive(Debug)]
+struct Relay {
+    task: Waker,
+    phase: Lock<Phase>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Phase {
+    Idle,
+    PolledBy(ThreadId),
+    WokeItself,
+}
+
+impl Wake for Relay {
+    #[expect(
+        clippy::waker_clone_wake,
+        reason = "the task's waker may be the relay of an outer stack"
+    )]
+    fn wake(self: Arc<Self>) {
+        self.task.clone().wake();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let mut phase = self.phase.lock();
+        if matches!(*phase, Phase::PolledBy(thread) if thread == thread::current().id()) {
+            *phase = Phase::WokeItself;
+        }
+        drop(phase);
+        self.task.wake_by_ref();
+    }
+}

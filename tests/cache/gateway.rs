@@ -1,0 +1,47 @@
+//! The gateway of `docs/caching.md`. `gateway_page.rs` is a copy of its code.
+
+use http::HeaderMap;
+use http_body_util::BodyExt as _;
+use mainstay::cache::CacheStatus;
+use tokio::net::TcpListener;
+
+include!("gateway_page.rs");
+
+#[test]
+fn page_has_the_tested_code() {
+    assert!(include_str!("../../docs/caching.md").contains(include_str!("gateway_page.rs")));
+}
+
+#[tokio::test]
+async fn each_tenant_gets_its_own_page_over_both_versions() {
+    let page = async |headers: HeaderMap| {
+        let text = |name| headers.get(name).map_or("", |it| it.to_str().unwrap());
+        let page = format!("{} {}", text("x-forwarded-host"), text("x-tenant"));
+        ([("cache-control", "public, max-age=3600")], page)
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gateway = gateway(listener.local_addr().unwrap().to_string()).unwrap();
+    tokio::spawn(axum::serve(listener, Router::new().fallback(page)).into_future());
+
+    for (version, status) in [
+        (Version::HTTP_2, CacheStatus::Miss),
+        (Version::HTTP_11, CacheStatus::Hit),
+        (Version::HTTP_2, CacheStatus::Hit),
+    ] {
+        for (host, tenant) in [("a.test", "ann"), ("b.test", "ann"), ("a.test", "bob")] {
+            let request = match version {
+                Version::HTTP_2 => Request::get(format!("https://{host}/page")),
+                _ => Request::get("/page").header("host", host),
+            };
+            let request = request.version(version).header("x-tenant", tenant);
+            let request = request.header("x-forwarded-host", "claimed.test");
+            let call = gateway
+                .clone()
+                .oneshot(request.body(Body::empty()).unwrap());
+            let response = call.await.unwrap();
+            assert_eq!(response.extensions().get(), Some(&status));
+            let page = response.into_body().collect().await.unwrap().to_bytes();
+            assert_eq!(page, format!("{host} {tenant}"));
+        }
+    }
+}

@@ -1,0 +1,38 @@
+use axum::http::{HeaderValue, StatusCode, Uri, Version, header, request::Parts};
+use axum::{Router, body::Body, extract::Request};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use mainstay::cache::{CacheConfig, CacheLayer};
+use mainstay::stack::Stack;
+use tower::ServiceExt;
+
+/// List each header by which the origin or an inner layer chooses a tenant's page.
+fn tenant(head: &Parts) -> Vec<u8> {
+    let values = ["x-forwarded-host", "x-tenant"].into_iter().flat_map(|name| head.headers.get_all(name));
+    values.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b'\n')
+}
+
+/// Addresses a caller's request to the origin.
+fn forward(request: Request, origin: &str) -> Option<Request> {
+    let (mut head, body) = request.into_parts();
+    let host = head.headers.remove(header::HOST); // over HTTP/2, the host is in the URI
+    let host = head.uri.authority().and_then(|it| it.as_str().parse().ok()).or(host);
+    head.headers.insert("x-forwarded-host", host.unwrap_or(HeaderValue::from_static("")));
+    head.headers.remove(header::CONNECTION);
+    head.version = Version::HTTP_11;
+    let path = head.uri.path_and_query()?.clone();
+    head.uri = Uri::builder().scheme("http").authority(origin).path_and_query(path).build().ok()?;
+    Some(Request::from_parts(head, body))
+}
+
+/// `origin` is a host and a port, such as `127.0.0.1:8080`.
+fn gateway(origin: String) -> Result<Router, mainstay::ConfigError> {
+    let cache = CacheLayer::http("origin", CacheConfig::default())?.shared().scope(tenant);
+    // A retry cannot copy axum's body without `replay_bodies`.
+    let stack = Stack::client("origin").replay_bodies().cache(cache).build()?;
+    let client = stack.service(Client::builder(TokioExecutor::new()).build_http());
+    Ok(Router::new().fallback(move |request: Request| async move {
+        let request = forward(request, &origin).ok_or(StatusCode::BAD_REQUEST)?;
+        let response = client.oneshot(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        Ok::<_, StatusCode>(response.map(Body::new))
+    }))
+}
