@@ -12,11 +12,13 @@ use super::Code;
 ///
 /// | Code | [`at_most_once`](Self::at_most_once) | [`at_least_once`](Self::at_least_once) |
 /// |---|---|---|
-/// | `ABORTED`, `RESOURCE_EXHAUSTED`, `UNAVAILABLE`, `UNKNOWN`, `INTERNAL`, `DATA_LOSS` | keep: a layer cannot see how much the handler did before it failed | release |
+/// | `ABORTED`, `RESOURCE_EXHAUSTED`, `UNAVAILABLE` | unknown: a replay would ask for a retry that can never succeed | release |
+/// | `UNKNOWN`, `INTERNAL`, `DATA_LOSS` | keep: a layer cannot see how much the handler did before it failed | release |
 /// | `CANCELLED`, `DEADLINE_EXCEEDED` | keep | unknown: the work may still take effect |
 /// | none: the response broke off | unknown | release |
 /// | all others | keep: the call completed | keep |
 /// | a rejection by an inner layer | by its [`Executed`](crate::Executed) | by its `Executed` |
+/// | the response of an inner [`RespondLayer`](super::RespondLayer) to a call that did not reach the handler | release | release |
 /// | another error | tombstone | release |
 ///
 /// # No code proves that nothing ran
@@ -77,12 +79,8 @@ impl ResultPolicy {
     fn of_code(&self, code: Code) -> Verdict {
         let ending = match code {
             Code::Cancelled | Code::DeadlineExceeded => Ending::Interrupted,
-            Code::Aborted
-            | Code::ResourceExhausted
-            | Code::Unavailable
-            | Code::Unknown
-            | Code::Internal
-            | Code::DataLoss => Ending::Failure,
+            Code::Aborted | Code::ResourceExhausted | Code::Unavailable => Ending::TryAgain,
+            Code::Unknown | Code::Internal | Code::DataLoss => Ending::Failure,
             Code::Ok
             | Code::InvalidArgument
             | Code::NotFound
@@ -116,6 +114,19 @@ impl Judge for ResultPolicy {
             verdict => verdict,
         }
     }
+
+    /// The codes are those of OpenTelemetry's conventions for the span of a server.
+    fn server_error<'a>(&self, _status: &'a StatusCode, fields: &HeaderMap) -> Option<&'a str> {
+        match Code::of_metadata(fields)? {
+            Code::Unknown => Some("UNKNOWN"),
+            Code::DeadlineExceeded => Some("DEADLINE_EXCEEDED"),
+            Code::Unimplemented => Some("UNIMPLEMENTED"),
+            Code::Internal => Some("INTERNAL"),
+            Code::Unavailable => Some("UNAVAILABLE"),
+            Code::DataLoss => Some("DATA_LOSS"),
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -135,20 +146,22 @@ mod tests {
     #[test]
     fn every_code_has_expected_verdict_in_each_mode() {
         let modes = [
-            (ResultPolicy::default(), Keep, Keep),
-            (ResultPolicy::at_most_once(), Keep, Keep),
-            (ResultPolicy::at_least_once(), Unknown, Release),
+            (ResultPolicy::default(), Keep, Keep, Unknown),
+            (ResultPolicy::at_most_once(), Keep, Keep, Unknown),
+            (ResultPolicy::at_least_once(), Unknown, Release, Release),
             (
                 ResultPolicy::default().unknown_on_server_error(),
                 Unknown,
                 Unknown,
+                Unknown,
             ),
         ];
-        for (policy, interrupted, broken) in modes {
+        for (policy, interrupted, broken, busy) in modes {
             for code in Code::ALL {
                 let expected = match code.number() {
                     1 | 4 => interrupted,
-                    2 | 8 | 10 | 13..=15 => broken,
+                    2 | 13 | 15 => broken,
+                    8 | 10 | 14 => busy,
                     _ => Keep,
                 };
                 assert_eq!(of(&policy, code), expected, "{code:?} by {policy:?}");

@@ -150,7 +150,7 @@
 //! | [`ByCode::answers`] | the table of [`ByCode`] | any code |
 //! | `IdempotentMethods` | none | `/package.Service/Method`, `/package.Service/*` |
 //! | [`RespondLayer::code`] | the table of [`RespondLayer`] | any code except `OK` |
-//! | `ResultPolicy` | the mode of the idempotency layer. With `at_most_once`, no code releases the key. `ABORTED`, `RESOURCE_EXHAUSTED`, `CANCELLED`, `DEADLINE_EXCEEDED`, `UNAVAILABLE` and `UNKNOWN` leave the outcome unknown; all other results are stored | |
+//! | `ResultPolicy` | the mode of the idempotency layer. With `at_most_once`, no code releases the key. `ABORTED`, `RESOURCE_EXHAUSTED` and `UNAVAILABLE` leave the outcome unknown; all other results are stored | |
 //! | [`RespondLayer::name_layers`] | off: clients do not need the names of layers | |
 //!
 //! # Telemetry

@@ -49,6 +49,9 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// Put the layer outermost. The body of a response is `B::default()`, which must be empty. An error
 /// other than a rejection is counted in `mainstay_respond_errors_total`, and emits an event.
 ///
+/// Inside an idempotency layer, a rejection of the keyed call with [`Executed::No`] frees its key,
+/// if the layers end with `error::layer()`.
+///
 /// The layer also works in a client's stack: the generated client then gets rejections as a
 /// `Status`.
 #[derive(Clone, Debug)]

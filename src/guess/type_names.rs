@@ -1,10 +1,11 @@
 //! Recognises types by their names, where no bound can.
 
 use std::any::type_name;
+use std::convert::Infallible;
 
 use tower::layer::util::Identity;
 
-use crate::error::ErrorService;
+use crate::error::{Error, ErrorService};
 
 /// The layers of tower that forward errors of their inner service, or fail before they call it.
 const FORWARDING_TOWER_LAYERS: [&str; 4] = [
@@ -39,6 +40,19 @@ pub(crate) fn is_above_error_layer<S>() -> bool {
         name = inner;
     }
     false
+}
+
+/// Returns true if each rejection of the service `S`, which fails with `E`, comes from one of its
+/// layers and never from its handler.
+pub(crate) fn rejects_only_in_layers<S, E>() -> bool {
+    is_above_infallible_handler::<S, E>() || is_above_error_layer::<S>()
+}
+
+/// Returns true if `S` contains `error::layer()` around a handler that cannot fail, as in axum and
+/// tonic. Unknown layers may stand between, because there is no error that they could unwrap.
+pub(crate) fn is_above_infallible_handler<S, E>() -> bool {
+    let wrapper = type_name::<ErrorService<()>>().trim_end_matches("()>");
+    type_name::<E>() == type_name::<Error<Infallible>>() && type_name::<S>().contains(wrapper)
 }
 
 /// Returns true for a request type whose clones are known to read from one body, so that a retry
@@ -94,6 +108,15 @@ mod tests {
         assert!(!is_above_error_layer::<Ours<u8>>());
         assert!(!is_above_error_layer::<(Wrapped, u8)>());
         assert!(!is_above_error_layer::<&Wrapped>());
+    }
+
+    #[test]
+    fn any_layer_may_stand_above_a_handler_that_cannot_fail() {
+        type Unknown = MapErr<Wrapped, fn(u8) -> u8>;
+        assert!(rejects_only_in_layers::<Unknown, Error<Infallible>>());
+        assert!(!rejects_only_in_layers::<Unknown, Error<u8>>());
+        assert!(!rejects_only_in_layers::<Unknown, tower::BoxError>());
+        assert!(!rejects_only_in_layers::<Ours<u8>, Error<Infallible>>());
     }
 
     #[test]

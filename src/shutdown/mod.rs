@@ -39,7 +39,7 @@
 //! # The order
 //! | Step | Ends |
 //! |---|---|
-//! | 1. Readiness fails. The servers still accept requests | after the [notice](ShutdownConfig::notice) |
+//! | 1. Readiness fails. The servers still accept requests, and [move their clients](#clients-and-proxies) | after the [notice](ShutdownConfig::notice) |
 //! | 2. The [servers](Shutdown::server) stop accepting. Calls in flight and keyed handlers finish | when they have finished, or after three quarters of the [limit](ShutdownConfig::limit) |
 //! | 3. [Workers](Shutdown::worker) stop and hand their work over. Leaders release their leases | when all tasks have ended |
 //! | 4. Idempotency layers reject new keys, and store their last results | when they are stored |
@@ -50,14 +50,28 @@
 //! At the limit, or at a Ctrl-C during the shutdown, the remaining tasks are cut. The
 //! [`ShutdownError`] names them. A second SIGTERM has no effect.
 //!
-//! Two kinds of work need your help. An event stream keeps its server until the limit: end it with
-//! a clone of the server's [`Stop`]. And tokio waits for `spawn_blocking` after `main`, without a
-//! limit: if such work can be long, end `main` with `std::process::exit`.
+//! An event stream keeps its server until the limit: end it with a clone of the server's [`Stop`].
 //!
 //! The shutdown also begins if a server ends, or if any task fails or panics. A process that has
 //! lost one of its parts then stops taking requests, and its supervisor can restart it.
 //!
+//! # Work that the shutdown cannot see
+//! axum waits neither for a WebSocket nor for a task that a handler spawns. They are dropped at the
+//! end of `main`, **and `run` does not report them**. `docs/status.md` shows a worker that waits
+//! for them.
+//!
+//! tokio waits for `spawn_blocking` after `main`, without a limit. If such work can be long, end
+//! `main` with `std::process::exit`.
+//!
 //! # Clients and proxies
+//! From step 1 on, each HTTP/1 response of a server's stack or a
+//! [`RespondLayer`](crate::http::RespondLayer) has `Connection: close`. So a client with an open
+//! connection makes a new one, which the balancer gives to another instance. HTTP/2 clients move in
+//! step 2, when the server sends `GOAWAY`.
+//!
+//! This applies to the whole process. Only if the shutdown has registries does it leave out the
+//! stacks of other registries.
+//!
 //! A client that watches tonic's own health service keeps its server until the limit. In the future
 //! of [`Shutdown::readiness`], call the reporter's `set_service_status` with `NotServing` for each
 //! name, and then `clear_service_status`, which ends the streams.

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use tokio::time::sleep;
 
 use crate::error::ConfigError;
+use crate::http::Notice;
 use crate::stack::Registry;
 use crate::telemetry::{Scope, event, warning};
 use crate::value::Name;
@@ -166,7 +167,8 @@ impl Shutdown {
     /// Waits for the signal, and then stops everything. Return from `main` after it.
     ///
     /// # Errors
-    /// If a task failed, or if work had to be cut.
+    /// If a task failed, or if work had to be cut. It sees only the tasks that were added here, and
+    /// keyed handlers: [other tasks](super#work-that-the-shutdown-cannot-see) need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
         let (config, mut keys, mut tasks) = (self.config, self.keys, self.tasks);
         let scope = Scope::new("shutdown", "process".into());
@@ -174,6 +176,7 @@ impl Shutdown {
             first(self.begin, tasks.broken()).await;
             let limit = config.limit;
             event(&scope, "began", format_args!("limit {limit:?}"));
+            let _closing = Notice::give(keys.registries.iter().map(Registry::id).collect());
             let notice = sleep(config.servers_stop(!self.drains.is_empty()));
             let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
             self.drains.into_iter().for_each(|drain| drain());

@@ -6,6 +6,7 @@ use tower::Layer;
 use tower::util::BoxCloneSyncService;
 
 use crate::error::ConfigError;
+use crate::http::Registries;
 use crate::layer::{Phase, StackDeadline};
 use crate::value::Name;
 
@@ -34,6 +35,8 @@ pub struct StackBuilder<L> {
     /// The first setting that was out of range.
     pub(super) wrong: Result<(), ConfigError>,
     registry: Option<Registry>,
+    /// Links the responses of an HTTP server to the shutdown that has its registry.
+    pub(super) listed_in: Option<Registries>,
 }
 
 impl<L> StackBuilder<L> {
@@ -53,6 +56,7 @@ impl<L> StackBuilder<L> {
             has_attempt_layers: false,
             wrong: Ok(()),
             registry: None,
+            listed_in: None,
         }
     }
 
@@ -115,6 +119,7 @@ impl<L> StackBuilder<L> {
             sources: self.sources,
             wrong: self.wrong,
             registry: self.registry,
+            listed_in: self.listed_in,
         }
     }
 
@@ -172,6 +177,9 @@ impl<L> StackBuilder<L> {
         handle.sample_durations();
         if let Some(registry) = self.registry {
             registry.join(&handle);
+            if let Some(listed_in) = self.listed_in {
+                listed_in.add(registry.id());
+            }
         }
         Ok(StackLayer {
             layers: self.layers,

@@ -96,6 +96,11 @@ impl Registry {
         stacks
     }
 
+    /// Returns a number that is equal for clones, and differs from that of any other live registry.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.stacks).addr()
+    }
+
     /// Returns the sources of settings, in their order.
     pub(crate) fn sources(&self) -> Vec<SourceState> {
         self.sources.lock().states()

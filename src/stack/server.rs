@@ -8,8 +8,8 @@ use crate::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use crate::error::ErrorLayer;
 use crate::guess::type_names::is_identity;
 use crate::http::{
-    ByStatus, CoverBody, RequestBody, RequestBodyConfig, RequestBodyLayer, RequestContext,
-    RespondLayer,
+    ByStatus, CoverBody, Registries, RequestBody, RequestBodyConfig, RequestBodyLayer,
+    RequestContext, RespondLayer,
 };
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyLayer, Store};
@@ -80,8 +80,9 @@ impl StackBuilder<HttpServer> {
             Part::Bulkhead(bulkhead.handle()),
             Part::Timeout(timeout.handle()),
         ];
+        let registries = Registries::default();
         let layers = Server::new((
-            RespondLayer::new(),
+            RespondLayer::new().listed_in(registries.clone()),
             trace,
             deadline,
             Identity::new(),
@@ -90,7 +91,9 @@ impl StackBuilder<HttpServer> {
             Identity::new(),
             ErrorLayer::new(),
         ));
-        Self::new(name, layers, parts)
+        let mut builder = Self::new(name, layers, parts);
+        builder.listed_in = Some(registries);
+        builder
     }
 }
 

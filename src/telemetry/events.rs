@@ -133,6 +133,32 @@ mod enabled {
         pub(crate) fn over<F>(self, future: F) -> Instrumented<F> {
             future.instrument(self.0)
         }
+
+        /// Starts a child span, for a keyed handler that outlives this call. `trace` is the
+        /// context of the call.
+        pub(crate) fn for_keyed_handler(&self, trace: Option<&TraceContext>) -> Self {
+            let span = tracing::info_span!(
+                target: "mainstay",
+                parent: &self.0,
+                "keyed handler",
+                "error.type" = tracing::field::Empty,
+                otel.status_code = tracing::field::Empty,
+            );
+            if let Some(trace) = trace {
+                trace.adopt(&span);
+            }
+            Self(span)
+        }
+
+        /// Marks a span of [`for_keyed_handler`](Self::for_keyed_handler) as failed.
+        pub(crate) fn fail(&self, error_type: &str) {
+            self.0.record("error.type", error_type);
+            self.0.record("otel.status_code", "error");
+        }
+
+        pub(crate) fn in_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+            self.0.in_scope(work)
+        }
     }
 }
 
@@ -141,6 +167,7 @@ mod disabled {
     use std::fmt;
     use std::time::Duration;
 
+    use crate::context::TraceContext;
     use crate::error::Kind;
     use crate::telemetry::Scope;
 
@@ -176,6 +203,16 @@ mod disabled {
 
         pub(crate) fn over<F>(self, future: F) -> F {
             future
+        }
+
+        pub(crate) const fn for_keyed_handler(&self, _trace: Option<&TraceContext>) -> Self {
+            Self
+        }
+
+        pub(crate) const fn fail(&self, _error_type: &str) {}
+
+        pub(crate) fn in_scope<T>(&self, work: impl FnOnce() -> T) -> T {
+            work()
         }
     }
 }

@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::routing::post;
 use http::{Request, Response, StatusCode};
 use mainstay::grpc::ByCode;
-use mainstay::http::{ByStatus, KeyHeader, route};
+use mainstay::http::{ByStatus, KeyHeader, RecordResponse, ResultPolicy, Verdict, route};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
 use mainstay::stack::{CallError, Part, Stack};
 use mainstay::{Classify as _, Executed, Outcome, Pushback};
 use tower::{BoxError, ServiceExt as _};
 
-use super::app::{RunCounter, layer, send, store, with_key};
+use super::app::{RunCounter, app, layer, send, store, with_key};
 use crate::support::SECOND;
 
 /// Returns a shop whose bank is down. With `releases`, its handler frees the key of a call that
@@ -40,7 +40,7 @@ fn shop(runs: &RunCounter, releases: bool) -> Router {
 }
 
 #[tokio::test(start_paused = true)]
-async fn returned_error_is_stored_and_replayed() {
+async fn returned_rejection_makes_the_outcome_unknown_at_once() {
     let runs = RunCounter::default();
     let app = shop(&runs, false);
     let first = send(&app, with_key("/", "k", "")).await;
@@ -48,8 +48,23 @@ async fn returned_error_is_stored_and_replayed() {
     for wait in [0, 1, 30, 80_000] {
         tokio::time::sleep(wait * SECOND).await;
         let again = send(&app, with_key("/", "k", "")).await;
-        assert!(again.is_replay());
-        assert_eq!((again.status, &again.body), (503, &first.body));
+        assert_eq!((again.status, again.is_replay()), (409, false));
+        assert!(String::from_utf8_lossy(&again.body).contains("outcome_unknown"));
+    }
+    assert_eq!(runs.count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_503_is_still_replayed() {
+    let (runs, store) = (RunCounter::default(), store());
+    let keeps = ResultPolicy::default().status(StatusCode::SERVICE_UNAVAILABLE, Verdict::Keep);
+    for (policy, is_replay) in [(keeps, false), (ResultPolicy::default(), true)] {
+        let app = app(&runs, |_| {
+            let once = IdempotencyLayer::http("shop", IdempotencyConfig::default(), store.clone());
+            once.unwrap().capture(RecordResponse::new(policy))
+        });
+        let response = send(&app, with_key("/busy", "k", "")).await;
+        assert_eq!((response.status, response.is_replay()), (503, is_replay));
     }
     assert_eq!(runs.count(), 1);
 }
@@ -60,7 +75,7 @@ async fn client_stops_at_the_first_replay_of_a_failure() {
     let ran = runs.clone();
     let fail = move || async move {
         ran.count_run();
-        StatusCode::SERVICE_UNAVAILABLE
+        StatusCode::INTERNAL_SERVER_ERROR
     };
     let once = route(layer().single_tenant());
     let app = Router::new().route("/", post(fail).layer(once));
@@ -74,7 +89,7 @@ async fn client_stops_at_the_first_replay_of_a_failure() {
     for sent in [2, 3] {
         let request = Request::post("/").header("idempotency-key", "k");
         let call = client.clone().oneshot(request.body(String::new()).unwrap());
-        assert_eq!(call.await.unwrap().status(), 503);
+        assert_eq!(call.await.unwrap().status(), 500);
         assert_eq!((requests.count(), runs.count()), (sent, 1));
     }
 }

@@ -10,6 +10,7 @@ mod handler;
 mod inner;
 mod keys;
 mod kit;
+mod placements;
 mod replies;
 mod requests;
 mod responses;

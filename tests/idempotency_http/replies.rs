@@ -74,10 +74,12 @@ async fn error_status_is_found_in_trailers_and_headers() {
         assert_eq!(kept, expected, "{status} in the head");
 
         let (_, kept) = capture(&rule(), reply(status)).await;
-        assert_eq!(
-            drain(read(kept).into_body()).await.1,
-            Some(trailers(status))
-        );
+        if ["8", "10", "14"].contains(&status) {
+            assert_eq!(kept, Disposition::Unknown, "{status} asks for a retry");
+        } else {
+            let (_, replayed, _) = drain(read(kept).into_body()).await;
+            assert_eq!(replayed, Some(trailers(status)));
+        }
     }
     let (_, kept) = capture(&rule(), reply("5")).await;
     assert_eq!(drain(read(kept).into_body()).await.1, Some(trailers("5")));

@@ -214,7 +214,7 @@ async fn each_preset_maps_statuses_and_errors() {
     let presets = [
         (
             ResultPolicy::at_most_once(),
-            "keep",
+            "unknown",
             "keep",
             "keep",
             "unrecordable",
@@ -300,7 +300,7 @@ async fn handler_disposition_applies_and_is_not_sent() {
         (Executed::No, 200, "release"),
         (Executed::Unknown, 200, "unknown"),
         (Executed::Yes, 200, "keep"),
-        (Executed::Yes, 503, "keep"),
+        (Executed::Yes, 503, "unknown"),
     ] {
         let mut response = of(status, full("said"));
         response.extensions_mut().insert(executed);

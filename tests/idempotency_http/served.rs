@@ -272,7 +272,7 @@ async fn only_the_handler_frees_a_key_not_its_status() {
     let app = app(&run_counter, |layer| layer);
     assert_eq!(send(&app, with_key("/busy", "k", "")).await.status, 503);
     let again = send(&app, with_key("/busy", "k", "")).await;
-    assert_eq!((again.status, again.is_replay()), (503, true));
+    assert_eq!((again.status, again.is_replay()), (409, false));
     assert_eq!(run_counter.count(), 1);
     for number in ["2", "3"] {
         assert_eq!(send(&app, with_key("/said", "s", "")).await.body, number);

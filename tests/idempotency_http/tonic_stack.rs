@@ -92,7 +92,7 @@ fn serve(runs: &Arc<AtomicU32>) -> Channel {
 }
 
 /// Returns a client that sends this key with every call.
-fn client(
+pub(crate) fn client(
     channel: &Channel,
     key: &'static str,
 ) -> KitClient<
@@ -162,9 +162,9 @@ async fn grpc_code_decides_between_replay_release_and_unknown() {
     }
     // The error follows a message, so it is in the trailers. The handler may have forwarded it
     // after its effect.
-    for _ in 0..2 {
+    for code in [Code::Aborted, Code::FailedPrecondition] {
         let aborted = call("/kit.Kit/Late", "late").await.unwrap_err();
-        assert_eq!(aborted.0, Code::Aborted);
+        assert_eq!(aborted.0, code);
         assert_eq!(runs.load(Ordering::SeqCst), 2);
     }
     // The handler uses `Execution::release`, because a gRPC status cannot declare that nothing was
@@ -182,9 +182,9 @@ async fn grpc_code_decides_between_replay_release_and_unknown() {
                 .starts_with(number.as_bytes())
         );
     }
-    for _ in 0..2 {
+    for code in [Code::Unavailable, Code::FailedPrecondition] {
         let lost = call("/kit.Kit/Lost", "lost").await.unwrap_err();
-        assert_eq!(lost.0, Code::Unavailable);
+        assert_eq!(lost.0, code);
     }
     assert_eq!(runs.load(Ordering::SeqCst), 7);
 }

@@ -7,7 +7,7 @@ use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStore, MemorySt
 use tokio::time::sleep;
 use tower::ServiceExt;
 
-use crate::caller::{client, request};
+use crate::caller::{client, kind, request};
 use crate::handler::{ChargeLog, Handlers, Step};
 use crate::network::Network;
 use crate::server::{Server, ServerConfig};
@@ -73,8 +73,8 @@ async fn retryable_status_does_not_charge_again() {
         client.clone().oneshot(with_key()).await.unwrap();
         sleep(Duration::from_secs(60)).await;
         let response = client.oneshot(with_key()).await.unwrap();
-        assert_eq!(response.status(), status);
-        assert_eq!(response.headers()["idempotency-replayed"], "true");
+        let kind = kind(&response);
+        assert_eq!(kind.as_deref(), Some("outcome_unknown"), "{status}");
         assert_eq!(charge_log.charges(7), 1, "{status}");
     }
 }

@@ -4,6 +4,7 @@ mod bodies;
 mod handlers;
 mod lag;
 mod limits;
+mod notice;
 mod permits;
 #[path = "../support/mod.rs"]
 pub mod support;

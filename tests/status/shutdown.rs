@@ -356,3 +356,31 @@ async fn tonic_stops_and_the_abandoned_payment_is_booked() {
     };
     payment_outlives_its_server(serve, true).await;
 }
+
+/// The recipe of `docs/status.md`.
+#[tokio::test(start_paused = true)]
+async fn worker_waits_for_spawned_tasks_or_is_named_as_cut() {
+    for (takes, cut) in [(10 * SECOND, None), (60 * SECOND, Some("tasks"))] {
+        let (log, tasks) = (Log::new(), tokio::sync::watch::Sender::new(()));
+        let (open, saved) = (tasks.clone(), log.clone());
+        let server = |stop: Stop| async move {
+            stop.await;
+            // The last request in flight spawns its task after the stop.
+            sleep(SECOND).await;
+            let running = open.subscribe();
+            tokio::spawn(async move {
+                sleep(takes).await;
+                saved.note("saved");
+                drop(running);
+            });
+        };
+        let shutdown = at_once().server("http", server);
+        let shutdown = shutdown.worker("tasks", |stop| async move {
+            stop.await;
+            tasks.closed().await;
+        });
+        let error = shutdown.run().await.err();
+        assert_eq!(error.as_ref().map(|error| &*error.cut()[0]), cut);
+        assert_eq!(log.events().contains(&("saved", 11)), cut.is_none());
+    }
+}

@@ -30,6 +30,9 @@ pub(crate) struct OpenSpan {
     is_recording: bool,
     protocol: Protocol,
     deadline: Option<Deadline>,
+    /// True during a poll, and after one that has panicked. An outer layer can catch the panic, and
+    /// drop the span later.
+    is_polled: bool,
 }
 
 impl OpenSpan {
@@ -62,6 +65,7 @@ impl OpenSpan {
             is_recording,
             protocol,
             deadline,
+            is_polled: false,
         }
     }
 
@@ -87,7 +91,7 @@ impl Drop for OpenSpan {
         if !self.is_recording {
             return;
         }
-        let error = if thread::panicking() {
+        let error = if self.is_polled || thread::panicking() {
             Some("panic")
         } else if self.deadline.is_some_and(|it| it.time_left().is_zero()) {
             Some(Kind::DeadlineExceeded.label())
@@ -128,7 +132,10 @@ where
         let Some(open) = this.span else {
             return this.inner.poll(cx);
         };
-        let result = ready!(open.enter(|| this.inner.poll(cx)));
+        open.is_polled = true;
+        let polled = open.enter(|| this.inner.poll(cx));
+        open.is_polled = false;
+        let result = ready!(polled);
         if open.is_recording {
             match &result {
                 Ok(response) => {

@@ -54,10 +54,15 @@ mod enabled {
         /// Use it to continue a trace that came with a message or a stored job. Pass a span that
         /// was not entered yet, because its parent is fixed from then on.
         pub fn in_span<F: Future>(self, span: Span, future: F) -> InScope<Instrumented<F>> {
-            if let Some(bridge) = BRIDGE.get() {
-                bridge.set_parent(&span, &self);
-            }
+            self.adopt(&span);
             self.in_scope(future.instrument(span))
+        }
+
+        /// Makes this context the recorded parent of a span that was not entered yet.
+        pub(crate) fn adopt(&self, span: &Span) {
+            if let Some(bridge) = BRIDGE.get() {
+                bridge.set_parent(span, self);
+            }
         }
     }
 }

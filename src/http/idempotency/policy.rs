@@ -55,9 +55,11 @@ impl Verdict {
 ///
 /// | Result | [`at_most_once`](Self::at_most_once) | [`at_least_once`](Self::at_least_once) |
 /// |---|---|---|
-/// | 408, 409, 425, 429, 5xx | store: a layer cannot see how much was done before the handler failed | release |
+/// | 408, 425, 429, 503 | unknown: a replay would ask for a retry that can never succeed | release |
+/// | 409, other 5xx | store: a layer cannot see how much was done before the handler failed | release |
 /// | all other statuses | store | store |
 /// | a rejection by an inner layer | decided by its [`Executed`](crate::Executed) | decided by its `Executed` |
+/// | the response of an inner [`RespondLayer`](crate::http::RespondLayer) to a request that did not reach the handler | release | release |
 /// | another error | tombstone | release |
 ///
 /// # No status proves that nothing was done
@@ -108,7 +110,8 @@ impl ResultPolicy {
         self
     }
 
-    /// Uses `verdict` for this status. Takes precedence over all other settings.
+    /// Uses `verdict` if the handler responds with this status. Takes precedence over all other
+    /// settings.
     #[must_use]
     pub fn status(mut self, status: StatusCode, verdict: Verdict) -> Self {
         self.0.set(status, verdict);
@@ -117,7 +120,8 @@ impl ResultPolicy {
 
     fn of_status(&self, status: StatusCode) -> Verdict {
         let ending = match status.as_u16() {
-            408 | 425 | 429 | 500..=599 => Ending::Failure,
+            408 | 425 | 429 | 503 => Ending::TryAgain,
+            500..=599 => Ending::Failure,
             409 => Ending::Conflict,
             _ => Ending::Answer,
         };
@@ -134,6 +138,8 @@ pub(crate) enum Ending {
     Conflict,
     /// The handler failed, after any part of its work.
     Failure,
+    /// The same, and the status asks the client to send the request again.
+    TryAgain,
     /// The handler stopped waiting for work that may still take effect.
     Interrupted,
 }
@@ -172,9 +178,12 @@ impl<C: PartialEq> Verdicts<C> {
             return *verdict;
         }
         match (ending, self.on_error()) {
-            (Ending::Conflict | Ending::Failure, OnError::Release) => Verdict::Release,
-            (Ending::Answer | Ending::Conflict, _) | (_, OnError::Tombstone) => Verdict::Keep,
-            (Ending::Failure | Ending::Interrupted, _) => Verdict::Unknown,
+            (Ending::Conflict | Ending::Failure | Ending::TryAgain, OnError::Release) => {
+                Verdict::Release
+            }
+            (Ending::Answer | Ending::Conflict, _)
+            | (Ending::Failure | Ending::Interrupted, OnError::Tombstone) => Verdict::Keep,
+            (Ending::Failure | Ending::TryAgain | Ending::Interrupted, _) => Verdict::Unknown,
         }
     }
 }
@@ -189,6 +198,10 @@ pub(crate) trait Judge: Send + Sync + 'static {
 
     /// Decides by the trailers, if any.
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict;
+
+    /// Returns the `error.type` for a span, if the response shows a fault of the server. `fields`
+    /// are its headers or its trailers.
+    fn server_error<'a>(&self, status: &'a StatusCode, fields: &HeaderMap) -> Option<&'a str>;
 }
 
 impl Judge for ResultPolicy {
@@ -202,6 +215,10 @@ impl Judge for ResultPolicy {
 
     fn of_trailers(&self, _trailers: Option<&HeaderMap>) -> Verdict {
         Verdict::Keep
+    }
+
+    fn server_error<'a>(&self, status: &'a StatusCode, _fields: &HeaderMap) -> Option<&'a str> {
+        status.is_server_error().then(|| status.as_str())
     }
 }
 
@@ -230,15 +247,16 @@ mod tests {
             ),
         ];
         for (policy, failure) in presets {
-            let [conflict, broken] = match failure {
-                OnError::Tombstone => [Keep, Keep],
-                OnError::Release => [Release, Release],
-                OnError::Unknown => [Keep, Unknown],
+            let [conflict, broken, busy] = match failure {
+                OnError::Tombstone => [Keep, Keep, Unknown],
+                OnError::Release => [Release, Release, Release],
+                OnError::Unknown => [Keep, Unknown, Unknown],
             };
             for status in 100..=999 {
                 let expected = match status {
                     409 => conflict,
-                    408 | 425 | 429 | 500..=599 => broken,
+                    408 | 425 | 429 | 503 => busy,
+                    500..=599 => broken,
                     _ => Keep,
                 };
                 assert_eq!(of(&policy, status), expected, "{status} by {policy:?}");

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HeaderName;
-use http::{Extensions, Response};
+use http::{Extensions, HeaderMap, Response, StatusCode};
 use http_body::Body;
 
 use crate::context::Field;
 use crate::error::{Executed, StackError};
-use crate::idempotency::{Capture, Disposition, Stored, Tombstone, Unreadable};
+use crate::idempotency::{Capture, Disposition, Execution, Stored, Tombstone, Unreadable};
 
+use super::passage::NotRun;
 use super::policy::Judge;
 use super::recorder::{self, Extent, Recorder};
 use super::{ReadBody, ResultPolicy, Verdict};
@@ -155,12 +156,17 @@ where
             }
         };
         let chosen = take_verdict(response.extensions_mut());
+        let by_layer = NotRun::take(&mut response).then_some(Verdict::Release);
         let by_head = || self.policy.of_head(response.status(), response.headers());
-        let verdict = chosen.or_else(by_head);
+        let verdict = chosen.or(by_layer).or_else(by_head);
+        report_failure(&self.policy, response.status(), response.headers());
         if let Some(disposition) = verdict.and_then(Verdict::without_reading) {
             return (Ok(response.map(ReadBody::new)), disposition);
         }
         let (response, extent) = self.recorder.read(response).await;
+        if let Some(trailers) = response.body().trailers() {
+            report_failure(&self.policy, response.status(), trailers);
+        }
         let disposition = match (verdict, &extent) {
             (None, Extent::Whole(_)) => {
                 let verdict = self.policy.of_trailers(response.body().trailers());
@@ -184,6 +190,16 @@ where
     fn bypassed(&self, mut response: Self::Outer) -> Self::Outer {
         recorder::mark_bypassed(&mut response);
         response
+    }
+}
+
+/// Reports a fault of the server for the trace, because the caller may have left.
+fn report_failure(policy: &impl Judge, status: StatusCode, fields: &HeaderMap) {
+    let Some(error_type) = policy.server_error(&status, fields) else {
+        return;
+    };
+    if let Some(execution) = Execution::current() {
+        execution.fail(error_type);
     }
 }
 

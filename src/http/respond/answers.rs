@@ -3,11 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use http::header::{HeaderMap, HeaderName, HeaderValue};
-use http::{Method, Response};
+use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue};
+use http::{Extensions, Method, Request, Response, StatusCode, Uri, Version};
 
 use crate::error::{Kind, Rejection};
+#[cfg(feature = "idempotency")]
+use crate::http::Passage;
 use crate::telemetry::{self, Counter, Scope};
+
+use super::Registries;
+use super::notice::is_given;
 
 /// The settings of one layer that converts errors to responses. `C` is the protocol's status code.
 #[derive(Clone, Debug)]
@@ -20,48 +25,70 @@ pub(crate) struct Answers<C> {
     type_base: Option<Arc<str>>,
     /// True for a HEAD request: its response has no content.
     omits_content: bool,
+    /// Only for a request that runs under an idempotency key.
+    passage: Option<Passage>,
+    /// Only for the layer of a stack.
+    registries: Option<Registries>,
+}
+
+/// The head of a request.
+#[derive(Debug)]
+pub(crate) struct RequestView<'a> {
+    pub(crate) method: &'a Method,
+    pub(crate) uri: &'a Uri,
+    pub(crate) version: Version,
+    pub(crate) extensions: &'a Extensions,
+}
+
+impl<'a> RequestView<'a> {
+    pub(crate) fn of<B>(request: &'a Request<B>) -> Self {
+        Self {
+            method: request.method(),
+            uri: request.uri(),
+            version: request.version(),
+            extensions: request.extensions(),
+        }
+    }
+
+    /// Returns true if a header of the response can end the connection. HTTP/2 forbids that header,
+    /// and a tunnel needs its connection.
+    pub(super) fn is_closable(&self) -> bool {
+        self.version <= Version::HTTP_11 && self.method != Method::CONNECT
+    }
 }
 
 /// A protocol's status code, which creates error responses with a body of type `B`.
 pub(crate) trait Answer<B>: Copy {
-    /// The part of the request that the response depends on: the method, or `()` for nothing.
+    /// `Method` if the response depends on the head of the request, and otherwise `()`.
     type Reads;
 
     /// Returns the response to a rejection, or to any other error if `rejection` is `None`.
     fn answer(rejection: Option<&Rejection>, answers: &Answers<Self>) -> Response<B>;
 }
 
-/// Decides from a request whether its response has content.
+/// Reads the part of a request that its response depends on.
 #[diagnostic::on_unimplemented(
     message = "`http::RespondLayer` needs a service that takes `http::Request<_>`, but this service takes `{Req}`",
     label = "the service below this layer takes `{Req}`",
     note = "the layer reads the method, because the response to a HEAD request has no content"
 )]
 pub(crate) trait ContentRule<Req> {
-    /// Returns true if the response has no content, whatever its status.
-    fn omits_content(request: &Req) -> bool;
-}
-
-impl<Req> ContentRule<Req> for () {
-    fn omits_content(_request: &Req) -> bool {
-        false
+    /// Returns the head of the request, if this rule can read it.
+    fn view(_request: &Req) -> Option<RequestView<'_>> {
+        None
     }
 }
 
-/// The response to a HEAD request has no content (RFC 9110 §9.3.2). HTTP/1 servers drop the content
-/// themselves. Over HTTP/2, content breaks the stream.
-impl<B> ContentRule<http::Request<B>> for Method {
-    fn omits_content(request: &http::Request<B>) -> bool {
-        request.method() == Self::HEAD
+impl<Req> ContentRule<Req> for () {}
+
+impl<B> ContentRule<Request<B>> for Method {
+    fn view(request: &Request<B>) -> Option<RequestView<'_>> {
+        Some(RequestView::of(request))
     }
 }
 
 /// For tests of services that need nothing from their requests.
-impl ContentRule<()> for Method {
-    fn omits_content((): &()) -> bool {
-        false
-    }
-}
+impl ContentRule<()> for Method {}
 
 impl<C: Copy> Answers<C> {
     pub(crate) fn new(protocol: &'static str) -> Self {
@@ -76,17 +103,53 @@ impl<C: Copy> Answers<C> {
             names_layers: false,
             type_base: None,
             omits_content: false,
+            passage: None,
+            registries: None,
         }
     }
 
-    /// Returns a copy of the settings for requests that get no content.
+    /// Returns the settings for one request to the inner service `S`, which fails with `E`.
     ///
-    /// A copy keeps the response future small; a flag there would enlarge the future of every call.
-    pub(super) fn without_content(&self) -> Self {
-        Self {
-            omits_content: true,
-            ..self.clone()
+    /// Few requests need a copy. Its fields would otherwise enlarge the future of every call.
+    pub(super) fn for_request<S, E>(
+        self: &Arc<Self>,
+        request: Option<&RequestView<'_>>,
+    ) -> Arc<Self> {
+        // The response to a HEAD request has no content (RFC 9110 §9.3.2). HTTP/1 servers drop the
+        // content themselves. Over HTTP/2, content breaks the stream.
+        let omits_content = request.is_some_and(|request| request.method == Method::HEAD);
+        let passage = Passage::begin::<S, E>(request);
+        if !omits_content && passage.is_none() {
+            return Arc::clone(self);
         }
+        Arc::new(Self {
+            omits_content,
+            passage,
+            ..Self::clone(self)
+        })
+    }
+
+    /// Completes any response. `rejection` is the error from which it was made.
+    pub(super) fn complete<B>(
+        &self,
+        response: &mut Response<B>,
+        rejection: Option<&Rejection>,
+        is_closable: bool,
+    ) {
+        if let Some(passage) = &self.passage {
+            passage.end(response, rejection);
+        }
+        if is_closable
+            && is_given(self.registries.as_ref())
+            && response.status() != StatusCode::SWITCHING_PROTOCOLS
+        {
+            let close = HeaderValue::from_static("close");
+            drop(response.headers_mut().try_insert(CONNECTION, close));
+        }
+    }
+
+    pub(super) fn set_registries(&mut self, registries: Registries) {
+        self.registries = Some(registries);
     }
 
     pub(super) const fn omits_content(&self) -> bool {
@@ -127,6 +190,26 @@ impl<C: Copy> Answers<C> {
             "responded to an unexpected error",
             format_args!("{}", telemetry::without_secrets(error)),
         );
+    }
+}
+
+/// Without the feature `idempotency`, no request has a key.
+#[cfg(not(feature = "idempotency"))]
+#[derive(Clone, Debug)]
+enum Passage {}
+
+#[cfg(not(feature = "idempotency"))]
+#[expect(
+    clippy::extra_unused_type_parameters,
+    reason = "the shape of the type for keys"
+)]
+impl Passage {
+    const fn begin<S, E>(_: Option<&RequestView<'_>>) -> Option<Self> {
+        None
+    }
+
+    const fn end<B>(&self, _: &mut Response<B>, _: Option<&Rejection>) {
+        match *self {}
     }
 }
 

@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{Answer, Answers, Respond};
+use super::{Answer, Answers, Registries, Respond};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -64,6 +64,15 @@ use super::{Answer, Answers, Respond};
 /// | `leader-node` | `NotLeader`: the id of the leader, if known |
 ///
 /// The values of the last two headers are numbers that only cluster members can interpret.
+///
+/// # Inside an idempotency layer
+/// A rejection with [`Executed::No`](crate::Executed::No) frees the key, if it is about the keyed
+/// request itself and the layers end with `error::layer()`. A rejection that a handler forwards
+/// does not.
+///
+/// # During a shutdown
+/// From the start of a `shutdown::Shutdown`, each response over HTTP/1 has `Connection: close`,
+/// also that of a handler. The client's next request then goes to another instance.
 ///
 /// # A body of your own
 /// In axum, add `.layer(axum::middleware::map_response(own_body))` after the stack:
@@ -126,6 +135,12 @@ impl RespondLayer {
     #[must_use]
     pub fn type_base(mut self, base: impl Into<Arc<str>>) -> Self {
         Arc::make_mut(&mut self.answers).set_type_base(base.into());
+        self
+    }
+
+    /// Makes this the layer of a stack, which these registries list.
+    pub(crate) fn listed_in(mut self, registries: Registries) -> Self {
+        Arc::make_mut(&mut self.answers).set_registries(registries);
         self
     }
 }

@@ -12,7 +12,7 @@ use tower::Service;
 
 use crate::error::{Rejection, StackError};
 
-use super::{Answer, Answers, ContentRule};
+use super::{Answer, Answers, ContentRule, RequestView};
 
 /// Converts errors to responses with status codes of type `C`. Created by
 /// [`RespondLayer`](super::RespondLayer) and `grpc::RespondLayer`.
@@ -79,16 +79,18 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut answers = Arc::clone(&self.answers);
-        if C::Reads::omits_content(&request) {
-            answers = Arc::new(answers.without_content());
-        }
+        let view = C::Reads::view(&request);
+        let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
+        let answers = self.answers.for_request::<S, S::Error>(view.as_ref());
         let rejection = match &self.failed {
-            None => return ResponseFuture::called(self.inner.call(request), answers),
+            None => return ResponseFuture::called(self.inner.call(request), answers, is_closable),
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
         };
-        ResponseFuture::completed(C::answer(rejection, &answers))
+        drop(request);
+        let mut response = C::answer(rejection, &answers);
+        answers.complete(&mut response, rejection, is_closable);
+        ResponseFuture::completed(response)
     }
 }
 
@@ -106,14 +108,24 @@ pub struct ResponseFuture<F, B, C = StatusCode> {
 #[pin_project(project = StateProjection)]
 #[derive(Debug)]
 enum State<F, B, C> {
-    Called(#[pin] F, Arc<Answers<C>>),
+    Called {
+        /// `None` after completion.
+        #[pin]
+        inner: Option<F>,
+        answers: Arc<Answers<C>>,
+        is_closable: bool,
+    },
     Completed(Option<Response<B>>),
 }
 
 impl<F, B, C> ResponseFuture<F, B, C> {
-    const fn called(inner: F, answers: Arc<Answers<C>>) -> Self {
+    const fn called(inner: F, answers: Arc<Answers<C>>, is_closable: bool) -> Self {
         Self {
-            state: State::Called(inner, answers),
+            state: State::Called {
+                inner: Some(inner),
+                answers,
+                is_closable,
+            },
         }
     }
 
@@ -137,20 +149,30 @@ where
         reason = "a future is not polled after completion"
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        const COMPLETED: &str = "`ResponseFuture` polled after completion";
         Poll::Ready(Ok(match self.project().state.project() {
-            StateProjection::Called(inner, answers) => match ready!(inner.poll(cx)) {
-                Ok(response) => response,
+            StateProjection::Called {
+                mut inner,
+                answers,
+                is_closable,
+            } => match ready!(inner.as_mut().as_pin_mut().expect(COMPLETED).poll(cx)) {
+                Ok(mut response) => {
+                    answers.complete(&mut response, None, *is_closable);
+                    response
+                }
                 Err(error) => {
+                    // The future may still hold the request that it has rejected.
+                    inner.set(None);
                     let rejection = error.rejection();
                     if rejection.is_none() {
                         answers.unexpected(&error);
                     }
-                    C::answer(rejection, answers)
+                    let mut response = C::answer(rejection, answers);
+                    answers.complete(&mut response, rejection, *is_closable);
+                    response
                 }
             },
-            StateProjection::Completed(response) => response
-                .take()
-                .expect("`ResponseFuture` polled after completion"),
+            StateProjection::Completed(response) => response.take().expect(COMPLETED),
         }))
     }
 }

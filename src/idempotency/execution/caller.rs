@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::context::{Carried, Deadline, Entered};
+use crate::context::{Carried, Deadline, Entered, TraceContext};
 use crate::error::{Executed, Kind};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::telemetry::CallSpan;
@@ -62,6 +62,36 @@ impl CallerContext {
             None => runtime.spawn(run),
             Some(wrap) => runtime.spawn(run_in_context(wrap, run)),
         }
+    }
+}
+
+/// Notifies an execution when its caller leaves.
+pub(super) struct CallerPresence {
+    execution: Execution,
+    /// The span of the call, and its place in the trace. `None` once the caller has its result.
+    call: Option<(CallSpan, Option<TraceContext>)>,
+}
+
+impl CallerPresence {
+    pub(super) fn new(execution: Execution, caller: &CallerContext) -> Self {
+        Self {
+            execution,
+            call: Some((caller.span.clone(), TraceContext::current())),
+        }
+    }
+
+    pub(super) fn got_result(mut self) {
+        self.call = None;
+    }
+}
+
+impl Drop for CallerPresence {
+    fn drop(&mut self) {
+        if let Some((span, trace)) = self.call.take() {
+            let span = span.for_keyed_handler(trace.as_ref());
+            self.execution.continue_in(span);
+        }
+        self.execution.caller_left();
     }
 }
 

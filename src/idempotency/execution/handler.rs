@@ -11,8 +11,11 @@ use tokio::sync::futures::Notified;
 
 use crate::context::{CurrentValue, Entered};
 use crate::idempotency::{Claim, StoreKey};
-use crate::sync::{self, Lock};
+use crate::sync::{self, Lock, Toggle};
+use crate::telemetry::CallSpan;
 use crate::time::{self, Instant};
+
+use super::proof::RequestWay;
 
 /// The execution of a request under a key, as seen by its handler.
 #[derive(Clone, Debug)]
@@ -40,15 +43,23 @@ struct Inner {
     state: Lock<State>,
     changed: Notify,
     enclosing: Option<Execution>,
+    /// True once the state has a span. Until then, a poll takes no lock for it.
+    has_span: Toggle,
+    way: RequestWay,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct State {
     lease: LeaseState,
     /// The caller no longer waits.
     has_caller_left: bool,
     /// The handler declared that nothing was done.
     is_released: bool,
+    has_ended: bool,
+    /// The span of the work that is done after the caller has left.
+    span: Option<CallSpan>,
+    /// The `error.type` of a handler that has failed.
+    failure: Option<Box<str>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,11 +148,16 @@ impl Execution {
             lease: LeaseState::HeldUntil(lease_ends),
             has_caller_left: false,
             is_released: false,
+            has_ended: false,
+            span: None,
+            failure: None,
         };
         let inner = Inner {
             state: Lock::new(state),
             changed: Notify::new(),
             enclosing,
+            has_span: Toggle::new(false),
+            way: RequestWay::default(),
         };
         Self {
             claim,
@@ -150,7 +166,15 @@ impl Execution {
         }
     }
 
-    pub(super) fn enclosing(&self) -> Option<&Self> {
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
+    }
+
+    pub(crate) fn way(&self) -> &RequestWay {
+        &self.inner.way
+    }
+
+    pub(crate) fn enclosing(&self) -> Option<&Self> {
         self.inner.enclosing.as_ref()
     }
 
@@ -193,13 +217,18 @@ impl Execution {
     /// Waiting tasks are notified if the lease ended without the heartbeat noticing, for example on
     /// a blocked thread.
     pub(super) fn end(&self) -> bool {
-        let state = *self.inner.state.lock();
-        self.set_lease(if state.lease.is_lost() {
+        let mut state = self.inner.state.lock();
+        state.has_ended = true;
+        let (lease, is_released) = (state.lease, state.is_released);
+        let span = state.span.take();
+        drop(state);
+        drop(span);
+        self.set_lease(if lease.is_lost() {
             LeaseState::Lost
         } else {
             LeaseState::Over
         });
-        state.is_released
+        is_released
     }
 
     /// Returns true if this change loses the lease. Waiting tasks are notified then.
@@ -214,6 +243,49 @@ impl Execution {
 
     fn notify(&self) {
         sync::wake(|| self.inner.changed.notify_waiters());
+    }
+}
+
+/// The trace of an execution whose caller has left. The span of the call has ended by then.
+impl Execution {
+    /// Continues the execution in `span`, which ends with the execution.
+    pub(super) fn continue_in(&self, span: CallSpan) {
+        let mut state = self.inner.state.lock();
+        let failure = state.failure.clone();
+        if !state.has_ended {
+            state.span = Some(span.clone());
+            self.inner.has_span.turn(true);
+        }
+        drop(state);
+        if let Some(error_type) = failure {
+            span.fail(&error_type);
+        }
+    }
+
+    /// Records that the handler has failed. The caller may still leave before it gets the result.
+    pub(crate) fn fail(&self, error_type: &str) {
+        let mut state = self.inner.state.lock();
+        if state.failure.is_some() {
+            return;
+        }
+        state.failure = Some(error_type.into());
+        let span = state.span.clone();
+        drop(state);
+        if let Some(span) = span {
+            span.fail(error_type);
+        }
+    }
+
+    /// Polls `work` in the span of [`continue_in`](Self::continue_in), once there is one.
+    pub(super) async fn traced<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
+        poll_fn(|cx| {
+            let own_span = || self.inner.state.lock().span.clone();
+            match self.inner.has_span.is_on().then(own_span).flatten() {
+                Some(span) => span.in_scope(|| work.as_mut().poll(cx)),
+                None => work.as_mut().poll(cx),
+            }
+        })
+        .await
     }
 }
 

@@ -10,12 +10,13 @@
 //! unwrapped rejection comes from a layer.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tower::BoxError;
 use tower::load_shed::error::Overloaded;
 
 use crate::error::{Executed, Kind, StackError};
+use crate::sync::Lock;
 use crate::telemetry::Calls;
 
 /// The proof that an error gives about its request.
@@ -89,6 +90,52 @@ impl Proof {
 fn is_overloaded<E: 'static>(error: &E) -> bool {
     let error = (error as &dyn Any).downcast_ref::<BoxError>();
     error.is_some_and(|error| error.is::<Overloaded>())
+}
+
+/// The way of a request to its handler. It is the proof for layers that return their rejection as a
+/// response, so only HTTP and gRPC use it.
+#[derive(Debug, Default)]
+pub(crate) struct RequestWay(Lock<Way>);
+
+#[derive(Debug, Default)]
+struct Way {
+    /// A value that the request owns.
+    request: Option<Weak<dyn Any + Send + Sync>>,
+    /// The enclosing execution has the same request.
+    is_enclosing_request: bool,
+    /// The number of inner services that got the request, and have not rejected it.
+    open_passages: u32,
+}
+
+impl RequestWay {
+    pub(crate) fn begin(&self, request: Weak<dyn Any + Send + Sync>, is_enclosing_request: bool) {
+        let mut way = self.0.lock();
+        way.request = Some(request);
+        way.is_enclosing_request = is_enclosing_request;
+    }
+
+    pub(crate) fn is_request_alive(&self) -> bool {
+        let way = self.0.lock();
+        (way.request.as_ref()).is_some_and(|request| request.strong_count() > 0)
+    }
+
+    pub(crate) fn is_enclosing_request(&self) -> bool {
+        self.0.lock().is_enclosing_request
+    }
+
+    pub(crate) fn open_passage(&self) {
+        let mut way = self.0.lock();
+        way.open_passages = way.open_passages.saturating_add(1);
+    }
+
+    pub(crate) fn close_passage(&self) {
+        let mut way = self.0.lock();
+        way.open_passages = way.open_passages.saturating_sub(1);
+    }
+
+    pub(crate) fn has_open_passages(&self) -> bool {
+        self.0.lock().open_passages > 0
+    }
 }
 
 #[cfg(test)]

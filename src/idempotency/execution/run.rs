@@ -10,6 +10,7 @@ use tower::Service;
 
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError};
+use crate::guess::type_names::is_above_infallible_handler;
 use crate::idempotency::capture::CaptureContext;
 use crate::idempotency::limit::{before, has_passed};
 use crate::idempotency::rejection::{CallError, RejectReason};
@@ -19,7 +20,7 @@ use crate::sync::ShardedRef;
 use crate::telemetry::{Counter, Metered as _};
 
 use super::Execution;
-use super::caller::{CallerContext, UserContext};
+use super::caller::{CallerContext, CallerPresence, UserContext};
 use super::guard::ClaimGuard;
 use super::handler::run_within;
 use super::lease::{Heartbeat, Lease};
@@ -68,24 +69,16 @@ where
     };
     let user_context = task.parts.user_context.as_ref().map(UserContext::take);
     let run = task.run::<S, Req>(inner, request, caller.deadline(), lease);
-    let running = caller.spawn(&runtime, user_context, run);
-    let _caller = CallerPresence(execution);
-    match running.await {
+    let presence = CallerPresence::new(execution, &caller);
+    let ended = caller.spawn(&runtime, user_context, run).await;
+    presence.got_result();
+    match ended {
         Ok(result) => result,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => resume_unwind(panic),
             // The runtime is shutting down.
             Err(_) => Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown).into()),
         },
-    }
-}
-
-/// Notifies the execution when its caller leaves.
-struct CallerPresence(Execution);
-
-impl Drop for CallerPresence {
-    fn drop(&mut self) {
-        self.0.caller_left();
     }
 }
 
@@ -145,7 +138,13 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
                 self.parts.prepare.attach(&mut request, execution);
             }
             let result = inner.call(request).await;
-            let (result, proof) = Proof::of(result, self.parts.trusts_rejections);
+            if let Err(error) = &result {
+                let rejection = error.rejection();
+                execution.fail(rejection.map_or("_OTHER", |it| it.kind().label()));
+            }
+            let trusts_rejections = self.parts.trusts_rejections
+                || (result.is_err() && is_above_infallible_handler::<S, S::Error>());
+            let (result, proof) = Proof::of(result, trusts_rejections);
             let context = CaptureContext::new(self.guard.sent.config.on_lapse, proof);
             let capturing = context.capture(|| self.parts.capture.capture(result));
             let (result, disposition) = capturing.await;
@@ -169,11 +168,12 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         let executed = heartbeat
             .run_during(pin!(run_within(
                 current.cloned(),
-                pin!(catch_panic(pin!(work)))
+                pin!(execution.traced(pin!(catch_panic(pin!(work)))))
             )))
             .await;
         match executed {
             Err(panic) => {
+                self.execution.fail("panic");
                 self.execution.end();
                 if is_granted && !self.guard.needs_release {
                     self.guard.sent.end_lease().await;

@@ -2,6 +2,7 @@
 
 mod client;
 mod grpc;
+mod keyed;
 mod kit;
 mod server;
 mod tasks;

@@ -1,6 +1,8 @@
 //! The spans of requests, and the contexts that pass through a server.
 
 use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::{Context, Waker};
 
 use axum::Router;
 use axum::body::Body;
@@ -211,6 +213,21 @@ async fn dropped_request_is_cancelled_and_a_panic_is_an_error() {
     assert_eq!(attribute(dropped, "mainstay.cancelled").unwrap(), "true");
     assert_eq!(error(dropped), None);
     assert_eq!(error(panicked).unwrap(), "panic");
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_that_an_outer_layer_catches_is_an_error() {
+    async fn panics() {
+        std::panic::resume_unwind(Box::new(()));
+    }
+    let spans = Spans::record();
+    let request = Request::post("/orders/7").body(Body::empty()).unwrap();
+    let mut call = Box::pin(server(any(panics)).oneshot(request));
+    let mut cx = Context::from_waker(Waker::noop());
+    assert!(catch_unwind(AssertUnwindSafe(|| call.as_mut().poll(&mut cx))).is_err());
+    drop(call);
+    assert_eq!(error(&spans.one(NAME)).unwrap(), "panic");
+    assert_eq!(attribute(&spans.one(NAME), "mainstay.cancelled"), None);
 }
 
 #[tokio::test(start_paused = true)]
