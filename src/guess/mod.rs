@@ -7,6 +7,7 @@
 //! | Guess | It decides | If it no longer matches | Test |
 //! |---|---|---|---|
 //! | the names of tower's layers | whether a rejection frees an idempotency key | the key stays claimed | `type_names` |
+//! | the paths of tonic's and hyper-util's clients | whether a gRPC rejection is about a call to another service | only a call with the handler's own request is mistaken | `type_names` |
 //! | the name of octocrab's body | whether a clone is a whole request | the body's public name still matches | `sdks/tests` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
 //! | the texts of hyper's and hyper-util's errors | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
@@ -16,7 +17,7 @@
 //! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
 //! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
 //! | reqwest drops a body when it follows a 301, 302 or 303 | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/calls/send_with.rs`, `tests/balance/failover.rs` |
-//! | reqwest wakes its own task when it follows a redirect | the same, for a stream or behind a middleware | the same | `tests/calls/redirects.rs` |
+//! | reqwest wakes its own task when it follows a redirect | the same, if the body does not show it | the same | `tests/calls/redirects.rs` |
 
 #[cfg(all(feature = "reqwest", feature = "stack"))]
 pub(crate) mod client_text;

@@ -1,12 +1,15 @@
 //! Recognises a redirect that leaves no other sign: one to the same URL, of a request whose body is
-//! a stream or is still held by a middleware.
+//! a stream, or is still held by a middleware or by the connection.
 //!
 //! When reqwest follows a redirect, it wakes its own task by reference and returns `Pending`. Its
 //! other wakes come from another thread, between two polls, or by value.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
+
+use tokio::task::coop::unconstrained;
 
 use crate::sync::Lock;
 
@@ -18,12 +21,12 @@ pub(crate) struct RedirectWatch {
 }
 
 impl RedirectWatch {
-    /// Calls `poll`, which must poll nothing but the request.
-    pub(crate) fn poll<T>(
+    /// Polls a future that does nothing but send the request.
+    pub(crate) fn poll<F: Future>(
         &mut self,
+        request: Pin<&mut F>,
         cx: &Context<'_>,
-        poll: impl FnOnce(&mut Context<'_>) -> T,
-    ) -> T {
+    ) -> Poll<F::Output> {
         self.relay
             .take_if(|relay| !relay.task.will_wake(cx.waker()));
         let relay = self.relay.get_or_insert_with(|| {
@@ -34,14 +37,16 @@ impl RedirectWatch {
         });
         *relay.phase.lock() = Phase::PolledBy(thread::current().id());
         let waker = Waker::from(Arc::clone(relay));
-        let output = poll(&mut Context::from_waker(&waker));
+        // In `main`, tokio wakes a task in the same way when it has used up its budget.
+        let request = pin!(unconstrained(request));
+        let output = request.poll(&mut Context::from_waker(&waker));
         let phase = std::mem::replace(&mut *relay.phase.lock(), Phase::Idle);
         self.has_seen_redirect |= phase == Phase::WokeItself;
         output
     }
 
-    /// Returns true if the request may have been redirected. A task that yields outside of tokio's
-    /// workers wakes itself in the same way. That costs only a further attempt.
+    /// Returns true if the request may have been redirected. A middleware that yields outside of
+    /// tokio's workers wakes itself in the same way. That costs only a further attempt.
     pub(crate) const fn has_seen_redirect(&self) -> bool {
         self.has_seen_redirect
     }

@@ -20,6 +20,11 @@ pub(crate) fn answered(extensions: &Extensions) -> Option<Url> {
     (probe.extensions().len() < extensions.len()).then(|| probe.url().clone())
 }
 
+/// Returns true for the URL of a response that was converted without one.
+pub(crate) fn is_placeholder(url: &Url) -> bool {
+    url.host_str() == Some("no.url.provided.local")
+}
+
 /// Converts a head with all its extensions. Only the shortest URL is parsed, and then replaced.
 pub(crate) fn request_at(mut head: http::request::Parts, url: &Url) -> reqwest::Result<Request> {
     head.uri = http::Uri::from_static("a:1");

@@ -50,9 +50,15 @@ pub(crate) fn rejects_only_in_layers<S, E>() -> bool {
 
 /// Returns true if `S` contains `error::layer()` around a handler that cannot fail, as in axum and
 /// tonic. Unknown layers may stand between, because there is no error that they could unwrap.
-pub(crate) fn is_above_infallible_handler<S, E>() -> bool {
+fn is_above_infallible_handler<S, E>() -> bool {
     let wrapper = type_name::<ErrorService<()>>().trim_end_matches("()>");
     type_name::<E>() == type_name::<Error<Infallible>>() && type_name::<S>().contains(wrapper)
+}
+
+/// Returns true if `S` contains a client of tonic or hyper-util, and so calls another service.
+pub(crate) fn contains_client<S>() -> bool {
+    let clients = ["tonic::transport::channel::", "hyper_util::client::"];
+    clients.iter().any(|path| type_name::<S>().contains(path))
 }
 
 /// Returns true for a request type whose clones are known to read from one body, so that a retry
@@ -117,6 +123,14 @@ mod tests {
         assert!(!rejects_only_in_layers::<Unknown, Error<u8>>());
         assert!(!rejects_only_in_layers::<Unknown, tower::BoxError>());
         assert!(!rejects_only_in_layers::<Ours<u8>, Error<Infallible>>());
+    }
+
+    #[test]
+    fn clients_are_found_below_layers() {
+        type Hyper = hyper_util::client::legacy::Client<(), ()>;
+        assert!(contains_client::<ErrorService<tonic::transport::Channel>>());
+        assert!(contains_client::<ErrorService<Hyper>>());
+        assert!(!contains_client::<ErrorService<tonic::service::Routes>>());
     }
 
     #[test]

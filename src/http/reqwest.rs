@@ -86,11 +86,10 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
         let mut request = ::reqwest::Request::try_from(request);
         let not_safe = request.as_mut().ok().filter(|it| !it.method().is_safe());
         let write = not_safe.map(|request| (request.url().clone(), mark_body(request)));
-        let has_stream = matches!(write, Some((_, None)));
         let fetch = request.as_ref().ok().zip(fetch);
         ReqwestFuture {
+            redirects: write.is_some().then(RedirectWatch::default),
             write,
-            redirects: has_stream.then(RedirectWatch::default),
             fetch: fetch.map(|(request, fetch)| (self.client.clone(), Spare::of(request, fetch))),
             state: match request {
                 Ok(request) => State::Called(self.client.call(request)),
@@ -108,7 +107,7 @@ pub struct ReqwestFuture {
     state: State,
     /// The URL and the body's mark of a request that is not safe, to recognise a redirect.
     write: Option<(::reqwest::Url, Option<BodyMark>)>,
-    /// Only for such a request with a stream, which has no mark.
+    /// Only for such a request.
     redirects: Option<RedirectWatch>,
     /// Only for the fetch of a cache.
     fetch: Option<(Client, Spare)>,
@@ -136,7 +135,7 @@ impl Future for ReqwestFuture {
         let mut response = loop {
             let mut response = match this.state.as_mut().project() {
                 StateProjection::Called(call) => ready!(match this.redirects {
-                    Some(redirects) => redirects.poll(cx, |cx| call.poll(cx)),
+                    Some(redirects) => redirects.poll(call, cx),
                     None => call.poll(cx),
                 }),
                 StateProjection::Wrong(wrong) => Err(wrong.take().expect("polled after ready")),

@@ -16,8 +16,10 @@ fn page_has_the_tested_code() {
 async fn each_tenant_gets_its_own_page_over_both_versions() {
     let page = async |headers: HeaderMap| {
         let text = |name| headers.get(name).map_or("", |it| it.to_str().unwrap());
+        assert_eq!(text("cookie"), "a=1; b=2");
         let page = format!("{} {}", text("x-forwarded-host"), text("x-tenant"));
-        ([("cache-control", "public, max-age=3600")], page)
+        let control = ("cache-control", "public, max-age=3600");
+        ([control, ("connection", "close")], page)
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let gateway = gateway(listener.local_addr().unwrap().to_string()).unwrap();
@@ -34,12 +36,14 @@ async fn each_tenant_gets_its_own_page_over_both_versions() {
                 _ => Request::get("/page").header("host", host),
             };
             let request = request.version(version).header("x-tenant", tenant);
+            let request = request.header("cookie", "a=1").header("cookie", "b=2");
             let request = request.header("x-forwarded-host", "claimed.test");
             let call = gateway
                 .clone()
                 .oneshot(request.body(Body::empty()).unwrap());
             let response = call.await.unwrap();
             assert_eq!(response.extensions().get(), Some(&status));
+            assert!(!response.headers().contains_key("connection"));
             let page = response.into_body().collect().await.unwrap().to_bytes();
             assert_eq!(page, format!("{host} {tenant}"));
         }

@@ -18,6 +18,11 @@ fn forward(request: Request, origin: &str) -> Option<Request> {
     let host = head.uri.authority().and_then(|it| it.as_str().parse().ok()).or(host);
     head.headers.insert("x-forwarded-host", host.unwrap_or(HeaderValue::from_static("")));
     head.headers.remove(header::CONNECTION);
+    if head.headers.contains_key(header::COOKIE) {
+        // HTTP/2 sends a field for each cookie, and HTTP/1 has only one.
+        let cookies: Vec<_> = head.headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        head.headers.insert(header::COOKIE, cookies.join(b"; ".as_slice()).try_into().ok()?);
+    }
     head.version = Version::HTTP_11;
     let path = head.uri.path_and_query()?.clone();
     head.uri = Uri::builder().scheme("http").authority(origin).path_and_query(path).build().ok()?;
@@ -32,7 +37,8 @@ fn gateway(origin: String) -> Result<Router, mainstay::ConfigError> {
     let client = stack.service(Client::builder(TokioExecutor::new()).build_http());
     Ok(Router::new().fallback(move |request: Request| async move {
         let request = forward(request, &origin).ok_or(StatusCode::BAD_REQUEST)?;
-        let response = client.oneshot(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        let mut response = client.oneshot(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        response.headers_mut().remove(header::CONNECTION);
         Ok::<_, StatusCode>(response.map(Body::new))
     }))
 }

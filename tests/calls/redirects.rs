@@ -1,6 +1,8 @@
 //! A POST that was redirected is not sent again, whatever its body and its way to reqwest are.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
@@ -16,7 +18,9 @@ use mainstay::stack::{BuildWith as _, SendWith as _};
 use reqwest::multipart::Form;
 use reqwest::{Client, Request, Response};
 use reqwest_middleware::{ClientBuilder, Error, Next};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
+use tokio::task::coop::consume_budget;
 use tower::ServiceExt as _;
 
 use crate::mock::{Act, Mock, client, stack};
@@ -40,7 +44,8 @@ const WAYS: [Way; 6] = [
     Way::ServiceWithStream,
 ];
 
-/// Keeps a copy of the request, as a middleware does that renews a token after a 401.
+/// Keeps a copy of the request, as a middleware does that renews a token after a 401. It also
+/// builds the response anew and without its URL, as a logger of bodies does.
 fn keeps_copy<'a>(
     request: Request,
     extensions: &'a mut Extensions,
@@ -48,9 +53,9 @@ fn keeps_copy<'a>(
 ) -> BoxFuture<'a, Result<Response, Error>> {
     Box::pin(async move {
         let copy = request.try_clone();
-        let result = next.run(request, extensions).await;
+        let response = next.run(request, extensions).await?;
         drop(copy);
-        result
+        Ok(http::Response::from(response).into())
     })
 }
 
@@ -104,6 +109,45 @@ async fn only_a_post_without_a_redirect_is_sent_again() {
         }
         let direct = Mock::start([Act::Status(429), Act::Status(429)]).await;
         assert_eq!(post(way, client(), &direct.url).await, 200, "{way:?}");
+    }
+}
+
+/// The server redirects before it has read the body, so the connection still holds it.
+#[tokio::test]
+async fn early_redirect_of_a_large_post_is_recognised() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        for status in ["303 See Other\r\nlocation: /", "429 Busy", "200 OK"] {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.read_u8().await.unwrap();
+            let head =
+                format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            connection.write_all(head.as_bytes()).await.unwrap();
+            open.push(connection);
+        }
+        std::future::pending::<()>().await;
+    });
+    let stack = stack().retry(RetryConfig::default().resend(Resend::Rejected));
+    let stack = stack.build().unwrap();
+    let request = client().post(url).body(vec![7; 32 << 20]);
+    assert_eq!(request.send_with(&stack).await.unwrap().status(), 429);
+}
+
+/// In `main`, a task that has used up tokio's budget is woken as after a redirect.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_without_budget_is_no_redirect() {
+    for way in WAYS {
+        let mock = Mock::start([Act::Status(429)]).await;
+        let mut call = pin!(post(way, client(), &mock.url));
+        let mut is_starved = false;
+        let status = poll_fn(|cx| {
+            is_starved = !is_starved;
+            while is_starved && pin!(consume_budget()).poll(cx).is_ready() {}
+            call.as_mut().poll(cx)
+        });
+        assert_eq!(status.await, 200, "{way:?}");
     }
 }
 

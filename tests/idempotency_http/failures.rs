@@ -55,6 +55,21 @@ async fn returned_rejection_makes_the_outcome_unknown_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn policy_at_most_once_allows_no_takeover_after_a_503() {
+    let runs = RunCounter::default();
+    let app = app(&runs, |_| {
+        let once = IdempotencyLayer::http("shop", IdempotencyConfig::at_least_once(), store());
+        let capture = RecordResponse::new(ResultPolicy::at_most_once());
+        once.unwrap().capture(capture)
+    });
+    for status in [503, 409] {
+        assert_eq!(send(&app, with_key("/busy", "k", "")).await.status, status);
+        tokio::time::sleep(600 * SECOND).await;
+    }
+    assert_eq!(runs.count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn stored_503_is_still_replayed() {
     let (runs, store) = (RunCounter::default(), store());
     let keeps = ResultPolicy::default().status(StatusCode::SERVICE_UNAVAILABLE, Verdict::Keep);

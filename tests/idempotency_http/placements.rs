@@ -1,7 +1,7 @@
 //! A layer that rejects a request before its handler frees the key, wherever it stands. A rejection
 //! that the handler forwards does not.
 
-use std::convert::Infallible;
+use std::convert::{Infallible, identity};
 use std::sync::Arc;
 
 use axum::Router;
@@ -16,6 +16,7 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::http::{ReadBody, RespondLayer, route};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::rate::RateLayer;
+use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Stack;
 use mainstay::{Executed, Kind, Rate, Rejection, Rng, error, grpc};
 use tokio::time::sleep;
@@ -23,7 +24,7 @@ use tonic::Code;
 use tonic::service::LayerExt as _;
 use tonic::transport::Server;
 use tower::util::MapRequestLayer;
-use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower::{Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, layer, send, store, with_key};
 use super::connection::connection;
@@ -171,8 +172,7 @@ fn open_circuit() -> BreakerLayer<mainstay::http::ByStatus, mainstay::http::Requ
 enum Forward {
     Rejection,
     NewRequest,
-    OwnRequestToOtherHost,
-    OwnRequestToOtherPath,
+    OwnRequestTo(&'static str),
     OwnRequestToOtherRouter,
     NewKeyedRequest,
 }
@@ -189,12 +189,8 @@ async fn forward(way: Forward, mut request: Request) -> Response {
             drop(request);
             ledger.oneshot(copy).await
         }
-        Forward::OwnRequestToOtherHost => {
-            *request.uri_mut() = "http://ledger.test/pay".parse().unwrap();
-            ledger.oneshot(request).await
-        }
-        Forward::OwnRequestToOtherPath => {
-            *request.uri_mut() = "/book".parse().unwrap();
+        Forward::OwnRequestTo(url) => {
+            *request.uri_mut() = url.parse().unwrap();
             ledger.oneshot(request).await
         }
         Forward::OwnRequestToOtherRouter => {
@@ -214,8 +210,9 @@ fn forwarded_rejection_never_frees_the_key() {
     let ways = [
         Forward::Rejection,
         Forward::NewRequest,
-        Forward::OwnRequestToOtherHost,
-        Forward::OwnRequestToOtherPath,
+        Forward::OwnRequestTo("http://ledger.test/pay"),
+        Forward::OwnRequestTo("/book"),
+        Forward::OwnRequestTo("/pay?book"),
         Forward::OwnRequestToOtherRouter,
         Forward::NewKeyedRequest,
     ];
@@ -270,6 +267,48 @@ async fn rejected_second_attempt_of_a_middleware_keeps_the_key() {
         sleep(SECOND).await;
     }
     assert_eq!(runs.count(), 1);
+}
+
+/// Returns a request that a retry can copy.
+fn without_body<B>(request: Request<B>) -> Request<String> {
+    request.map(|_| String::new())
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_retry_of_a_layer_keeps_the_key() {
+    for is_one_route in [true, false] {
+        let runs = RunCounter::default();
+        let charges = runs.clone();
+        let handler = post(async move || {
+            charges.count_run();
+            StatusCode::BAD_GATEWAY
+        });
+        let retry = RetryLayer::http("again", RetryConfig::default().attempts(2)).unwrap();
+        let limit = RateLayer::http("limit", Rate::per_minute(1)).unwrap();
+        let layers = (retry, limit);
+        let once = layer().single_tenant();
+        let handler: MethodRouter = if is_one_route {
+            let copies = MapRequestLayer::new(without_body::<ReadBody<Body>>);
+            handler.layer(route((once, copies, layers)))
+        } else {
+            let copies = MapRequestLayer::new(without_body::<Body>);
+            let handler: MethodRouter = handler.layer(route((copies, layers)));
+            handler.layer(route(once))
+        };
+        let app = Router::new().route("/pay", handler);
+        assert_ne!(send(&app, with_key("/pay", "k", "")).await.status, 502);
+        sleep(120 * SECOND).await;
+        assert_eq!(send(&app, with_key("/pay", "k", "")).await.status, 409);
+        assert_eq!(runs.count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_request_to_the_root_is_not_a_nested_request() {
+    let app = behind(identity, post(|it| forward(Forward::OwnRequestTo("/"), it)));
+    for status in [503, 409] {
+        assert_eq!(send(&app, with_key("/pay", "k", "")).await.status, status);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -342,27 +381,48 @@ async fn limit_of_one_tonic_service_frees_the_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn own_grpc_request_to_a_channel_keeps_the_key() {
+    let limit = RateLayer::grpc("limit", Rate::per_minute(1)).unwrap();
+    let (channel, incoming) = connection();
+    let kit = Kit::new(async |_, _| Ok(one("booked")));
+    tokio::spawn((Server::builder().add_service(kit)).serve_with_incoming(incoming));
+    let ledger = (grpc::RespondLayer::new(), limit, error::layer()).layer(channel);
+    let handler = service_fn(move |request: http::Request<ReadBody<tonic::body::Body>>| {
+        ledger.clone().oneshot(request.map(tonic::body::Body::new))
+    });
+    let once = IdempotencyLayer::grpc("kit", IdempotencyConfig::at_most_once(), store());
+    let once = once.unwrap().single_tenant();
+    let server = (grpc::RespondLayer::new(), once, error::layer()).layer(handler);
+    server.clone().oneshot(grpc_request("a")).await.unwrap();
+    for code in ["8", "9"] {
+        let response = server.clone().oneshot(grpc_request("b")).await.unwrap();
+        assert_eq!(response.headers()["grpc-status"], code);
+    }
+}
+
+fn grpc_request(key: &str) -> http::Request<tonic::body::Body> {
+    let request = http::Request::post("/kit.Kit/Pay").header("idempotency-key", key);
+    request.body(tonic::body::Body::empty()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
 async fn forwarded_grpc_rejection_never_frees_the_key() {
-    let call = |key| {
-        let request = http::Request::post("/kit.Kit/Pay").header("idempotency-key", key);
-        request.body(tonic::body::Body::empty()).unwrap()
-    };
     for holds_request in [false, true] {
         let ledger = grpc_limit().layer(Kit::new(async |_, _| Ok(one("booked"))));
-        ledger.clone().oneshot(call("other")).await.unwrap();
+        ledger.clone().oneshot(grpc_request("other")).await.unwrap();
         let handler = service_fn(move |request: http::Request<ReadBody<tonic::body::Body>>| {
-            let (held, ledger) = (holds_request.then_some(request), ledger.clone());
+            let (held, mut ledger) = (holds_request.then_some(request), ledger.clone());
             async move {
-                let response = ledger.oneshot(call("other")).await;
+                let response = ledger.ready().await?.call(grpc_request("other"));
                 drop(held);
-                response
+                response.await
             }
         });
         let once = IdempotencyLayer::grpc("kit", IdempotencyConfig::at_most_once(), store());
         let once = once.unwrap().single_tenant();
         let server = (grpc::RespondLayer::new(), once, error::layer()).layer(handler);
         for code in ["8", "9"] {
-            let response = server.clone().oneshot(call("k")).await.unwrap();
+            let response = server.clone().oneshot(grpc_request("k")).await.unwrap();
             assert_eq!(response.headers()["grpc-status"], code);
         }
     }

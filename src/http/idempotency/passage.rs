@@ -8,10 +8,11 @@ use std::sync::{Arc, Weak};
 
 use http::{Extensions, Method, Request, Response, StatusCode, Uri};
 
-use crate::error::{Executed, Rejection};
-use crate::guess::type_names::rejects_only_in_layers;
+use crate::error::{ErrorLayer, Executed, Rejection};
+use crate::guess::type_names::{contains_client, rejects_only_in_layers};
 use crate::http::respond::RequestView;
 use crate::idempotency::Execution;
+use crate::sync::Toggle;
 
 use matched::Route;
 
@@ -42,11 +43,14 @@ impl KeyedRequest {
     /// Returns `None` for a request without a key, and for one that was sent to another address.
     fn of<'a>(request: &RequestView<'a>) -> Option<&'a Self> {
         let keyed = request.extensions.get::<Arc<Self>>()?;
-        // A nested router removes a prefix.
+        let whole = keyed.uri.path().trim_end_matches('/');
         let rest = request.uri.path().trim_end_matches('/');
+        // A nested router removes a prefix.
+        let is_nested = whole.ends_with(rest) && keyed.route.may_be_nested(request.extensions);
         let is_same = keyed.method == request.method
             && keyed.uri.authority() == request.uri.authority()
-            && keyed.uri.path().trim_end_matches('/').ends_with(rest)
+            && keyed.uri.query() == request.uri.query()
+            && (whole == rest || is_nested)
             && !keyed.route.was_left(request.extensions);
         is_same.then_some(keyed)
     }
@@ -59,8 +63,16 @@ impl KeyedRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct Passage {
     execution: Execution,
-    /// False for gRPC, whose `Respond` takes requests of any type and cannot read them.
-    has_seen_request: bool,
+    signs: Arc<Signs>,
+}
+
+#[derive(Debug)]
+struct Signs {
+    /// The `Respond` of gRPC takes requests of any type, and cannot read them. There, the request
+    /// is known to be the keyed one when the inner service drops that.
+    is_keyed_request: Toggle,
+    /// An attempt has passed the layers.
+    has_called_handler: Toggle,
 }
 
 impl Passage {
@@ -71,21 +83,39 @@ impl Passage {
             Some(request) => KeyedRequest::of(request)?.execution.clone(),
             None => Execution::current().filter(|it| it.way().is_request_alive())?,
         };
-        rejects_only_in_layers::<S, E>().then(|| {
+        // Without the request, only the type shows that it goes to another address.
+        let is_sent_away = request.is_none() && contains_client::<S>();
+        (rejects_only_in_layers::<S, E>() && !is_sent_away).then(|| {
             execution.way().open_passage();
-            Self {
-                execution,
-                has_seen_request: request.is_some(),
-            }
+            let signs = Arc::new(Signs {
+                is_keyed_request: Toggle::new(request.is_some()),
+                has_called_handler: Toggle::new(false),
+            });
+            Self { execution, signs }
         })
+    }
+
+    /// Runs `work`, which calls the inner service, or polls or drops its future.
+    pub(crate) fn watch<T>(&self, work: impl FnOnce() -> T) -> T {
+        let way = self.execution.way();
+        let was_alive = way.is_request_alive();
+        let (output, has_called_handler) = ErrorLayer::watch(work);
+        if has_called_handler {
+            self.signs.has_called_handler.turn(true);
+        }
+        if was_alive && !way.is_request_alive() {
+            self.signs.is_keyed_request.turn(true);
+        }
+        output
     }
 
     /// Ends the passage, after the inner future was dropped. `rejection` is the inner service's
     /// error, from which `response` was made.
     pub(crate) fn end<B>(&self, response: &mut Response<B>, rejection: Option<&Rejection>) {
-        // A layer drops the request that it rejects. The keyed request outlives any other.
-        let was_keyed = self.has_seen_request || !self.execution.way().is_request_alive();
-        if was_keyed && rejection.is_some_and(|it| it.executed() == Executed::No) {
+        if rejection.is_some_and(|it| it.executed() == Executed::No)
+            && self.signs.is_keyed_request.is_on()
+            && !self.signs.has_called_handler.is_on()
+        {
             NotRun::mark(response, &self.execution);
         }
         let mark = response.extensions().get::<NotRun>();
@@ -132,17 +162,34 @@ impl NotRun {
 
 #[cfg(feature = "axum")]
 mod matched {
-    use axum::extract::MatchedPath;
+    use axum::extract::{MatchedPath, NestedPath};
 
     use super::Extensions;
 
-    /// The route that axum has chosen. It has none yet for a fallback or a nested service.
+    /// The place of a request in axum's routers.
     #[derive(Debug)]
-    pub(super) struct Route(Option<MatchedPath>);
+    pub(super) struct Route {
+        /// `None` for a fallback or a nested service, and outside of a router.
+        matched: Option<MatchedPath>,
+        prefix_length: usize,
+    }
+
+    fn prefix_length(extensions: &Extensions) -> usize {
+        let prefix = extensions.get::<NestedPath>();
+        prefix.map_or(0, |prefix| prefix.as_str().len())
+    }
 
     impl Route {
         pub(super) fn of(extensions: &Extensions) -> Self {
-            Self(extensions.get().cloned())
+            Self {
+                matched: extensions.get().cloned(),
+                prefix_length: prefix_length(extensions),
+            }
+        }
+
+        /// Returns true if the request has entered a nested router since.
+        pub(super) fn may_be_nested(&self, extensions: &Extensions) -> bool {
+            prefix_length(extensions) > self.prefix_length
         }
 
         /// Returns true if the handler of this route has passed the request to another router. The
@@ -150,7 +197,7 @@ mod matched {
         pub(super) fn was_left(&self, extensions: &Extensions) -> bool {
             let address = |route: &MatchedPath| route.as_str().as_ptr();
             let now = extensions.get().map(address);
-            self.0.as_ref().is_some_and(|own| now != Some(address(own)))
+            (self.matched.as_ref()).is_some_and(|own| now != Some(address(own)))
         }
     }
 }
@@ -166,6 +213,10 @@ mod matched {
     impl Route {
         pub(super) const fn of(_: &Extensions) -> Self {
             Self
+        }
+
+        pub(super) const fn may_be_nested(&self, _: &Extensions) -> bool {
+            true
         }
 
         pub(super) const fn was_left(&self, _: &Extensions) -> bool {

@@ -84,7 +84,8 @@ impl Verdict {
 pub struct ResultPolicy(Verdicts<StatusCode>);
 
 impl ResultPolicy {
-    /// Never runs a request again after it has started.
+    /// Never runs a request again after it has started. In a layer that takes lapsed keys over, a
+    /// status that asks for a retry therefore leaves a tombstone.
     pub const fn at_most_once() -> Self {
         Self(Verdicts::new(Some(OnError::Tombstone)))
     }
@@ -180,6 +181,10 @@ impl<C: PartialEq> Verdicts<C> {
         match (ending, self.on_error()) {
             (Ending::Conflict | Ending::Failure | Ending::TryAgain, OnError::Release) => {
                 Verdict::Release
+            }
+            // The layer takes an unknown outcome over, which this policy forbids.
+            (Ending::TryAgain, OnError::Tombstone) if OnError::configured() == OnError::Release => {
+                Verdict::Tombstone
             }
             (Ending::Answer | Ending::Conflict, _)
             | (Ending::Failure | Ending::Interrupted, OnError::Tombstone) => Verdict::Keep,

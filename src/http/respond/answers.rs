@@ -129,6 +129,15 @@ impl<C: Copy> Answers<C> {
         })
     }
 
+    /// Runs `work`, which calls the inner service, or polls or drops its future.
+    #[inline]
+    pub(super) fn watch<T>(&self, work: impl FnOnce() -> T) -> T {
+        match &self.passage {
+            Some(passage) => passage.watch(work),
+            None => work(),
+        }
+    }
+
     /// Completes any response. `rejection` is the error from which it was made.
     pub(super) fn complete<B>(
         &self,
@@ -206,6 +215,10 @@ enum Passage {}
 impl Passage {
     const fn begin<S, E>(_: Option<&RequestView<'_>>) -> Option<Self> {
         None
+    }
+
+    fn watch<T>(&self, _: impl FnOnce() -> T) -> T {
+        match *self {}
     }
 
     const fn end<B>(&self, _: &mut Response<B>, _: Option<&Rejection>) {

@@ -83,11 +83,14 @@ where
         let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
         let answers = self.answers.for_request::<S, S::Error>(view.as_ref());
         let rejection = match &self.failed {
-            None => return ResponseFuture::called(self.inner.call(request), answers, is_closable),
+            None => {
+                let inner = answers.watch(|| self.inner.call(request));
+                return ResponseFuture::called(inner, answers, is_closable);
+            }
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
         };
-        drop(request);
+        answers.watch(|| drop(request));
         let mut response = C::answer(rejection, &answers);
         answers.complete(&mut response, rejection, is_closable);
         ResponseFuture::completed(response)
@@ -150,29 +153,32 @@ where
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         const COMPLETED: &str = "`ResponseFuture` polled after completion";
-        Poll::Ready(Ok(match self.project().state.project() {
+        let (mut inner, answers, is_closable) = match self.project().state.project() {
             StateProjection::Called {
-                mut inner,
+                inner,
                 answers,
                 is_closable,
-            } => match ready!(inner.as_mut().as_pin_mut().expect(COMPLETED).poll(cx)) {
-                Ok(mut response) => {
-                    answers.complete(&mut response, None, *is_closable);
-                    response
-                }
-                Err(error) => {
-                    // The future may still hold the request that it has rejected.
-                    inner.set(None);
-                    let rejection = error.rejection();
-                    if rejection.is_none() {
-                        answers.unexpected(&error);
-                    }
-                    let mut response = C::answer(rejection, answers);
-                    answers.complete(&mut response, rejection, *is_closable);
-                    response
-                }
-            },
-            StateProjection::Completed(response) => response.take().expect(COMPLETED),
-        }))
+            } => (inner, answers, *is_closable),
+            StateProjection::Completed(response) => {
+                return Poll::Ready(Ok(response.take().expect(COMPLETED)));
+            }
+        };
+        let call = inner.as_mut().as_pin_mut().expect(COMPLETED);
+        let error = match ready!(answers.watch(|| call.poll(cx))) {
+            Ok(mut response) => {
+                answers.complete(&mut response, None, is_closable);
+                return Poll::Ready(Ok(response));
+            }
+            Err(error) => error,
+        };
+        // The future may still hold the request that it has rejected.
+        answers.watch(|| inner.set(None));
+        let rejection = error.rejection();
+        if rejection.is_none() {
+            answers.unexpected(&error);
+        }
+        let mut response = C::answer(rejection, answers);
+        answers.complete(&mut response, rejection, is_closable);
+        Poll::Ready(Ok(response))
     }
 }

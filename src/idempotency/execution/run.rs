@@ -9,8 +9,8 @@ use std::thread;
 use tower::Service;
 
 use crate::context::Deadline;
-use crate::error::{Executed, Kind, StackError};
-use crate::guess::type_names::is_above_infallible_handler;
+use crate::error::{ErrorLayer, Executed, Kind, StackError};
+use crate::guess::type_names::rejects_only_in_layers;
 use crate::idempotency::capture::CaptureContext;
 use crate::idempotency::limit::{before, has_passed};
 use crate::idempotency::rejection::{CallError, RejectReason};
@@ -137,14 +137,12 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             if is_granted {
                 self.parts.prepare.attach(&mut request, execution);
             }
-            let result = inner.call(request).await;
+            let is_trusted = self.parts.trusts_rejections;
+            let (result, proof) = call_handler(&mut inner, request, is_trusted).await;
             if let Err(error) = &result {
                 let rejection = error.rejection();
                 execution.fail(rejection.map_or("_OTHER", |it| it.kind().label()));
             }
-            let trusts_rejections = self.parts.trusts_rejections
-                || (result.is_err() && is_above_infallible_handler::<S, S::Error>());
-            let (result, proof) = Proof::of(result, trusts_rejections);
             let context = CaptureContext::new(self.guard.sent.config.on_lapse, proof);
             let capturing = context.capture(|| self.parts.capture.capture(result));
             let (result, disposition) = capturing.await;
@@ -189,6 +187,30 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
         }
     }
+}
+
+/// Calls the inner service, and returns its result with the proof that it gives. `is_trusted`
+/// decides if the type of the service does not show where its rejections come from.
+async fn call_handler<S, I>(
+    inner: &mut S,
+    request: I,
+    is_trusted: bool,
+) -> (Result<S::Response, S::Error>, Proof)
+where
+    S: Service<I, Error: StackError + 'static>,
+{
+    let (call, mut has_called_handler) = ErrorLayer::watch(|| inner.call(request));
+    let mut call = pin!(call);
+    let result = poll_fn(|cx| {
+        let (polled, has_called) = ErrorLayer::watch(|| call.as_mut().poll(cx));
+        has_called_handler |= has_called;
+        polled
+    });
+    let result = result.await;
+    if result.is_err() && rejects_only_in_layers::<S, S::Error>() {
+        return Proof::of(result, !has_called_handler);
+    }
+    Proof::of(result, is_trusted)
 }
 
 /// Returns the output of `work`, or its panic.

@@ -164,7 +164,7 @@ impl Outgoing {
         };
         let mut request = original.restore(head)?;
         *request.body_mut() = body;
-        witness.note(&request, original.has_readers);
+        witness.note(&request);
         let witness = Some(witness);
         Ok(Self { request, witness })
     }
@@ -290,8 +290,7 @@ impl<'a> Transport<'a> {
             }
             None => Body::wrap(ShowsTimeouts(body)),
         }));
-        // Only reqwest's placeholder shows that a response has no URL.
-        if response.url().host_str() == Some("no.url.provided.local") {
+        if guess::reqwest::is_placeholder(response.url()) {
             return at_url(response, self.0.original.url.clone()).into();
         }
         response

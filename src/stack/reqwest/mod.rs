@@ -66,8 +66,12 @@ pub trait SendWith {
     ///
     /// After a redirect, no status sends the POST again: neither a 421, 429 or 529, nor one of a
     /// balancer's `failover_on`. This holds for `send_with`, the middleware and `ReqwestService`,
-    /// also if the redirect leads to the same URL. A later middleware that changes the URL counts
-    /// as a redirect, so add such a middleware before the stack.
+    /// also if the redirect leads to the same URL.
+    ///
+    /// Add these kinds of middleware before the stack, and not after it:
+    ///
+    /// - One that changes the URL, or that yields in a call from `main`, looks like a redirect.
+    /// - One that keeps a copy and sends from another task hides a redirect to the same URL.
     ///
     /// # Connections
     /// Set the client's `connect_timeout` below the attempt's limit. Set `pool_idle_timeout` below

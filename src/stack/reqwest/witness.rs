@@ -7,8 +7,8 @@
 //! - reqwest still held the body. It drops the body when it follows a 301, 302 or 303, as it may
 //!   from a server that has just stopped listening.
 //!
-//! The body shows nothing if it is a stream, or if a later middleware keeps a copy. A
-//! [`RedirectWatch`] then looks for the redirect too.
+//! The body shows nothing if it is a stream, if a later middleware keeps a copy, or if the server
+//! has not read it. So a [`RedirectWatch`] looks for the redirect too.
 //!
 //! `docs/decisions/errors.md` has the limits.
 
@@ -22,7 +22,7 @@ use tower::BoxError;
 
 use crate::guess::error_texts::failed_address;
 use crate::guess::redirect::RedirectWatch;
-use crate::guess::reqwest::{BodyMark, Marked};
+use crate::guess::reqwest::{BodyMark, Marked, is_placeholder};
 use crate::http::Redirected;
 use crate::transport::Unsent;
 
@@ -46,15 +46,14 @@ impl Witness {
         body
     }
 
-    /// Notes the request that is about to be sent. `is_in_chain` is true if a later middleware gets
-    /// it.
-    pub(super) fn note(&mut self, request: &Request, is_in_chain: bool) {
+    /// Notes the request that is about to be sent.
+    pub(super) fn note(&mut self, request: &Request) {
         let Some(body) = request.body() else {
             return;
         };
         self.url = Some(request.url().clone());
         self.is_stream = body.as_bytes().is_none();
-        self.redirects = (self.is_stream || is_in_chain).then(RedirectWatch::default);
+        self.redirects = Some(RedirectWatch::default());
     }
 
     /// Starts and runs the attempt. If its request never left, the error is an [`Unsent`]. A
@@ -68,7 +67,7 @@ impl Witness {
             // Read before the poll, because the last poll drops the body in any case.
             is_held = self.body.as_ref().is_none_or(BodyMark::is_held);
             match &mut self.redirects {
-                Some(redirects) => redirects.poll(cx, |cx| attempt.as_mut().poll(cx)),
+                Some(redirects) => redirects.poll(attempt.as_mut(), cx),
                 None => attempt.as_mut().poll(cx),
             }
         });
@@ -76,7 +75,9 @@ impl Witness {
         let has_seen_redirect = self.redirects.is_some_and(|it| it.has_seen_redirect());
         let error = match result {
             Ok(mut response) => {
-                let has_moved = self.url.is_some_and(|url| url != *response.url());
+                // A middleware that has read the body builds a response without a URL.
+                let last = response.url();
+                let has_moved = !is_placeholder(last) && self.url.is_some_and(|url| url != *last);
                 if has_seen_redirect || has_moved || !(is_held || self.is_stream) {
                     response.extensions_mut().insert(Redirected);
                 }
