@@ -220,9 +220,9 @@ impl Execution {
         let mut state = self.inner.state.lock();
         state.has_ended = true;
         let (lease, is_released) = (state.lease, state.is_released);
-        let span = state.span.take();
+        // The span ends after the lock is released.
+        let _span = state.span.take();
         drop(state);
-        drop(span);
         self.set_lease(if lease.is_lost() {
             LeaseState::Lost
         } else {
