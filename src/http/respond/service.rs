@@ -12,7 +12,7 @@ use tower::Service;
 
 use crate::error::{Rejection, StackError};
 
-use super::{Answer, Answers, ContentRule};
+use super::{Answer, Answers, ContentRule, RequestView};
 
 /// Converts errors to responses with status codes of type `C`. Created by
 /// [`RespondLayer`](super::RespondLayer) and `grpc::RespondLayer`.
@@ -79,16 +79,21 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut answers = Arc::clone(&self.answers);
-        if C::Reads::omits_content(&request) {
-            answers = Arc::new(answers.without_content());
-        }
+        let view = C::Reads::view(&request);
+        let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
+        let answers = self.answers.for_request::<S, S::Error>(view.as_ref());
         let rejection = match &self.failed {
-            None => return ResponseFuture::called(self.inner.call(request), answers),
+            None => {
+                let inner = answers.watch(|| self.inner.call(request));
+                return ResponseFuture::called(inner, answers, is_closable);
+            }
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
         };
-        ResponseFuture::completed(C::answer(rejection, &answers))
+        answers.watch(|| drop(request));
+        let mut response = C::answer(rejection, &answers);
+        answers.complete(&mut response, rejection, is_closable);
+        ResponseFuture::completed(response)
     }
 }
 
@@ -106,14 +111,24 @@ pub struct ResponseFuture<F, B, C = StatusCode> {
 #[pin_project(project = StateProjection)]
 #[derive(Debug)]
 enum State<F, B, C> {
-    Called(#[pin] F, Arc<Answers<C>>),
+    Called {
+        /// `None` after completion.
+        #[pin]
+        inner: Option<F>,
+        answers: Arc<Answers<C>>,
+        is_closable: bool,
+    },
     Completed(Option<Response<B>>),
 }
 
 impl<F, B, C> ResponseFuture<F, B, C> {
-    const fn called(inner: F, answers: Arc<Answers<C>>) -> Self {
+    const fn called(inner: F, answers: Arc<Answers<C>>, is_closable: bool) -> Self {
         Self {
-            state: State::Called(inner, answers),
+            state: State::Called {
+                inner: Some(inner),
+                answers,
+                is_closable,
+            },
         }
     }
 
@@ -137,20 +152,33 @@ where
         reason = "a future is not polled after completion"
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(Ok(match self.project().state.project() {
-            StateProjection::Called(inner, answers) => match ready!(inner.poll(cx)) {
-                Ok(response) => response,
-                Err(error) => {
-                    let rejection = error.rejection();
-                    if rejection.is_none() {
-                        answers.unexpected(&error);
-                    }
-                    C::answer(rejection, answers)
-                }
-            },
-            StateProjection::Completed(response) => response
-                .take()
-                .expect("`ResponseFuture` polled after completion"),
-        }))
+        const COMPLETED: &str = "`ResponseFuture` polled after completion";
+        let (mut inner, answers, is_closable) = match self.project().state.project() {
+            StateProjection::Called {
+                inner,
+                answers,
+                is_closable,
+            } => (inner, answers, *is_closable),
+            StateProjection::Completed(response) => {
+                return Poll::Ready(Ok(response.take().expect(COMPLETED)));
+            }
+        };
+        let call = inner.as_mut().as_pin_mut().expect(COMPLETED);
+        let error = match ready!(answers.watch(|| call.poll(cx))) {
+            Ok(mut response) => {
+                answers.complete(&mut response, None, is_closable);
+                return Poll::Ready(Ok(response));
+            }
+            Err(error) => error,
+        };
+        // The future may still hold the request that it has rejected.
+        answers.watch(|| inner.set(None));
+        let rejection = error.rejection();
+        if rejection.is_none() {
+            answers.unexpected(&error);
+        }
+        let mut response = C::answer(rejection, answers);
+        answers.complete(&mut response, rejection, is_closable);
+        Poll::Ready(Ok(response))
     }
 }

@@ -9,7 +9,8 @@ use std::thread;
 use tower::Service;
 
 use crate::context::Deadline;
-use crate::error::{Executed, Kind, StackError};
+use crate::error::{ErrorLayer, Executed, Kind, StackError};
+use crate::guess::type_names::rejects_only_in_layers;
 use crate::idempotency::capture::CaptureContext;
 use crate::idempotency::limit::{before, has_passed};
 use crate::idempotency::rejection::{CallError, RejectReason};
@@ -19,7 +20,7 @@ use crate::sync::ShardedRef;
 use crate::telemetry::{Counter, Metered as _};
 
 use super::Execution;
-use super::caller::{CallerContext, UserContext};
+use super::caller::{CallerContext, CallerPresence, UserContext};
 use super::guard::ClaimGuard;
 use super::handler::run_within;
 use super::lease::{Heartbeat, Lease};
@@ -68,24 +69,16 @@ where
     };
     let user_context = task.parts.user_context.as_ref().map(UserContext::take);
     let run = task.run::<S, Req>(inner, request, caller.deadline(), lease);
-    let running = caller.spawn(&runtime, user_context, run);
-    let _caller = CallerPresence(execution);
-    match running.await {
+    let presence = CallerPresence::new(execution, &caller);
+    let ended = caller.spawn(&runtime, user_context, run).await;
+    presence.got_result();
+    match ended {
         Ok(result) => result,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => resume_unwind(panic),
             // The runtime is shutting down.
             Err(_) => Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown).into()),
         },
-    }
-}
-
-/// Notifies the execution when its caller leaves.
-struct CallerPresence(Execution);
-
-impl Drop for CallerPresence {
-    fn drop(&mut self) {
-        self.0.caller_left();
     }
 }
 
@@ -144,8 +137,12 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             if is_granted {
                 self.parts.prepare.attach(&mut request, execution);
             }
-            let result = inner.call(request).await;
-            let (result, proof) = Proof::of(result, self.parts.trusts_rejections);
+            let is_trusted = self.parts.trusts_rejections;
+            let (result, proof) = call_handler(&mut inner, request, is_trusted).await;
+            if let Err(error) = &result {
+                let rejection = error.rejection();
+                execution.fail(rejection.map_or("_OTHER", |it| it.kind().label()));
+            }
             let context = CaptureContext::new(self.guard.sent.config.on_lapse, proof);
             let capturing = context.capture(|| self.parts.capture.capture(result));
             let (result, disposition) = capturing.await;
@@ -169,11 +166,12 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         let executed = heartbeat
             .run_during(pin!(run_within(
                 current.cloned(),
-                pin!(catch_panic(pin!(work)))
+                pin!(execution.traced(pin!(catch_panic(pin!(work)))))
             )))
             .await;
         match executed {
             Err(panic) => {
+                self.execution.fail("panic");
                 self.execution.end();
                 if is_granted && !self.guard.needs_release {
                     self.guard.sent.end_lease().await;
@@ -189,6 +187,30 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
         }
     }
+}
+
+/// Calls the inner service, and returns its result with the proof that it gives. `is_trusted`
+/// decides if the type of the service does not show where its rejections come from.
+async fn call_handler<S, I>(
+    inner: &mut S,
+    request: I,
+    is_trusted: bool,
+) -> (Result<S::Response, S::Error>, Proof)
+where
+    S: Service<I, Error: StackError + 'static>,
+{
+    let (call, mut has_called_handler) = ErrorLayer::watch(|| inner.call(request));
+    let mut call = pin!(call);
+    let result = poll_fn(|cx| {
+        let (polled, has_called) = ErrorLayer::watch(|| call.as_mut().poll(cx));
+        has_called_handler |= has_called;
+        polled
+    });
+    let result = result.await;
+    if result.is_err() && rejects_only_in_layers::<S, S::Error>() {
+        return Proof::of(result, !has_called_handler);
+    }
+    Proof::of(result, is_trusted)
 }
 
 /// Returns the output of `work`, or its panic.

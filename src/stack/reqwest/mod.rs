@@ -64,10 +64,14 @@ pub trait SendWith {
     /// does not show whether a redirect came first. If the client follows no redirects,
     /// [`Resend::Rejected`](crate::retry::Resend::Rejected) covers these too.
     ///
-    /// A 421, 429 or 529 after a redirect does not send the POST again. `send_with`, the middleware
-    /// and `ReqwestService` recognise a redirect by the response's URL. They recognise a redirect
-    /// to the same URL only for a body in memory, without `replay_bodies`. Otherwise, follow
-    /// redirects outside of the stack, or send an idempotency key.
+    /// After a redirect, no status sends the POST again: neither a 421, 429 or 529, nor one of a
+    /// balancer's `failover_on`. This holds for `send_with`, the middleware and `ReqwestService`,
+    /// also if the redirect leads to the same URL.
+    ///
+    /// Add these kinds of middleware before the stack, and not after it:
+    ///
+    /// - One that changes the URL, or that yields in a call from `main`, looks like a redirect.
+    /// - One that keeps a copy and sends from another task hides a redirect to the same URL.
     ///
     /// # Connections
     /// Set the client's `connect_timeout` below the attempt's limit. Set `pool_idle_timeout` below
