@@ -114,6 +114,14 @@ step_interop() {
     "$python" interop/checks.py "$target/debug/mainstay-interop"
 }
 
+# Rolling deployments behind HAProxy in TCP mode, under clients with open connections.
+step_deployments() {
+    need_python_packages
+    command -v haproxy >/dev/null || install_stopped haproxy haproxy
+    step_build
+    timeout 600 "$python" interop/deployments.py "$target/debug/mainstay-interop"
+}
+
 # The public suite for HTTP caches, through a proxy with our cache. All of it listens on 127.0.0.1.
 step_cache-suite() {
     local suite=$target/cache-suite

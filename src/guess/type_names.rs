@@ -61,6 +61,13 @@ pub(crate) fn contains_client<S>() -> bool {
     clients.iter().any(|path| type_name::<S>().contains(path))
 }
 
+/// Returns true if `S` contains a route, a router or a handler of axum. If the names change, no
+/// rejection of a route frees a key, and a test fails.
+pub(crate) fn contains_axum_route<S>() -> bool {
+    let routes = ["axum::routing::", "axum::handler::"];
+    routes.iter().any(|path| type_name::<S>().contains(path))
+}
+
 /// Returns true for a request type whose clones are known to read from one body, so that a retry
 /// would send an empty one. Either the paths or the body's public name are enough.
 #[inline]

@@ -173,6 +173,7 @@ enum Forward {
     Rejection,
     NewRequest,
     OwnRequestTo(&'static str),
+    OwnRequestToService,
     OwnRequestToOtherRouter,
     NewKeyedRequest,
 }
@@ -192,6 +193,11 @@ async fn forward(way: Forward, mut request: Request) -> Response {
         Forward::OwnRequestTo(url) => {
             *request.uri_mut() = url.parse().unwrap();
             ledger.oneshot(request).await
+        }
+        Forward::OwnRequestToService => {
+            let book = service_fn(async |_: Request| Ok::<_, Infallible>(().into_response()));
+            let guarded = route(open_circuit()).layer(book);
+            Ok(guarded.oneshot(request).await.into_response())
         }
         Forward::OwnRequestToOtherRouter => {
             Router::new().route("/pay", ledger).oneshot(request).await
@@ -213,6 +219,7 @@ fn forwarded_rejection_never_frees_the_key() {
         Forward::OwnRequestTo("http://ledger.test/pay"),
         Forward::OwnRequestTo("/book"),
         Forward::OwnRequestTo("/pay?book"),
+        Forward::OwnRequestToService,
         Forward::OwnRequestToOtherRouter,
         Forward::NewKeyedRequest,
     ];

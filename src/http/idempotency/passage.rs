@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use http::{Extensions, Method, Request, Response, StatusCode, Uri};
 
 use crate::error::{ErrorLayer, Executed, Rejection};
-use crate::guess::type_names::{contains_client, rejects_only_in_layers};
+use crate::guess::type_names::{contains_axum_route, contains_client, rejects_only_in_layers};
 use crate::http::respond::RequestView;
 use crate::idempotency::Execution;
 use crate::sync::Toggle;
@@ -83,8 +83,12 @@ impl Passage {
             Some(request) => KeyedRequest::of(request)?.execution.clone(),
             None => Execution::current().filter(|it| it.way().is_request_alive())?,
         };
-        // Without the request, only the type shows that it goes to another address.
-        let is_sent_away = request.is_none() && contains_client::<S>();
+        let is_sent_away = match request {
+            // Any other service may be one that a handler calls with its own request.
+            Some(_) => !contains_axum_route::<S>(),
+            // Without the request, only the type shows that it goes to another address.
+            None => contains_client::<S>(),
+        };
         (rejects_only_in_layers::<S, E>() && !is_sent_away).then(|| {
             execution.way().open_passage();
             let signs = Arc::new(Signs {

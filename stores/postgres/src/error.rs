@@ -203,7 +203,9 @@ impl From<sqlx_0_9::Error> for Error {
 /// accepts.
 pub(crate) fn text(error: &(dyn StdError + 'static)) -> String {
     let causes = iter::successors(Some(error), |error| (*error).source());
-    let texts: Vec<_> = causes.map(ToString::to_string).collect();
+    let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
+    // A `CallError` has the text of its source.
+    texts.dedup();
     let text = without_secrets(texts.join(": ").replace('\0', ""));
     text.chars().take(1000).collect()
 }
