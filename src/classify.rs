@@ -86,12 +86,19 @@ impl Failure {
         }
     }
 
-    /// A failure that would happen again.
+    /// A failure of the service that would happen again. It is not retried, and a circuit breaker
+    /// counts it. For a wrong request, use [`caller_mistake`](Self::caller_mistake).
     pub const fn permanent() -> Self {
         Self {
             transient: false,
             ..Self::transient()
         }
+    }
+
+    /// A request that a working service has rejected, such as a duplicate row or an unknown
+    /// account. It is not retried, and a circuit breaker does not count it.
+    pub const fn caller_mistake() -> Self {
+        Self::permanent().with_counted(false)
     }
 
     /// A transient failure of an overloaded service. Retries wait longer.
@@ -209,6 +216,7 @@ impl Failure {
 ///
 /// let by_status = |result: Result<&u16, &std::io::Error>| match result {
 ///     Ok(503) => Outcome::Failure(Failure::overload()),
+///     Ok(400..500) => Outcome::Failure(Failure::caller_mistake()),
 ///     Ok(_) => Outcome::Success,
 ///     Err(_) => Outcome::Failure(Failure::transient()),
 /// };

@@ -107,6 +107,8 @@
 //! # }
 //! ```
 //!
+//! `docs/any-service.md` puts six layers around a service with its own request, response and error.
+//!
 //! # How layers fit together
 //! - **Order for a client**, outermost first: retry, bulkhead, breaker, timeout,
 //!   [`error::layer()`]. For a server: `http::RespondLayer`, bulkhead, timeout, [`error::layer()`].
@@ -235,8 +237,11 @@ mod manual {
     #[doc = include_str!("../README.md")]
     mod readme {}
 
+    #[doc = include_str!("../docs/any-service.md")]
+    mod any_service {}
+
     pages! {
-        balancing breaker bulkhead caching clients degradation errors idempotency layers limits
+        balancing breaker bulkhead caching clients degradation errors grpc idempotency layers limits
         migrating operations retry servers status testing timeout
     }
 }

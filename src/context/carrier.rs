@@ -42,6 +42,11 @@ use crate::error::ConfigError;
 /// assert!(message.get_all(field).eq([b"01"]));
 /// # Ok::<(), mainstay::ConfigError>(())
 /// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no fields for a trace, a deadline or a key; implement `mainstay::context::Carrier` for it",
+    label = "this request must implement `mainstay::context::Carrier`",
+    note = "the trait has three methods, which read and write the headers of a message"
+)]
 pub trait Carrier {
     /// Returns the values of all fields with this name, in the order in which they were received.
     /// Names are compared case-insensitively.

@@ -135,7 +135,8 @@
 //!
 //! # Retries
 //! Every gRPC call is a POST, so no method counts as safe to run twice until you list it in
-//! `IdempotentMethods`. Other calls are retried only if they did not run.
+//! `IdempotentMethods`, or in the `keyed_writes` of a stack. Other calls are retried only if they
+//! did not run.
 //!
 //! A status from a remote server does not prove that: gRPC clients also report `UNAVAILABLE` when a
 //! connection breaks after the request was sent.
@@ -194,9 +195,11 @@
 //!
 //! For a client, outermost first: `StatusLayer`, [`ReplayBodyLayer`](crate::http::ReplayBodyLayer),
 //! retry, bulkhead, breaker, timeout, trace, deadline, `ChannelLayer`, and the channel.
-//! `ReplayBodyLayer` is needed because a streamed body cannot be cloned.
+//! `ReplayBodyLayer` is needed because a streamed body cannot be cloned. It also makes the
+//! `grpc-timeout` of a request the deadline of all its attempts.
 //!
-//! `examples/grpc` is a package with a client and a server around generated code.
+//! `Stack::tonic_client` and `Stack::grpc_server` build these stacks. `examples/grpc` is a whole
+//! service with both.
 //!
 //! # Around a tonic channel
 //! The feature `tonic` supports tonic 0.14. With it, a generated client gets at least the error
@@ -242,6 +245,7 @@ pub use cover::{CoverStream, CoveredStream};
 pub use idempotency::ResultPolicy;
 pub use pushback::pushback;
 pub use replay::IdempotentMethods;
+pub(crate) use replay::KeyedWrite;
 pub use respond::RespondLayer;
 #[cfg(feature = "breaker")]
 pub use settle::{AtTrailers, SettledBody};

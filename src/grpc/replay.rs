@@ -17,6 +17,9 @@ use crate::replay::Replay;
 /// `/package.Service/*` for all methods of a service. If the channel adds a prefix to the path,
 /// include the prefix.
 ///
+/// Do not list a write here because it has an idempotency key. A stack's `keyed_writes` gives a
+/// write both its key and its retries.
+///
 /// A request is copied by cloning it, as [`SafeMethods`] does.
 /// [`ReplayBodyLayer`](crate::http::ReplayBodyLayer) records streamed bodies. A request whose body
 /// could not be recorded is not retried.
@@ -85,6 +88,18 @@ impl IdempotentMethods {
     }
 }
 
+/// The mark of a call that the server runs once for each key, in the request's extensions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyedWrite;
+
+impl KeyedWrite {
+    /// Returns true if the request has the mark, and if no layer has removed its key since.
+    fn is_on<B>(request: &http::Request<B>) -> bool {
+        let key = request.headers().get("idempotency-key");
+        key.is_some_and(|key| !key.is_empty()) && request.extensions().get::<Self>().is_some()
+    }
+}
+
 fn is_service(service: &str) -> bool {
     service
         .strip_prefix('/')
@@ -97,7 +112,7 @@ impl<B: Clone> Replay<http::Request<B>> for IdempotentMethods {
     }
 
     fn is_safe(&self, request: &http::Request<B>) -> bool {
-        self.contains(request.uri().path())
+        self.contains(request.uri().path()) || KeyedWrite::is_on(request)
     }
 
     /// A call with an idempotency key is not hedged, because the hedge would be a duplicate.

@@ -1,5 +1,4 @@
-//! Idempotency for message consumers. The message id is the key, and only the fact that a message
-//! was processed is kept.
+//! Idempotency for message consumers: the message id as the key, and a record without a response.
 
 use bytes::Bytes;
 
@@ -28,7 +27,8 @@ pub struct ByMessageId<I, F = IdAlone> {
 }
 
 impl<I> ByMessageId<I> {
-    /// Finds the id with a closure `Fn(&Req) -> Option<impl AsRef<[u8]>>`.
+    /// Finds the id with a closure `Fn(&Req) -> Option<impl AsRef<[u8]>>` that returns an owned
+    /// value. For a reference into the message, use [`borrowed`](ByMessageId::borrowed).
     ///
     /// A message without an id, or with an empty one, is forwarded without a key. Many formats read
     /// a missing id as empty, and all such messages would share one key.
@@ -38,6 +38,29 @@ impl<I> ByMessageId<I> {
             fingerprint: IdAlone,
             is_required: false,
         }
+    }
+}
+
+impl ByMessageId<()> {
+    /// Finds the id with a closure that returns a reference into the message. In all else it is
+    /// [`new`](Self::new), and both give the same keys.
+    ///
+    /// ```
+    /// use mainstay::idempotency::ByMessageId;
+    ///
+    /// struct Message {
+    ///     id: String,
+    /// }
+    ///
+    /// let keys = ByMessageId::borrowed(|message: &Message| Some(message.id.as_str()));
+    /// # drop(keys);
+    /// ```
+    pub fn borrowed<Req, N, I>(id: I) -> ByMessageId<impl Fn(&Req) -> Option<Vec<u8>> + Clone>
+    where
+        I: Fn(&Req) -> Option<&N> + Clone,
+        N: AsRef<[u8]> + ?Sized,
+    {
+        ByMessageId::new(move |message: &Req| id(message).map(|id| id.as_ref().to_vec()))
     }
 }
 
@@ -115,7 +138,7 @@ where
 }
 
 /// Keeps only the fact that a message was processed. A duplicate gets the default value of the
-/// response type.
+/// response type, **not the first response**. `RecordValue` stores and replays that response.
 ///
 /// If the handler returns an error, the settings of the layer decide:
 ///

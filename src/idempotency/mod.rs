@@ -96,6 +96,9 @@
 //! # }
 //! ```
 //!
+//! [`DoneOnly`] stores no response. With the feature `idempotency-serde`, `RecordValue` stores any
+//! response that serde can write, and `RunOnce` does the same for an async function.
+//!
 //! See [`http`](crate::http) for a complete HTTP server and its client, and [`ByMessageId`] for
 //! consumers of messages.
 //!
@@ -287,7 +290,9 @@
 //!
 //! - A timeout outside this layer responds while the handler continues, so a retry finds the
 //!   request in flight.
-//! - A retry inside this layer runs under one claim.
+//! - A retry inside this layer runs under one claim. So the key does not stop it from running the
+//!   handler twice: retry only failures without an effect. Such a handler must not call
+//!   [`release_key`], which would also free the key after a later attempt has succeeded.
 //!
 //! Client: put [`IdempotencyKeyLayer`] outside the retries.
 
@@ -311,7 +316,11 @@ mod policy_tests;
 mod prepare;
 #[cfg(feature = "http")]
 mod presets;
+#[cfg(feature = "idempotency-serde")]
+mod record_value;
 mod rejection;
+#[cfg(feature = "idempotency-serde")]
+mod run_once;
 mod scope;
 mod service;
 mod shared;
@@ -329,6 +338,10 @@ pub use layer::IdempotencyLayer;
 pub use memory::{MemorySnapshot, MemoryStore, MemoryStoreConfig};
 pub use messages::{Acknowledgement, ByMessageId, Defaulted, DoneOnly, Fingerprinting, IdAlone};
 pub use prepare::{Prepare, Unfit};
+#[cfg(feature = "idempotency-serde")]
+pub use record_value::RecordValue;
+#[cfg(feature = "idempotency-serde")]
+pub use run_once::{CallKey, RunOnce};
 pub use scope::{By, HasScope, Scope, Scoped, SingleTenant, Unscoped};
 pub use service::Idempotency;
 #[expect(deprecated, reason = "the old name keeps working")]

@@ -201,6 +201,8 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
 impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
     /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
     /// off.
+    ///
+    /// A request that is not HTTP must implement [`Carrier`](crate::context::Carrier).
     pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
         let builder = self.replace(trace.handle());

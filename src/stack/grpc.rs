@@ -1,13 +1,18 @@
 //! The stacks of gRPC clients and servers.
 
+use std::error::Error as _;
+
+use tonic::body::Body;
+use tonic::{Code, Status, TimeoutExpired};
 use tower::layer::util::Identity;
+use tower::util::BoxCloneSyncService;
 
 use crate::breaker::{BreakerConfig, BreakerLayer};
 use crate::bulkhead::{BulkheadConfig, BulkheadLayer};
 use crate::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use crate::error::ErrorLayer;
+use crate::error::{ErrorLayer, Executed};
 use crate::grpc::{
     AtTrailers, ByCode, ChannelLayer, CoverStream, IdempotentMethods, RespondLayer, StatusLayer,
 };
@@ -20,9 +25,16 @@ use crate::value::Name;
 use super::builder::valid;
 use super::client::{Client, Inner, Middle, Outer};
 use super::server::Server;
-use super::{Part, Stack, StackBuilder};
+use super::{Outage, Part, Stack, StackBuilder};
 
-/// The layers between a client that tonic has generated and its channel.
+/// A channel inside any stack of [`Stack::tonic_client`], whichever parts it has. A struct's field
+/// has a type such as `StockClient<TonicChannel>`.
+///
+/// [`stack.boxed(channel)`](super::StackLayer::boxed) creates it. Its clones share all state.
+pub type TonicChannel = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// The layers between a client that tonic has generated and its channel. For the field of a struct,
+/// use [`TonicChannel`].
 pub type TonicClient = Client<
     Outer<Identity, ReplayBodyLayer, StatusLayer>,
     RetryLayer<ByCode, IdempotentMethods, RequestContext>,
@@ -50,12 +62,14 @@ impl Stack {
     /// Starts the stack between a client that tonic has generated and its channel. Failures become
     /// a `tonic::Status`, and the time that is left is sent as `grpc-timeout`.
     ///
-    /// `idempotent` names the methods that may run twice. Calls of other methods are retried only
-    /// if they did not run.
+    /// `idempotent` lists the reads, which may run twice. The builder's `keyed_writes` lists the
+    /// writes that get a key. Calls of other methods are retried only if they did not run.
+    ///
+    /// tonic's `Request::set_timeout` limits the whole call, with its waits and retries.
     ///
     /// ```no_run
     /// use mainstay::grpc::IdempotentMethods;
-    /// use mainstay::stack::Stack;
+    /// use mainstay::stack::{Stack, TonicChannel};
     /// use std::time::Duration;
     /// use tonic::transport::Endpoint;
     ///
@@ -63,7 +77,8 @@ impl Stack {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let reads = IdempotentMethods::new(["/shop.Stock/Get"])?;
     /// let stack = Stack::tonic_client("stock", reads).timeout(Duration::from_secs(2)).build()?;
-    /// let stock = stack.service(Endpoint::from_static("http://stock:50051").connect_lazy());
+    /// let channel = Endpoint::from_static("http://stock:50051").connect_lazy();
+    /// let stock: TonicChannel = stack.boxed(channel);
     /// // let client = StockClient::new(stock);
     /// # drop(stock);
     /// # Ok(())
@@ -132,4 +147,44 @@ impl Stack {
         );
         StackBuilder::new(name, Server::new(layers), parts)
     }
+}
+
+/// For the errors of a tonic client, and of its streams.
+///
+/// | Status | `outage()` |
+/// |---|---|
+/// | a rejection by the client's stack, and no attempt can have run | `Some(Executed::No)` |
+/// | any other rejection; a connection that failed or broke | `Some(Executed::Unknown)` |
+/// | `UNAVAILABLE`, `RESOURCE_EXHAUSTED` or `DEADLINE_EXCEEDED` from the server | `Some(Executed::Unknown)` |
+/// | any other code from the server, also `INTERNAL` | `None` |
+impl Outage for Status {
+    fn outage(&self) -> Option<Executed> {
+        if let Some(rejection) = crate::grpc::rejection(self) {
+            return Some(rejection.executed());
+        }
+        let is_down = matches!(
+            self.code(),
+            Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded
+        );
+        (is_down || is_of_connection(self)).then_some(Executed::Unknown)
+    }
+}
+
+/// For the calls of a tonic client.
+impl<T> Outage for Result<T, Status> {
+    fn outage(&self) -> Option<Executed> {
+        self.as_ref().err().and_then(Outage::outage)
+    }
+}
+
+/// Returns true if the status stands for an error of the connection. tonic reports some of these as
+/// `UNKNOWN`, `INTERNAL` or `CANCELLED`. A status that a server has sent has no source.
+fn is_of_connection(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    causes.any(|cause| {
+        cause.is::<hyper::Error>()
+            || cause.is::<h2::Error>()
+            || cause.is::<std::io::Error>()
+            || cause.is::<TimeoutExpired>()
+    })
 }

@@ -58,7 +58,8 @@
 //! | reqwest-middleware | `ClientStack` | `ClientBuilder::new(client).with(stack)` |
 //! | an async function | [`FunctionStack`] | [`stack.run_if(is_transient, call)`](FunctionStack::run_if) |
 //!
-//! [`Outage`] asks the result whether the service was down.
+//! [`Outage`] asks the result whether the service was down. It also reads the results of a tonic
+//! client, whose type for a field is `TonicChannel`.
 //!
 //! # Parts
 //! A part that is not named has its defaults. `without_retry` and the like leave a part out;
@@ -160,6 +161,8 @@ mod function_stack;
 #[cfg(feature = "tonic")]
 mod grpc;
 mod handle;
+#[cfg(all(feature = "tonic", feature = "idempotency"))]
+mod keyed_writes;
 mod meters;
 mod outage;
 mod part;
@@ -189,8 +192,10 @@ pub use copy_body::CopyBody;
 pub use file::{FileWatch, SettingsError};
 pub use function_stack::FunctionStack;
 #[cfg(feature = "tonic")]
-pub use grpc::{GrpcServer, TonicClient};
+pub use grpc::{GrpcServer, TonicChannel, TonicClient};
 pub use handle::StackHandle;
+#[cfg(all(feature = "tonic", feature = "idempotency"))]
+pub use keyed_writes::{KeyedWrites, KeyedWritesLayer};
 pub(crate) use meters::Meters;
 pub use outage::Outage;
 pub use part::{Part, PartConfig};

@@ -54,8 +54,10 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ///
     /// Use it only if the service honours the header: any other service runs each retry again. For
     /// another header or other methods, pass an [`IdempotencyKeyLayer`] to
-    /// [`around_call`](Self::around_call). In a gRPC client every call gets a key, and only the
-    /// listed methods are retried.
+    /// [`around_call`](Self::around_call).
+    ///
+    /// **In a tonic client, use `keyed_writes` instead.** Every gRPC call is a POST, so this method
+    /// also gives keys to reads and streams, and only the listed methods are retried.
     #[cfg(feature = "idempotency")]
     pub fn idempotency_keys(
         self,

@@ -142,7 +142,8 @@ pub enum Writer {
 
 /// Writes a trace context to each outgoing call; made by [`TraceClientLayer`].
 #[derive(Clone, Debug)]
-pub struct TraceClient<S, M = Never> {
+// rustc quotes the next line when this bound fails.
+pub struct TraceClient<S, M = Never> /* needs Request: mainstay::context::Carrier */ {
     inner: S,
     shared: Arc<Shared>,
     sampler: M,

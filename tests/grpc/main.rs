@@ -13,3 +13,4 @@ pub mod support;
 #[path = "../../examples/tonic_kit/mod.rs"]
 mod tonic_kit;
 mod tonic_stack;
+mod whole_calls;

@@ -27,4 +27,5 @@ mod store_failures;
 pub mod support;
 mod telemetry;
 mod timed;
+mod values;
 mod waits;

@@ -1,5 +1,6 @@
 //! Rules for many layers at once.
 
+mod mistakes;
 mod runtime;
 mod settings;
 #[path = "../support/mod.rs"]

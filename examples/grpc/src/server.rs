@@ -1,72 +1,69 @@
-//! The server: a service with layers, and a health service without.
+//! The server: its stack, keys, authentication, health, settings and shutdown.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
-use mainstay::deadline::{DeadlineServerConfig, DeadlineServerLayer};
-use mainstay::error;
-use mainstay::grpc::RespondLayer;
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::shutdown::Shutdown;
-use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-use mainstay::trace::TraceServerLayer;
+use mainstay::stack::{Registry, Stack};
+use mainstay::status::Health;
+use tonic::body::Body;
+use tonic::codegen::http;
 use tonic::service::LayerExt;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
-use tonic::{Request, Response, Status};
-use tower::{BoxError, ServiceBuilder};
+use tonic::{Request, Status};
+use tower::BoxError;
 
-use crate::shop::stock_server::{Stock, StockServer};
-use crate::shop::{AuditReply, AuditRequest, CountReply, CountRequest};
+use crate::shop::stock_server::{SERVICE_NAME, StockServer};
+use crate::stock::Shelf;
 
-struct Shelf;
+const SETTINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks.toml");
 
-#[tonic::async_trait]
-impl Stock for Shelf {
-    async fn count(&self, request: Request<CountRequest>) -> Result<Response<CountReply>, Status> {
-        // Each retry contains the number of earlier attempts.
-        if request
-            .metadata()
-            .get("grpc-previous-rpc-attempts")
-            .is_none()
-        {
-            return Err(Status::unavailable("the shelf is being moved"));
-        }
-        let item = request.into_inner().item;
-        Ok(Response::new(CountReply {
-            count: u32::from(item == "tea") * 7,
-        }))
-    }
+#[derive(Clone)]
+struct Tenant(&'static str);
 
-    async fn audit(&self, _: Request<AuditRequest>) -> Result<Response<AuditReply>, Status> {
-        tokio::time::sleep(Duration::from_secs(60)).await;
-        Ok(Response::new(AuditReply {}))
-    }
-}
+/// Adds the server to `shutdown`, and returns the address that it listens on.
+pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, SocketAddr), BoxError> {
+    // Replicas need a shared store, such as that of `mainstay-postgres`.
+    let store = MemoryStore::new(MemoryStoreConfig::default())?;
+    let once = IdempotencyLayer::grpc("stock", IdempotencyConfig::at_most_once(), store)?
+        .scope(|request: &http::Request<Body>| request.extensions().get().map(|Tenant(id)| *id));
 
-pub fn serve(shutdown: Shutdown) -> Result<(Shutdown, SocketAddr), BoxError> {
-    let capacity = BulkheadConfig::default().concurrency(1).queue(0);
-    let limit = TimeoutConfig::default().limit(Duration::from_secs(10));
-    let stack = ServiceBuilder::new()
-        .layer(RespondLayer::new()) // outermost: turns rejections into a status
-        .layer(TraceServerLayer::new("stock"))
-        .layer(DeadlineServerLayer::grpc(
-            "stock",
-            DeadlineServerConfig::default(),
-        )?)
-        .layer(BulkheadLayer::grpc("stock", capacity)?)
-        .layer(TimeoutLayer::grpc("stock", limit)?)
-        .layer(error::layer()); // innermost: tonic's services fail with `Infallible`
+    let registry = Registry::new();
+    let stack = Stack::grpc_server("stock")
+        .idempotency(once)
+        .registry(&registry)
+        .build()?;
+    let settings = crate::variable("SETTINGS", SETTINGS);
+    registry.load(&settings)?; // after all stacks exist
+    let watch = registry.watch(settings);
+    let health = Health::new(&registry);
 
-    // `Server::builder().layer(stack)` would also wrap the health service.
-    let stock = stack.named_layer(StockServer::new(Shelf));
-    let (reporter, health) = tonic_health::server::health_reporter();
-    let incoming = TcpIncoming::bind("127.0.0.1:0".parse()?)?;
+    let incoming = TcpIncoming::bind(listen)?.with_nodelay(Some(true));
     let address = incoming.local_addr()?;
-    let shutdown = shutdown.server("stock", |stop| async move {
-        reporter.set_serving::<StockServer<Shelf>>().await;
-        let server = Server::builder().add_service(health).add_service(stock);
-        server.serve_with_incoming_shutdown(incoming, stop).await
+    let probes = health.grpc(&[SERVICE_NAME]);
+    let shutdown = shutdown.health(&health).server("grpc", |stop| async move {
+        let _watch = watch;
+        // `Server::builder().layer(stack)` would also wrap the health service.
+        let stock = stack.named_layer(StockServer::new(Shelf::new(stop.clone())));
+        Server::builder()
+            .add_service(probes)
+            .add_service(InterceptedService::new(stock, authenticate)) // outside of the stack
+            .serve_with_incoming_shutdown(incoming, stop)
+            .await
     });
     Ok((shutdown, address))
+}
+
+/// Finds the tenant of a call. Replace the tokens by your own authentication.
+fn authenticate(mut request: Request<()>) -> Result<Request<()>, Status> {
+    let token = request.metadata().get("authorization");
+    let tenant = match token.map(|token| token.as_bytes()) {
+        Some(b"Bearer acme-token") => Tenant("acme"),
+        Some(b"Bearer globex-token") => Tenant("globex"),
+        _ => return Err(Status::unauthenticated("the token is missing or unknown")),
+    };
+    request.extensions_mut().insert(tenant);
+    Ok(request)
 }

@@ -195,6 +195,10 @@ where
 /// [`ReplayBody`].
 ///
 /// Put it directly above the retry layer. The services below get `Request<ReplayBody<B>>`.
+///
+/// A copy of a `grpc-timeout` would start its time again. So with the features `grpc` and
+/// `deadline`, this layer also attaches the end of that time as the request's
+/// [`Deadline`](crate::Deadline). tonic's `Request::set_timeout` then limits all attempts together.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayBodyLayer {
     cap: usize,
@@ -258,7 +262,21 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<B>) -> S::Future {
+    fn call(&mut self, mut request: Request<B>) -> S::Future {
+        record_grpc_timeout(&mut request);
         self.inner.call(ReplayBody::record(request, self.cap))
     }
 }
+
+#[cfg(all(feature = "grpc", feature = "deadline"))]
+fn record_grpc_timeout<B>(request: &mut Request<B>) {
+    const GRPC_TIMEOUT: http::HeaderName = http::HeaderName::from_static("grpc-timeout");
+    let value = request.headers().get(GRPC_TIMEOUT);
+    let format = crate::deadline::Format::GRPC_TIMEOUT;
+    if let Some(left) = value.and_then(|value| format.parse(value.as_bytes())) {
+        crate::Deadline::within(left).attach(request.extensions_mut());
+    }
+}
+
+#[cfg(not(all(feature = "grpc", feature = "deadline")))]
+const fn record_grpc_timeout<B>(_request: &mut Request<B>) {}

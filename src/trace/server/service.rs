@@ -17,7 +17,8 @@ use super::layer::{Formats, Shared};
 /// Gives each incoming request its trace context; made by
 /// [`TraceServerLayer`](super::TraceServerLayer).
 #[derive(Clone, Debug)]
-pub struct TraceServer<S, M = Never, T = Boundary> {
+// rustc quotes the next line when this bound fails.
+pub struct TraceServer<S, M = Never, T = Boundary> /* needs Request: mainstay::context::Carrier */ {
     inner: S,
     shared: Arc<Shared>,
     sampler: M,

@@ -1,0 +1,67 @@
+//! The six layers around the ledger.
+
+use std::time::Duration;
+
+use mainstay::breaker::{BreakerConfig, BreakerLayer};
+use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::idempotency::{
+    ByMessageId, Fingerprint, Hasher, IdempotencyConfig, IdempotencyLayer, RecordValue,
+};
+use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::Registry;
+use mainstay::timeout::TimeoutLayer;
+use mainstay::trace::TraceServerLayer;
+use mainstay::{ConfigError, Error, Failure, Outcome};
+use tower::ServiceBuilder;
+use tower::util::BoxCloneSyncService;
+
+use crate::ledger::{Ledger, LedgerError};
+use crate::payment::{Payment, Receipt};
+
+/// The number of payments that are booked at once.
+pub(crate) const CONCURRENCY: u32 = 8;
+
+/// The time after which another consumer continues a payment of one that has crashed.
+const LEASE: Duration = Duration::from_secs(5);
+
+/// The ledger with its layers, as the type of a field.
+pub(crate) type Payments = BoxCloneSyncService<Payment, Receipt, Error<LedgerError>>;
+
+pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, ConfigError> {
+    let keys = ByMessageId::borrowed(|payment: &Payment| Some(&payment.id))
+        .fingerprint_by(fingerprint)
+        .required();
+    // A payment that has not committed was rolled back, so it may run again.
+    let config = IdempotencyConfig::at_least_once().lease(LEASE);
+    let store = ledger.keys().clone();
+    let once = IdempotencyLayer::new("payments", config, keys, RecordValue::new(), store)?;
+    registry.add("payments", [once.handle().into()]); // lets the shutdown wait for running payments
+
+    let capacity = BulkheadConfig::default().concurrency(CONCURRENCY);
+    let service = ServiceBuilder::new()
+        .layer(TraceServerLayer::new("payments"))
+        .layer(once.single_tenant())
+        .layer(RetryLayer::new("ledger", RetryConfig::default())?.classify(classify))
+        .layer(BulkheadLayer::new("ledger", capacity)?)
+        .layer(BreakerLayer::new("ledger", BreakerConfig::default())?.classify(classify))
+        .layer(TimeoutLayer::new("ledger", Duration::from_secs(2))?)
+        .layer(mainstay::error::layer())
+        .service_fn(move |payment| ledger.clone().book(payment));
+    Ok(BoxCloneSyncService::new(service))
+}
+
+fn classify(result: Result<&Receipt, &Error<LedgerError>>) -> Outcome {
+    match result {
+        Ok(_) => Outcome::Success,
+        Err(Error::Inner(LedgerError::Invalid(_))) => Outcome::Failure(Failure::caller_mistake()),
+        Err(error) => mainstay::classify::of_error(error),
+    }
+}
+
+/// An id that arrives again with another account or amount is rejected.
+fn fingerprint(payment: &Payment) -> Fingerprint {
+    let parts = Hasher::new("payment")
+        .part(payment.account.as_bytes())
+        .part(&payment.cents.to_be_bytes());
+    Fingerprint::hashed(parts)
+}

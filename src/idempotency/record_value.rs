@@ -1,0 +1,206 @@
+//! Stores responses of any type that serde can write.
+
+use std::any::type_name;
+use std::io::{self, Cursor};
+
+use bytes::Bytes;
+use rmp_serde::{Deserializer, Serializer};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::StackError;
+use crate::telemetry::{Scope, warning};
+
+use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
+
+/// The first byte of a record. `MessagePack` never uses it, and no record of HTTP starts with it.
+const FORMAT: u8 = 0xc1;
+
+/// Stores the first response, and returns it to each duplicate. The response may have any type that
+/// implements `Serialize` and `Deserialize`. It needs the feature `idempotency-serde`.
+///
+/// ```
+/// use mainstay::idempotency::{
+///     ByMessageId, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
+///     RecordValue,
+/// };
+/// use tower::{BoxError, ServiceBuilder, ServiceExt};
+///
+/// struct Payment {
+///     id: String,
+///     cents: u64,
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), BoxError> {
+/// let store = MemoryStore::new(MemoryStoreConfig::default())?;
+/// let keys = ByMessageId::borrowed(|payment: &Payment| Some(&payment.id));
+/// let config = IdempotencyConfig::at_most_once();
+/// let once = IdempotencyLayer::new("payments", config, keys, RecordValue::new(), store)?;
+/// let payments = ServiceBuilder::new()
+///     .layer(once.single_tenant())
+///     .layer(mainstay::error::layer())
+///     .service_fn(async |payment: Payment| Ok::<_, std::io::Error>(payment.cents));
+///
+/// let pay = |cents| payments.clone().oneshot(Payment { id: "order-7".into(), cents });
+/// assert_eq!(pay(43).await?, 43);
+/// assert_eq!(pay(99).await?, 43); // the first response
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # A response that cannot be replayed
+/// The first caller always gets its response. In these cases, a duplicate is rejected with
+/// [`ResultUnavailable`](crate::Kind::ResultUnavailable), and the request does not run again:
+///
+/// - The record is larger than [`record_max`](Self::record_max), or `Serialize` fails. A warning
+///   names the type.
+/// - The record does not decode, because the type has changed, or because
+///   [`DoneOnly`](super::DoneOnly) wrote it.
+///
+/// # The format
+/// A record is `MessagePack`, with the names of fields and variants. So a new release of your
+/// program can reorder or remove fields, and add an `Option` or a field with `#[serde(default)]`.
+///
+/// As in JSON, `Some` of an empty value is read as `None`. This concerns `Some(())` and
+/// `Some(None)`: use an enum of your own for them.
+///
+/// # Errors of the handler
+/// An error is not stored. [`on_error`](Self::on_error) decides whether a duplicate runs. To replay
+/// a decision such as "card declined", make it a part of the response: `Ok(Err(Declined))`.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct RecordValue {
+    record_max: usize,
+    /// `None` follows the settings of the layer.
+    on_error: Option<OnError>,
+}
+
+impl Default for RecordValue {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl RecordValue {
+    /// Stores responses of up to 1 MiB.
+    pub const fn new() -> Self {
+        Self {
+            record_max: 1024 * 1024,
+            on_error: None,
+        }
+    }
+
+    /// The maximum size of a record, in bytes. Default: 1 MiB. With 0, only tombstones are stored.
+    pub const fn record_max(mut self, bytes: usize) -> Self {
+        self.record_max = bytes;
+        self
+    }
+
+    /// How to record an error of the handler. Default: [`OnError::configured`], which follows the
+    /// settings of the layer.
+    pub const fn on_error(mut self, on_error: OnError) -> Self {
+        self.on_error = Some(on_error);
+        self
+    }
+
+    /// Returns the record of `response`, or a tombstone if the response cannot be stored.
+    ///
+    /// For handlers that finish their key themselves, in the transaction that has their other
+    /// effects: see [`Execution::claim`](super::Execution::claim).
+    pub fn record<T: Serialize>(&self, response: &T) -> Stored {
+        let mut record = Bounded {
+            bytes: vec![FORMAT],
+            max: self.record_max,
+            is_exceeded: false,
+        };
+        // serde reads flattened fields and untagged enums as human-readable, in any format.
+        let mut serializer = Serializer::new(&mut record)
+            .with_struct_map()
+            .with_human_readable();
+        if response.serialize(&mut serializer).is_ok() {
+            // Without spare capacity, because a store counts only the length.
+            return Stored::Record(record.bytes.into_boxed_slice().into());
+        }
+        let (tombstone, cause) = if record.is_exceeded {
+            (Tombstone::TooLarge, "it is larger than `record_max`")
+        } else {
+            (Tombstone::Unrecordable, "its `Serialize` failed")
+        };
+        // The error of serde is left out, because it may quote the response.
+        warning(
+            &Scope::new("idempotency", type_name::<T>().into()),
+            "a response was not stored, so its duplicates are rejected",
+            format_args!("{cause}"),
+        );
+        Stored::Tombstone(tombstone)
+    }
+
+    /// Returns the response in a record that [`record`](Self::record) has made.
+    ///
+    /// # Errors
+    /// If the record has another format, or is not a whole value of the type `T`.
+    pub fn read<T: DeserializeOwned>(&self, record: &[u8]) -> Result<T, Unreadable> {
+        let mut value = record
+            .strip_prefix(&[FORMAT])
+            .map(Cursor::new)
+            .ok_or(Unreadable)?;
+        let mut deserializer = Deserializer::new(&mut value).with_human_readable();
+        let response = T::deserialize(&mut deserializer).map_err(|_| Unreadable)?;
+        let is_whole = usize::try_from(value.position()) == Ok(value.get_ref().len());
+        is_whole.then_some(response).ok_or(Unreadable)
+    }
+}
+
+impl<Res, Err> Capture<Res, Err> for RecordValue
+where
+    Res: Serialize + DeserializeOwned + Send,
+    Err: StackError + Send,
+{
+    type Outer = Res;
+
+    fn capture(
+        &self,
+        result: Result<Res, Err>,
+    ) -> impl Future<Output = (Result<Res, Err>, Disposition)> + Send {
+        let disposition = match result.as_ref().map(|response| self.record(response)) {
+            Ok(Stored::Record(record)) => Disposition::Keep(record),
+            Ok(Stored::Tombstone(reason)) => Disposition::Tombstone(reason),
+            Err(error) => {
+                let on_error = self.on_error.unwrap_or_else(OnError::configured);
+                Disposition::of_error(error, on_error)
+            }
+        };
+        std::future::ready((result, disposition))
+    }
+
+    fn pass(&self, response: Res) -> Res {
+        response
+    }
+
+    fn replay(&self, record: Bytes) -> Result<Res, Unreadable> {
+        self.read(&record)
+    }
+}
+
+/// A buffer that fails at its limit, so that a huge response is not copied.
+struct Bounded {
+    bytes: Vec<u8>,
+    max: usize,
+    is_exceeded: bool,
+}
+
+impl io::Write for Bounded {
+    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
+        if self.bytes.len().saturating_add(more.len()) > self.max {
+            self.is_exceeded = true;
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.bytes.extend_from_slice(more);
+        Ok(more.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

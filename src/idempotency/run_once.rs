@@ -1,0 +1,240 @@
+//! Runs an async function once for each key.
+
+use std::fmt;
+use std::task::{Context, Poll};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tower::{Layer as _, Service};
+
+use crate::error::{ConfigError, Error, ErrorLayer, ErrorService, Kind};
+use crate::value::Name;
+
+use super::{
+    By, ClientKey, Fingerprint, Idempotency, IdempotencyConfig, IdempotencyHandle,
+    IdempotencyLayer, Prepare, RecordValue, Scope, Scoped, Store, Unfit,
+};
+
+/// Runs an async function once for each key, and returns its first value to each duplicate. It
+/// needs the feature `idempotency-serde`.
+///
+/// It is an [`IdempotencyLayer`] with [`RecordValue`], for code without a tower service. It has the
+/// same settings, rejections and metrics. Its clones share all state.
+///
+/// ```
+/// use mainstay::idempotency::{IdempotencyConfig, MemoryStore, MemoryStoreConfig, RunOnce};
+///
+/// async fn charge(cents: u64) -> std::io::Result<String> {
+///     Ok(format!("charged {cents}"))
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let store = MemoryStore::new(MemoryStoreConfig::default())?;
+/// let charges = RunOnce::new("charges", IdempotencyConfig::at_most_once(), store)?;
+/// assert_eq!(charges.run("order-7", || charge(43)).await?, "charged 43");
+/// assert_eq!(charges.run("order-7", || charge(99)).await?, "charged 43"); // not run
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Make one for each kind of work, under its own name: a key has one stored value.
+#[must_use]
+pub struct RunOnce<T> {
+    layer: IdempotencyLayer<OfCall, RecordValue, T, By<OfCall>>,
+    service: Idempotency<ErrorService<Runner>, OfCall, RecordValue, T, OfCall>,
+}
+
+impl<T: Store> RunOnce<T> {
+    /// Keeps keys and values in `store`. The name is part of every key.
+    ///
+    /// # Errors
+    /// If a setting is out of range.
+    pub fn new(
+        name: impl Into<Name>,
+        config: impl Into<IdempotencyConfig>,
+        store: T,
+    ) -> Result<Self, ConfigError> {
+        let layer = IdempotencyLayer::new(name, config, OfCall, RecordValue::new(), store)?;
+        Ok(Self::of_layer(layer.scope(OfCall)))
+    }
+
+    fn of_layer(layer: IdempotencyLayer<OfCall, RecordValue, T, By<OfCall>>) -> Self {
+        let service = layer.layer(ErrorLayer::new().layer(Runner));
+        Self { layer, service }
+    }
+
+    /// Sets the size limit of a value, and whether a function that failed runs again.
+    pub fn capture(self, capture: RecordValue) -> Self {
+        Self::of_layer(self.layer.capture(capture))
+    }
+
+    /// Returns a handle that reads and changes the settings, and that a shutdown can wait for.
+    pub fn handle(&self) -> IdempotencyHandle<T> {
+        self.layer.handle()
+    }
+
+    /// Runs `function`, unless it has run for `key`. The key is a string, bytes, or a [`CallKey`]
+    /// with a tenant and a fingerprint.
+    ///
+    /// The function runs in its own task, and continues if this future is dropped. So it must own
+    /// its data, as with `tokio::spawn`, and its calls need their own time limits.
+    ///
+    /// # Errors
+    /// [`Error::Inner`] if the function fails in this call. [`Error::Rejected`] for an empty key,
+    /// for a duplicate that cannot get the first value, and if the store fails.
+    ///
+    /// # Panics
+    /// If the function panics in this call.
+    pub fn run<K, F, Fut, V, E>(
+        &self,
+        key: K,
+        function: F,
+    ) -> impl Future<Output = Result<V, Error<E>>> + Send + use<T, K, F, Fut, V, E>
+    where
+        K: Into<CallKey>,
+        F: FnOnce() -> Fut + Send + 'static,
+        Fut: Future<Output = Result<V, E>> + Send,
+        V: Serialize + DeserializeOwned + Send + 'static,
+        E: Send + 'static,
+    {
+        let mut service = self.service.clone();
+        let key = key.into();
+        // The service is always ready. It is called at the first poll, where it finds the caller's
+        // deadline and trace.
+        async move { service.call(Call { key, function }).await }
+    }
+}
+
+impl<T> Clone for RunOnce<T> {
+    fn clone(&self) -> Self {
+        Self {
+            layer: self.layer.clone(),
+            service: self.service.clone(),
+        }
+    }
+}
+
+impl<T> fmt::Debug for RunOnce<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RunOnce").field(&self.layer).finish()
+    }
+}
+
+/// The key of a call of [`RunOnce::run`], with its tenant and its fingerprint.
+///
+/// ```
+/// use mainstay::idempotency::{CallKey, Fingerprint, Hasher};
+///
+/// let amount = Fingerprint::hashed(Hasher::new("charge").part(&4300_u64.to_be_bytes()));
+/// let key = CallKey::new("order-7").tenant("acme").fingerprint(amount);
+/// # drop(key);
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct CallKey {
+    /// `None` if the key is empty.
+    key: Option<ClientKey>,
+    tenant: Option<Vec<u8>>,
+    fingerprint: Fingerprint,
+}
+
+impl CallKey {
+    /// Creates a key. An empty key is rejected with [`Kind::KeyMissing`], because all calls with a
+    /// missing id would share it.
+    pub fn new(key: impl AsRef<[u8]>) -> Self {
+        let key = key.as_ref();
+        Self {
+            key: (!key.is_empty()).then(|| ClientKey::of(key)),
+            tenant: None,
+            fingerprint: Fingerprint::KEY_ALONE,
+        }
+    }
+
+    /// Keeps the key apart from the equal keys of other tenants. **Set it if your clients choose
+    /// the keys.** An empty tenant is rejected with [`Kind::ScopeMissing`].
+    pub fn tenant(mut self, tenant: impl AsRef<[u8]>) -> Self {
+        self.tenant = Some(tenant.as_ref().to_vec());
+        self
+    }
+
+    /// Sets the hash of the arguments. A call with the same key and another fingerprint is rejected
+    /// with [`Kind::KeyReused`]. By default, the key alone identifies a call.
+    pub const fn fingerprint(mut self, fingerprint: Fingerprint) -> Self {
+        self.fingerprint = fingerprint;
+        self
+    }
+}
+
+impl<K: AsRef<[u8]>> From<K> for CallKey {
+    fn from(key: K) -> Self {
+        Self::new(key)
+    }
+}
+
+/// Manual impl: keys and tenants must not appear in logs.
+impl fmt::Debug for CallKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallKey").finish_non_exhaustive()
+    }
+}
+
+/// The request of one call.
+struct Call<F> {
+    key: CallKey,
+    function: F,
+}
+
+/// Reads the key, the tenant and the fingerprint of a [`Call`].
+#[derive(Clone, Copy)]
+struct OfCall;
+
+impl<F: Send> Prepare<Call<F>> for OfCall {
+    type Inner = Call<F>;
+
+    fn key(&self, call: &Call<F>) -> Result<Option<ClientKey>, Unfit> {
+        call.key.key.map(Some).ok_or(Unfit::new(Kind::KeyMissing))
+    }
+
+    fn pass(&self, call: Call<F>) -> Call<F> {
+        call
+    }
+
+    fn fingerprint(
+        &self,
+        call: Call<F>,
+    ) -> impl Future<Output = Result<(Call<F>, Fingerprint), Unfit>> + Send {
+        let fingerprint = call.key.fingerprint;
+        std::future::ready(Ok((call, fingerprint)))
+    }
+}
+
+impl<F> Scope<Call<F>> for OfCall {
+    type Name = Vec<u8>;
+
+    fn scope(&self, call: &Call<F>) -> Scoped<Vec<u8>> {
+        call.key.tenant.clone().map_or(Scoped::Single, Scoped::To)
+    }
+}
+
+/// The innermost service, which runs the function of each call.
+#[derive(Clone, Copy)]
+struct Runner;
+
+impl<F, Fut, V, E> Service<Call<F>> for Runner
+where
+    F: FnOnce() -> Fut,
+    Fut: Future<Output = Result<V, E>>,
+{
+    type Response = V;
+    type Error = E;
+    type Future = Fut;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), E>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, call: Call<F>) -> Fut {
+        (call.function)()
+    }
+}

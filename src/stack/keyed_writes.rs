@@ -1,0 +1,133 @@
+//! Gives keys to the listed writes of a gRPC client, and lets the retry send them again.
+
+use std::task::{Context, Poll};
+
+use http::Request;
+use tower::{Layer, Service};
+
+use crate::error::ConfigError;
+use crate::grpc::{IdempotentMethods, KeyedWrite};
+use crate::idempotency::{IdempotencyKey, IdempotencyKeyLayer, Which};
+
+use super::client::{ClientBuilder, Outer};
+
+impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+    /// Lists the writes of a [tonic client](super::Stack::tonic_client) that the server runs once
+    /// for each key. It needs the features `tonic` and `idempotency`.
+    ///
+    /// Each call of these methods gets a random `idempotency-key`, unless it has one. All attempts
+    /// have the same key, and the call is retried as a read is. Other methods get no key.
+    ///
+    /// ```no_run
+    /// use mainstay::{grpc::IdempotentMethods, stack::Stack};
+    ///
+    /// let reads = IdempotentMethods::new(["/shop.Stock/Count", "/shop.Stock/Watch"])?;
+    /// let stack = Stack::tonic_client("stock", reads)
+    ///     .keyed_writes(["/shop.Stock/Reserve"])
+    ///     .build()?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// - **The server must honour the key,** as `IdempotencyLayer::grpc` does. Any other server
+    ///   runs each retry again.
+    /// - List only unary methods. The server reads a keyed stream to its end before it passes it
+    ///   on. For that reason, `build` rejects `/package.Service/*` here.
+    /// - A method in both lists is a keyed write. So the reads may be `/package.Service/*`, if this
+    ///   list has all writes of that service.
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
+    pub fn keyed_writes(
+        mut self,
+        methods: impl IntoIterator<Item: Into<String>>,
+    ) -> ClientBuilder<Outer<D, B, (A, KeyedWritesLayer)>, R, M, K, C, Y, T, I>
+    where
+        A: IsTonic,
+    {
+        let listed = single_methods(methods).unwrap_or_else(|wrong| {
+            self.wrong = self.wrong.clone().and(Err(wrong));
+            IdempotentMethods::default()
+        });
+        let listed = Listed(listed);
+        let keys = IdempotencyKeyLayer::new(self.name().clone()).only(listed.clone());
+        self.known_layer(|it| it.around_call(KeyedWritesLayer { listed, keys }))
+    }
+}
+
+fn single_methods(
+    methods: impl IntoIterator<Item: Into<String>>,
+) -> Result<IdempotentMethods, ConfigError> {
+    let methods: Vec<String> = methods.into_iter().map(Into::into).collect();
+    let is_wrong = |method: &&String| {
+        method.ends_with("/*") || IdempotentMethods::new([method.as_str()]).is_err()
+    };
+    match methods.iter().find(is_wrong) {
+        Some(method) => {
+            let allowed = "one unary method, as `/package.Service/Method`";
+            Err(ConfigError::new("keyed_writes", method, allowed))
+        }
+        None => IdempotentMethods::new(methods),
+    }
+}
+
+/// The outermost layers of a tonic client.
+#[diagnostic::on_unimplemented(
+    message = "`keyed_writes` is for a stack of `Stack::tonic_client`",
+    note = "in an HTTP client, use `.idempotency_keys()`"
+)]
+pub trait IsTonic {}
+
+impl IsTonic for crate::grpc::StatusLayer {}
+
+impl<A: IsTonic, N> IsTonic for (A, N) {}
+
+impl<F, W, C, A: IsTonic> IsTonic for super::Front<F, W, C, A> {}
+
+/// The layer that [`keyed_writes`](ClientBuilder::keyed_writes) adds.
+#[derive(Clone, Debug)]
+pub struct KeyedWritesLayer {
+    listed: Listed,
+    keys: IdempotencyKeyLayer<Listed>,
+}
+
+impl<S> Layer<S> for KeyedWritesLayer {
+    type Service = KeyedWrites<S>;
+
+    fn layer(&self, inner: S) -> KeyedWrites<S> {
+        KeyedWrites {
+            listed: self.listed.clone(),
+            inner: self.keys.layer(inner),
+        }
+    }
+}
+
+/// Gives keys to the listed writes; made by [`KeyedWritesLayer`].
+#[derive(Clone, Debug)]
+pub struct KeyedWrites<S> {
+    listed: Listed,
+    inner: IdempotencyKey<S, Listed>,
+}
+
+impl<S: Service<Request<B>>, B> Service<Request<B>> for KeyedWrites<S> {
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<B>) -> S::Future {
+        if self.listed.takes(&request) {
+            request.extensions_mut().insert(KeyedWrite);
+        }
+        self.inner.call(request)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Listed(IdempotentMethods);
+
+impl<B> Which<Request<B>> for Listed {
+    fn takes(&self, request: &Request<B>) -> bool {
+        self.0.contains(request.uri().path())
+    }
+}
