@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
+use std::future::{Ready, ready};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -25,8 +26,8 @@ fn once(config: IdempotencyConfig) -> RunOnce<MemoryStore> {
     RunOnce::new("test", config, store).unwrap()
 }
 
-async fn value<T>(value: T) -> Result<T, &'static str> {
-    Ok(value)
+fn value<T>(value: T) -> Ready<Result<T, &'static str>> {
+    ready(Ok(value))
 }
 
 async fn never<T>() -> Result<T, &'static str> {
