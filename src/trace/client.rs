@@ -142,8 +142,7 @@ pub enum Writer {
 
 /// Writes a trace context to each outgoing call; made by [`TraceClientLayer`].
 #[derive(Clone, Debug)]
-// rustc quotes the next line when this bound fails.
-pub struct TraceClient<S, M = Never> /* needs Request: mainstay::context::Carrier */ {
+pub struct TraceClient<S, M = Never> {
     inner: S,
     shared: Arc<Shared>,
     sampler: M,

@@ -1,6 +1,5 @@
 use mainstay::stack::Stack;
-use mainstay::trace::TraceClientLayer;
-use tower::{BoxError, Layer, ServiceExt, service_fn};
+use tower::{BoxError, ServiceExt, service_fn};
 
 #[derive(Clone)]
 struct Message;
@@ -17,10 +16,6 @@ fn boxed_stack() {
 fn call_of_stack() {
     let stack = Stack::plain_client("queue").trace().build().unwrap();
     stack.service(service_fn(publish)).oneshot(Message);
-}
-
-fn single_layer() {
-    TraceClientLayer::new("queue").layer(service_fn(publish)).oneshot(Message);
 }
 
 fn main() {}

@@ -17,8 +17,7 @@ use super::layer::{Formats, Shared};
 /// Gives each incoming request its trace context; made by
 /// [`TraceServerLayer`](super::TraceServerLayer).
 #[derive(Clone, Debug)]
-// rustc quotes the next line when this bound fails.
-pub struct TraceServer<S, M = Never, T = Boundary> /* needs Request: mainstay::context::Carrier */ {
+pub struct TraceServer<S, M = Never, T = Boundary> {
     inner: S,
     shared: Arc<Shared>,
     sampler: M,
