@@ -7,15 +7,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+use futures::future::join_all;
 use mainstay::idempotency::{
     ByMessageId, CallKey, DoneOnly, Fingerprint, Hasher, IdempotencyConfig, IdempotencyLayer,
     MemoryStore, MemoryStoreConfig, OnError, RecordValue, RunOnce, Stored, Tombstone, Unreadable,
 };
-use mainstay::{Deadline, Error, Executed, Kind, error};
+use mainstay::stack::Stack;
+use mainstay::{Deadline, Error, Executed, Failure, Kind, Outcome, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 use crate::map_store::MapStore;
@@ -236,6 +238,46 @@ async fn failed_function_runs_again_only_if_that_is_set() {
         let first = once.run("key", async || Err::<u8, _>("failed")).await;
         assert!(matches!(first, Err(Error::Inner("failed"))));
         assert_eq!(once.run("key", || value(1)).await.is_ok(), runs_again);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_frees_keys_if_its_errors_had_no_effect() {
+    let classify = |result: Result<&u8, &Error<&str>>| match result {
+        Ok(_) => Outcome::Success,
+        Err(Error::Inner(_)) => Outcome::Failure(Failure::transient().with_executed(Executed::No)),
+        Err(error) => mainstay::classify::of_error(error),
+    };
+    let keys = ByMessageId::new(|id: &u8| Some([*id]));
+    let capture = RecordValue::new().on_error(OnError::Release);
+    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+    let once = IdempotencyLayer::new(
+        "test",
+        IdempotencyConfig::at_most_once(),
+        keys,
+        capture,
+        store,
+    );
+    let recovery = Instant::now() + 10 * SECOND;
+    let ledger = ServiceBuilder::new()
+        .layer(once.unwrap().single_tenant())
+        .layer(
+            Stack::plain_client("test")
+                .classify(classify)
+                .build()
+                .unwrap(),
+        )
+        .service_fn(move |id| ready((Instant::now() >= recovery).then_some(id).ok_or("busy")));
+    let failed = join_all((0..100).map(|id| ledger.clone().oneshot(id))).await;
+    assert!(
+        failed
+            .into_iter()
+            .any(|result| matches!(result, Err(Error::Rejected(_))))
+    );
+
+    sleep(600 * SECOND).await;
+    for id in 0..100 {
+        assert_eq!(ledger.clone().oneshot(id).await.unwrap(), id);
     }
 }
 
