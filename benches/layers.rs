@@ -17,8 +17,9 @@ use cases::{AnswerLater as Inner, Case, breaker, bulkhead, floor, idempotency};
 use cases::{rate, retry, stack, timeout, web};
 use tokio::time::Instant;
 
-const ROUNDS: usize = 101;
-const CALLS: u32 = 2000;
+const ROUNDS: usize = 2001;
+/// A round is shorter than a time slice, so that a busy machine disturbs few rounds.
+const CALLS: u32 = 100;
 
 fn main() {
     let runtime = cases::runtime();

@@ -78,6 +78,11 @@ impl IdempotentMethods {
         })
     }
 
+    /// Returns true if the list has all methods of a service.
+    pub(crate) fn has_wildcard(&self) -> bool {
+        !self.named.services.is_empty()
+    }
+
     /// Returns true if the method with this path may run twice.
     pub fn contains(&self, path: &str) -> bool {
         if self.named.methods.contains(path) {

@@ -16,6 +16,9 @@ use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
 /// The first byte of a record. `MessagePack` never uses it, and no record of HTTP starts with it.
 const FORMAT: u8 = 0xc1;
 
+/// The limit of `serde_json`. With that of `rmp-serde`, 1,024, a debug build overflows its stack.
+const DEPTH_MAX: usize = 128;
+
 /// Stores the first response, and returns it to each duplicate. The response may have any type that
 /// implements `Serialize` and `Deserialize`. It needs the feature `idempotency-serde`.
 ///
@@ -53,17 +56,22 @@ const FORMAT: u8 = 0xc1;
 /// The first caller always gets its response. In these cases, a duplicate is rejected with
 /// [`ResultUnavailable`](crate::Kind::ResultUnavailable), and the request does not run again:
 ///
-/// - The record is larger than [`record_max`](Self::record_max), or `Serialize` fails. A warning
-///   names the type.
+/// - The record is larger than [`record_max`](Self::record_max), or `Serialize` fails.
 /// - The record does not decode, because the type has changed, or because
 ///   [`DoneOnly`](super::DoneOnly) wrote it.
+/// - The value is nested 128 levels deep. Or an untagged enum, an internally tagged enum or a
+///   flattened field contains a 128-bit integer or a unit struct.
+///
+/// Each case logs a warning with the name of the type. [`record`](Self::record) and
+/// [`read`](Self::read) try your type in a test.
 ///
 /// # The format
 /// A record is `MessagePack`, with the names of fields and variants. So a new release of your
 /// program can reorder or remove fields, and add an `Option` or a field with `#[serde(default)]`.
 ///
 /// As in JSON, `Some` of an empty value is read as `None`. This concerns `Some(())` and
-/// `Some(None)`: use an enum of your own for them.
+/// `Some(None)`: use an enum of your own for them. A `Vec<u8>` takes up to two bytes for each
+/// element, unless it has `#[serde(with = "serde_bytes")]`.
 ///
 /// # Errors of the handler
 /// An error is not stored. [`on_error`](Self::on_error) decides whether a duplicate runs. To replay
@@ -141,15 +149,24 @@ impl RecordValue {
     /// # Errors
     /// If the record has another format, or is not a whole value of the type `T`.
     pub fn read<T: DeserializeOwned>(&self, record: &[u8]) -> Result<T, Unreadable> {
-        let mut value = record
-            .strip_prefix(&[FORMAT])
-            .map(Cursor::new)
-            .ok_or(Unreadable)?;
-        let mut deserializer = Deserializer::new(&mut value).with_human_readable();
-        let response = T::deserialize(&mut deserializer).map_err(|_| Unreadable)?;
-        let is_whole = usize::try_from(value.position()) == Ok(value.get_ref().len());
-        is_whole.then_some(response).ok_or(Unreadable)
+        decode(record).ok_or_else(|| {
+            warning(
+                &Scope::new("idempotency", type_name::<T>().into()),
+                "a stored response does not decode, so its duplicate is rejected",
+                format_args!("the type has changed, or cannot read its own record"),
+            );
+            Unreadable
+        })
     }
+}
+
+fn decode<T: DeserializeOwned>(record: &[u8]) -> Option<T> {
+    let mut value = Cursor::new(record.strip_prefix(&[FORMAT])?);
+    let mut deserializer = Deserializer::new(&mut value).with_human_readable();
+    deserializer.set_max_depth(DEPTH_MAX);
+    let response = T::deserialize(&mut deserializer).ok()?;
+    let is_whole = usize::try_from(value.position()) == Ok(value.get_ref().len());
+    is_whole.then_some(response)
 }
 
 impl<Res, Err> Capture<Res, Err> for RecordValue

@@ -80,6 +80,9 @@ impl<T: Store> RunOnce<T> {
     /// The function runs in its own task, and continues if this future is dropped. So it must own
     /// its data, as with `tokio::spawn`, and its calls need their own time limits.
     ///
+    /// A rejection by a stack inside the function is an error like any other. Call
+    /// [`release_key`](super::release_key) if it proves that nothing ran.
+    ///
     /// # Errors
     /// [`Error::Inner`] if the function fails in this call. [`Error::Rejected`] for an empty key,
     /// for a duplicate that cannot get the first value, and if the store fails.

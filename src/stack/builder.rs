@@ -30,6 +30,8 @@ pub struct StackBuilder<L> {
     /// True if a layer of the user may add credentials, which a cache cannot see.
     pub(super) has_own_layers: bool,
     pub(super) has_attempt_layers: bool,
+    /// True if a tonic client lists all methods of a service as reads.
+    pub(super) has_wildcard_reads: bool,
     pub(super) sources: Sources,
     /// The first setting that was out of range.
     pub(super) wrong: Result<(), ConfigError>,
@@ -51,6 +53,7 @@ impl<L> StackBuilder<L> {
             added: Vec::new(),
             has_own_layers: false,
             has_attempt_layers: false,
+            has_wildcard_reads: false,
             wrong: Ok(()),
             registry: None,
         }
@@ -112,6 +115,7 @@ impl<L> StackBuilder<L> {
             deadline: self.deadline,
             has_own_layers: self.has_own_layers,
             has_attempt_layers: self.has_attempt_layers,
+            has_wildcard_reads: self.has_wildcard_reads,
             sources: self.sources,
             wrong: self.wrong,
             registry: self.registry,

@@ -3,7 +3,7 @@
 use std::error::Error as _;
 
 use tonic::body::Body;
-use tonic::{Code, Status, TimeoutExpired};
+use tonic::{Code, Status};
 use tower::layer::util::Identity;
 use tower::util::BoxCloneSyncService;
 
@@ -12,7 +12,7 @@ use crate::bulkhead::{BulkheadConfig, BulkheadLayer};
 use crate::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use crate::error::{ErrorLayer, Executed};
+use crate::error::{ErrorLayer, Executed, Kind};
 use crate::grpc::{
     AtTrailers, ByCode, ChannelLayer, CoverStream, IdempotentMethods, RespondLayer, StatusLayer,
 };
@@ -105,6 +105,7 @@ impl Stack {
         ];
         let outer = (StatusLayer::new(), Identity::new(), ReplayBodyLayer::new());
         let inner = (Identity::new(), deadline, ChannelLayer::new());
+        let has_wildcard_reads = idempotent.has_wildcard();
         let retry = retry.replay(idempotent);
         let layers = (
             outer,
@@ -116,7 +117,9 @@ impl Stack {
             timeout,
             inner,
         );
-        StackBuilder::new(name, Client::new(layers), parts)
+        let mut builder = StackBuilder::new(name, Client::new(layers), parts);
+        builder.has_wildcard_reads = has_wildcard_reads;
+        builder
     }
 
     /// Starts the stack of a gRPC server, for `tonic::transport::Server::layer` or for one service.
@@ -155,17 +158,23 @@ impl Stack {
 /// |---|---|
 /// | a rejection by the client's stack, and no attempt can have run | `Some(Executed::No)` |
 /// | any other rejection; a connection that failed or broke | `Some(Executed::Unknown)` |
-/// | `UNAVAILABLE`, `RESOURCE_EXHAUSTED` or `DEADLINE_EXCEEDED` from the server | `Some(Executed::Unknown)` |
-/// | any other code from the server, also `INTERNAL` | `None` |
+/// | `UNAVAILABLE`, `RESOURCE_EXHAUSTED`, `DEADLINE_EXCEEDED` or `CANCELLED` from the server | `Some(Executed::Unknown)` |
+/// | `ABORTED` with a pushback: the first attempt of a keyed write still runs | `Some(Executed::Unknown)` |
+/// | any other code from the server, also `INTERNAL`; a keyed write that is too large | `None` |
 impl Outage for Status {
     fn outage(&self) -> Option<Executed> {
         if let Some(rejection) = crate::grpc::rejection(self) {
             return Some(rejection.executed());
         }
-        let is_down = matches!(
-            self.code(),
-            Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded
-        );
+        let is_down = match self.code() {
+            // A tonic server without a stack sends `CANCELLED` when `grpc-timeout` has passed.
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,
+            Code::ResourceExhausted => !self
+                .message()
+                .starts_with(Kind::BodyTooLarge.entry().detail),
+            Code::Aborted => self.metadata().contains_key("grpc-retry-pushback-ms"),
+            _ => false,
+        };
         (is_down || is_of_connection(self)).then_some(Executed::Unknown)
     }
 }
@@ -178,13 +187,10 @@ impl<T> Outage for Result<T, Status> {
 }
 
 /// Returns true if the status stands for an error of the connection. tonic reports some of these as
-/// `UNKNOWN`, `INTERNAL` or `CANCELLED`. A status that a server has sent has no source.
+/// `UNKNOWN` or `INTERNAL`. A status that a server has sent has no source.
 fn is_of_connection(status: &Status) -> bool {
     let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
     causes.any(|cause| {
-        cause.is::<hyper::Error>()
-            || cause.is::<h2::Error>()
-            || cause.is::<std::io::Error>()
-            || cause.is::<TimeoutExpired>()
+        cause.is::<hyper::Error>() || cause.is::<h2::Error>() || cause.is::<std::io::Error>()
     })
 }

@@ -32,8 +32,9 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ///   runs each retry again.
     /// - List only unary methods. The server reads a keyed stream to its end before it passes it
     ///   on. For that reason, `build` rejects `/package.Service/*` here.
-    /// - A method in both lists is a keyed write. So the reads may be `/package.Service/*`, if this
-    ///   list has all writes of that service.
+    /// - `build` also rejects `/package.Service/*` in the reads. A write that is misspelt or
+    ///   missing here would match it, and be retried without a key.
+    /// - A method in both lists is a keyed write.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn keyed_writes(
         mut self,
@@ -42,6 +43,11 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     where
         A: IsTonic,
     {
+        if self.has_wildcard_reads {
+            let allowed = "single methods, in a client with `keyed_writes`";
+            let wrong = ConfigError::new("methods", "/package.Service/*", allowed);
+            self.wrong = self.wrong.and(Err(wrong));
+        }
         let listed = single_methods(methods).unwrap_or_else(|wrong| {
             self.wrong = self.wrong.clone().and(Err(wrong));
             IdempotentMethods::default()

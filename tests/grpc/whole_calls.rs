@@ -86,8 +86,6 @@ async fn only_listed_writes_get_one_key_for_all_attempts() {
         (READ, WRITE, 3, true),
         (READ, READ, 3, false),
         (READ, OTHER, 1, false),
-        ("/kit.Kit/*", WRITE, 3, true),
-        ("/kit.Kit/*", READ, 3, false),
         (WRITE, WRITE, 3, true),
     ] {
         let (kit, seen) = unavailable("idempotency-key", Duration::ZERO);
@@ -141,6 +139,38 @@ fn wildcard_or_malformed_write_is_rejected() {
             .unwrap_err();
         assert_eq!(error.field(), "keyed_writes", "{method}");
     }
+}
+
+#[test]
+fn wildcard_in_reads_is_rejected_beside_keyed_writes() {
+    let error = stack("/kit.Kit/*").trace().keyed_writes([WRITE]).build();
+    assert_eq!(error.unwrap_err().field(), "methods");
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_still_runs_is_an_outage() {
+    let channel = with_keys(Kit::new(async |_, _| {
+        sleep(20 * SECOND).await;
+        Ok(one("receipt"))
+    }));
+    let stack = stack(READ).keyed_writes([WRITE]).timeout(2 * SECOND);
+    let result = send(&stack.build().unwrap().boxed(channel), WRITE, |_| {}).await;
+    assert_eq!(result.outage(), Some(Executed::Unknown));
+    assert_eq!(result.unwrap_err().code(), Code::Aborted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_is_too_large_is_no_outage() {
+    let channel = with_keys(Kit::new(async |_, _| Ok(one("receipt"))));
+    let channel = stack(READ)
+        .keyed_writes([WRITE])
+        .build()
+        .unwrap()
+        .boxed(channel);
+    let enlarge = |request: &mut Request<Bytes>| *request.get_mut() = vec![0; 2 << 20].into();
+    let result = send(&channel, WRITE, enlarge).await;
+    assert_eq!(result.outage(), None, "{result:?}");
+    assert_eq!(result.unwrap_err().code(), Code::ResourceExhausted);
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,8 +271,9 @@ async fn shorter_of_timeout_and_deadline_applies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_three_codes_of_a_server_are_an_outage() {
+async fn only_four_codes_of_a_server_are_an_outage() {
     let down = [
+        Code::Cancelled,
         Code::Unavailable,
         Code::ResourceExhausted,
         Code::DeadlineExceeded,

@@ -132,6 +132,18 @@ fn first_format_stays_readable_in_a_changed_type() {
 }
 
 #[test]
+fn deep_record_is_an_error_with_a_warning() {
+    let events = Events::capture();
+    for (depth, is_read) in [(127, true), (128, false), (100_000, false)] {
+        let record = [&[0xc1], &vec![0x91; depth][..], &[0]].concat();
+        let read = RecordValue::new().read::<serde_json::Value>(&record);
+        assert_eq!(read.is_ok(), is_read, "{depth}");
+    }
+    let log = events.fields().concat();
+    assert_eq!(log.matches("does not decode").count(), 2, "{log}");
+}
+
+#[test]
 fn record_is_kept_up_to_its_limit() {
     let record = |max| RecordValue::new().record_max(max).record(&"abc");
     for max in [0, 1, 4] {

@@ -73,5 +73,8 @@ pub(crate) fn trace_headers(message: &jetstream::Message) -> Vec<(String, String
             headers.extend(values.iter().map(|value| (name.clone(), value.to_string())));
         }
     }
+    // Huge headers would push a copy above the broker's limit.
+    headers.retain(|(_, value)| value.len() <= 512);
+    headers.truncate(32);
     headers
 }

@@ -16,6 +16,10 @@ use crate::payment::{Payment, Receipt};
 /// A message waits one second for each of its deliveries so far, up to this time.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 
+/// The copy of a message must fit into the broker's limit with its new headers. The whole message
+/// stays in its stream, under the number in the header `sequence`.
+const COPY_MAX: usize = 64 * 1024;
+
 /// The fate of a message.
 enum Settlement {
     /// The payment is booked, by this delivery or by an earlier one.
@@ -100,7 +104,9 @@ impl Consumer {
                 tracing::error!(reason, "setting aside");
                 // Shortened, because an error can quote a message of any size.
                 headers.push(("reason".to_owned(), reason.chars().take(200).collect()));
-                let payload = message.payload.to_vec();
+                let sequence = message.info()?.stream_sequence;
+                headers.push(("sequence".to_owned(), sequence.to_string()));
+                let payload = message.payload.iter().copied().take(COPY_MAX).collect();
                 self.broker.publish(SET_ASIDE, headers, payload).await?;
                 AckKind::Term
             }

@@ -226,6 +226,7 @@ async fn wrong_messages_are_set_aside_and_open_no_circuit() {
 
     let mut wrong = vec![
         "no JSON".to_owned(),
+        "x".repeat(1024 * 1024 - 20), // nearly the broker's limit
         payment("", "acme", 1),
         payment("first", "acme", 900),
         payment("negative", "acme", -1),
