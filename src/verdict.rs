@@ -1,6 +1,17 @@
-//! Two questions that several layers ask about a service: is it down, and did a call hang?
+//! Three questions that several layers ask about a service: is it down, did a call hang, and is a
+//! failure too old to count?
 
 use std::time::Duration;
+
+use crate::time::{self, Instant};
+
+/// A failure counts for this time from the start of its call. It is a little less than the healthy
+/// minute after which every layer is as new.
+pub(crate) const REMEMBERED: Duration = Duration::from_secs(55);
+
+/// It also counts for this time from its end. A call that meets the end of a fault may fail 30 s
+/// later, at the default timeout, and both times together must fit into that minute.
+pub(crate) const QUIET: Duration = Duration::from_secs(25);
 
 /// No younger call has hung, because a fast service may pause this long for its garbage collector.
 const HANG_MIN: Duration = Duration::from_millis(100);
@@ -20,6 +31,39 @@ const RUN_MAX: f64 = 500.0;
 /// duration, the service may hang from the start.
 pub(crate) fn has_hung(age: Duration, usual: Option<Duration>, factor: u32) -> bool {
     age >= HANG_MIN.max(usual.unwrap_or_default().saturating_mul(factor))
+}
+
+/// The instant from which the failures so far no longer count. Without failures, it never passes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Expiry(Option<Instant>);
+
+impl Expiry {
+    /// Records a failed call.
+    pub(crate) fn record(&mut self, began: Instant, ended: Instant) {
+        self.extend(began, REMEMBERED);
+        self.extend(ended, QUIET);
+    }
+
+    /// Keeps the failures for at least this time after `from`.
+    pub(crate) fn extend(&mut self, from: Instant, time: Duration) {
+        self.0 = time::after(from, time).and_then(|end| self.0.max(Some(end)));
+    }
+
+    /// Returns the instant of the expiry, if it has passed.
+    pub(crate) fn passed_at(self, now: Instant) -> Option<Instant> {
+        self.0.filter(|end| *end <= now)
+    }
+
+    pub(crate) fn has_passed(self, now: Instant) -> bool {
+        self.passed_at(now).is_some()
+    }
+
+    /// Records a failure whose start is unknown. Returns true if the earlier ones had expired.
+    pub(crate) fn renew(&mut self, now: Instant) -> bool {
+        let had_passed = self.has_passed(now);
+        self.extend(now, QUIET);
+        had_passed
+    }
 }
 
 /// The recent results of a service. Each success makes the earlier results weigh less.
@@ -83,6 +127,20 @@ mod tests {
             assert!(!has_hung((limit - 1) * MS, usual, 5) && has_hung(limit * MS, usual, 5));
         }
         assert!(!has_hung(1000 * MS, Some(Duration::MAX), u32::MAX));
+    }
+
+    #[test]
+    fn failure_expires_within_a_minute_of_its_start() {
+        let began = time::now();
+        assert!(!Expiry::default().has_passed(began + 1000 * REMEMBERED));
+        for (takes, expires) in [(0, 55_000), (30_000, 55_000), (120_000, 145_000)] {
+            let mut expiry = Expiry::default();
+            expiry.record(began, began + takes * MS);
+            assert!(!expiry.has_passed(began + (expires - 1) * MS));
+            assert!(expiry.has_passed(began + expires * MS));
+            expiry.extend(began, Duration::MAX);
+            assert!(!expiry.has_passed(began + 1000 * REMEMBERED));
+        }
     }
 
     #[test]

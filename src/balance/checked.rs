@@ -1,10 +1,14 @@
 //! Decides what the results of active checks mean for an endpoint.
+//!
+//! "Not ready" is the endpoint's own word, and drains it. Any other failed check is only a guess
+//! about its calls, so the result of a call overrules it. `doubt` decides when a call is risked.
 
 use std::sync::Arc;
 
 use crate::time::Instant;
+use crate::verdict::QUIET;
 
-use super::member::State;
+use super::member::{Member, State};
 use super::policy::Policy;
 
 /// The result of one check.
@@ -22,17 +26,36 @@ pub(super) struct Checked {
     pub(super) failure: Option<Arc<str>>,
     /// True from an ejection until a check passes.
     pub(super) is_awaited: bool,
-    /// True if it fails its checks while another endpoint passes them. It then gets no calls.
+    /// True if its checks keep it from getting calls.
     pub(super) is_out: bool,
+    /// True from "not ready" until the checks pass again. A stopped server sends only errors.
+    is_draining: bool,
+    standing: Standing,
     has_result: bool,
     /// The consecutive results that contradict the verdict.
     contrary: u32,
+    /// The first failed check since the last one that passed.
+    failing_since: Option<Instant>,
+}
+
+/// The evidence of calls about an endpoint that fails its checks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Standing {
+    #[default]
+    Untested,
+    /// It is needed, and has had calls since this instant.
+    Needed(Instant),
+    /// Its calls fail too.
+    Confirmed,
+    /// A call has succeeded, so the checks are wrong.
+    Refuted,
 }
 
 impl Checked {
     /// The first result and `NotReady` count at once. Other results must agree `threshold` times.
-    fn record(&mut self, finding: Finding, threshold: u32) {
-        let is_certain = !self.has_result || finding == Finding::NotReady;
+    fn record(&mut self, finding: Finding, threshold: u32, now: Instant) {
+        let is_not_ready = finding == Finding::NotReady;
+        let is_certain = !self.has_result || is_not_ready;
         let failure = match finding {
             Finding::Ready => None,
             Finding::NotReady => Some("not ready".into()),
@@ -40,10 +63,59 @@ impl Checked {
         };
         self.has_result = true;
         self.is_awaited &= failure.is_some();
+        self.failing_since = failure.as_ref().and(self.failing_since.or(Some(now)));
         self.contrary = self.contrary.saturating_add(1);
         if is_certain || self.contrary >= threshold || failure.is_some() == self.failure.is_some() {
             (self.failure, self.contrary) = (failure, 0);
         }
+        let was_draining = self.is_draining;
+        self.is_draining = self.failure.is_some() && (was_draining || is_not_ready);
+        let is_relieved = |since| was_draining && now.saturating_duration_since(since) >= QUIET;
+        self.standing = match self.standing {
+            _ if self.failure.is_none() || self.is_draining != was_draining => Standing::Untested,
+            Standing::Needed(since) if is_relieved(since) => Standing::Untested,
+            standing => standing,
+        };
+    }
+
+    /// Records the success of a call. Returns true if that refutes the checks.
+    pub(super) fn record_success(&mut self, began: Instant) -> bool {
+        let is_later = self.failing_since.is_some_and(|since| since <= began);
+        let refutes = is_later && self.may_be_tested() && !self.is_refuted();
+        if refutes {
+            self.standing = Standing::Refuted;
+        }
+        refutes
+    }
+
+    /// Records that calls have ejected the endpoint.
+    pub(super) fn record_ejection(&mut self) {
+        self.is_awaited = true;
+        if self.suspects() {
+            self.standing = Standing::Confirmed;
+        }
+    }
+
+    /// Returns true if the checks fail, and no call has refuted them.
+    pub(super) fn suspects(&self) -> bool {
+        self.failure.is_some() && !self.is_refuted()
+    }
+
+    pub(super) fn is_refuted(&self) -> bool {
+        self.standing == Standing::Refuted
+    }
+
+    /// Returns true if the checks fail, but the endpoint has not asked to be drained.
+    pub(super) const fn may_be_tested(&self) -> bool {
+        self.failure.is_some() && !self.is_draining
+    }
+
+    pub(super) fn is_untested(&self) -> bool {
+        self.may_be_tested() && self.standing == Standing::Untested
+    }
+
+    const fn takes_out(&self) -> bool {
+        self.failure.is_some() && matches!(self.standing, Standing::Untested | Standing::Confirmed)
     }
 }
 
@@ -60,9 +132,19 @@ impl Policy {
         self.is_checked.then_some(())?;
         let moment = self.moment(now);
         let (member, tier) = self.at(index)?;
-        let verdict = |it: &Checked| (it.failure.is_some(), it.is_awaited);
+        let verdict = |it: &Checked| {
+            let fails = it.has_result.then_some(it.failure.is_some());
+            (fails, it.is_awaited, it.is_draining, it.standing)
+        };
         let before = verdict(&member.checked);
-        member.checked.record(finding, threshold);
+        let had_passed = member.checked.failure.is_none();
+        member.checked.record(finding, threshold, now);
+        if let Some(began) = member.last_served {
+            member.checked.record_success(began);
+        }
+        if had_passed && member.is_ejected() && member.checked.suspects() {
+            member.checked.standing = Standing::Confirmed;
+        }
         if member.checked.is_out && member.checked.failure.is_none() {
             member.forget(State::Returned(now), moment);
             tier.consecutive_failures = 0;
@@ -76,20 +158,56 @@ impl Policy {
     /// Starts or ends the checks. Their verdicts end with them.
     pub(super) fn set_checked(&mut self, is_checked: bool, now: Instant) {
         self.is_checked = is_checked;
+        self.ignores_checks = false;
         for member in &mut self.members {
             member.checked = Checked::default();
         }
         self.update(now);
     }
 
-    /// Takes out the endpoints that fail their checks. If all do, the check is probably wrong.
-    pub(super) fn apply_checks(&mut self) {
-        let mut weighted = self.members.iter().filter(|member| member.weight > 0);
-        self.ignores_checks = weighted.all(|member| member.checked.failure.is_some());
+    /// Gives calls to the endpoints that are not ready, because the others cannot serve them all.
+    #[cold]
+    pub(super) fn call_back_draining(&mut self, now: Instant) {
+        let mut has_changed = false;
         for member in &mut self.members {
-            let fails = member.checked.failure.is_some();
-            member.checked.is_out = fails && !self.ignores_checks;
-            member.checked.is_awaited &= self.is_checked && !fails;
+            let is_due = member.probe_at() <= Some(now);
+            if member.checked.is_out && member.checked.is_draining && is_due {
+                member.checked.standing = Standing::Needed(now);
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.update(now);
+        }
+    }
+
+    /// Takes out the endpoints that fail their checks. If all do, the check is probably wrong. If
+    /// over half do, those without further evidence stay, as with ejections.
+    pub(super) fn apply_checks(&mut self, now: Instant) {
+        let is_weighted = |member: &&Member| member.weight > 0;
+        let all = || {
+            self.members
+                .iter()
+                .filter(is_weighted)
+                .map(|it| &it.checked)
+        };
+        // An endpoint without a result is no evidence for or against the check.
+        if all().any(|it| it.has_result && it.failure.is_none()) {
+            self.ignores_checks = false;
+        } else if all().all(|it| it.has_result) {
+            self.ignores_checks = self.is_checked && all().next().is_some();
+        }
+        let are_most_out = all().filter(|it| it.takes_out()).count() > all().count() / 2;
+        (self.has_checked_out, self.has_untested) = (false, false);
+        for member in &mut self.members {
+            let checked = &mut member.checked;
+            if are_most_out && checked.is_untested() {
+                checked.standing = Standing::Needed(now);
+            }
+            checked.is_out = checked.takes_out() && !self.ignores_checks;
+            checked.is_awaited &= self.is_checked && checked.failure.is_none();
+            self.has_checked_out |= checked.is_out;
+            self.has_untested |= checked.is_out && checked.is_untested();
         }
     }
 }

@@ -6,6 +6,9 @@ use crate::value::hash::{fraction, mix};
 /// An endpoint is in trouble if its penalty is this multiple of a healthy one's, or its rival's.
 const TROUBLE: f64 = 2.0;
 
+/// An endpoint is worse if its penalty is this multiple of another's. One failure causes that.
+const WORSE: f64 = 1.2;
+
 /// A smaller difference in the shares of error responses may be chance.
 const TOLERATED_ERRORS: f64 = 0.15;
 
@@ -62,6 +65,7 @@ struct Drawn<'a> {
     member: &'a Member,
     penalty: f64,
     unserved: f64,
+    streams: u32,
     /// False if its slow start turns this call away.
     is_willing: bool,
 }
@@ -83,8 +87,18 @@ impl Drawn<'_> {
     /// also bears that one's load: all of it, once half of its responses are such errors.
     fn cost(&self, other: &Self) -> f64 {
         let excess = Some(self.unserved - other.unserved).filter(|it| *it >= TOLERATED_ERRORS);
-        let borne = 2.0 * excess.unwrap_or(0.0) * f64::from(other.member.load());
-        (f64::from(self.member.load()) + 1.0 + borne) * self.penalty
+        let borne = 2.0 * excess.unwrap_or(0.0) * other.load(self);
+        (self.load(other) + 1.0 + borne) * self.penalty
+    }
+
+    /// An endpoint in trouble loses its streams, so streams never speak for the worse endpoint.
+    fn load(&self, other: &Self) -> f64 {
+        let streams = if other.penalty > WORSE * self.penalty {
+            self.streams.min(other.streams)
+        } else {
+            self.streams
+        };
+        f64::from(self.member.in_flight.saturating_add(streams))
     }
 }
 
@@ -126,6 +140,7 @@ impl Candidates {
                 member,
                 penalty: means.penalty(),
                 unserved: means.unserved,
+                streams: member.streams.load(now.at),
                 is_willing: dice.chance(member.ramp),
             })
         };
@@ -172,12 +187,18 @@ impl Candidates {
         now: Moment,
     ) -> Option<usize> {
         let own = self.spans.iter().filter_map(|span| members.get(span.index));
-        let load = own
-            .map(Member::open_streams)
-            .fold(in_flight, u32::saturating_add);
+        let streams = own.map(|member| member.streams.load(now.at));
+        let load = streams.clone().fold(in_flight, u32::saturating_add);
+        let most_streams = streams.max().unwrap_or(0);
         let scored = self.spans.iter().filter_map(|span| {
             let member = members.get(span.index)?;
-            let has_room = f64::from(member.load()) < room(span.weight / self.total, load);
+            // The streams of the others must not send their keys to an endpoint in trouble.
+            let streams = match member.streams.load(now.at) {
+                own if own < most_streams && member.means(now).penalty() > WORSE => most_streams,
+                own => own,
+            };
+            let own_load = f64::from(member.in_flight.saturating_add(streams));
+            let has_room = own_load < room(span.weight / self.total, load);
             let hash = mix(member.hash, key);
             let score = span.weight * member.ramp / -fraction(hash).ln();
             // The bits of positive numbers have the order of the numbers.

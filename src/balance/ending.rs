@@ -130,7 +130,11 @@ impl Policy {
             && effects.evidence != Evidence::Works
             && !matches!(ending, Ending::Refused(_));
         if !is_biased {
+            let had_verdict = member.has_verdict(moment);
             member.sample(effects.sample, slowness, moment);
+            if member.is_bad(effects.sample, slowness) {
+                (member.age).record(had_verdict, eject_after, ticket.began, now);
+            }
         }
         if effects.shows_room {
             let capacity = if matches!(ending, Ending::Overload(_)) {
@@ -144,17 +148,7 @@ impl Policy {
         let counts = !is_biased && extends_run(member, tier, ticket, ending, last);
         let was_ejected = member.is_ejected();
         match effects.evidence {
-            Evidence::Works => {
-                let was_down = tier.is_down(eject_after);
-                tier.record_success(Some(elapsed).filter(|_| ending == Ending::Success), now);
-                member.record_success(ticket, now);
-                if was_ejected {
-                    tier.calls_until_probe = 0;
-                }
-                if was_ejected || was_down {
-                    self.update(now);
-                }
-            }
+            Evidence::Works => return self.succeed(index, ticket, ending, now),
             Evidence::Quick | Evidence::Hung | Evidence::Own if counts => {
                 member.may_be_innocent = effects.is_of_caller;
                 if ending == Ending::Cancelled {
@@ -163,6 +157,7 @@ impl Policy {
                 // A wait that may apply to one caller does not extend an ejection.
                 let wait = Some(ending.wait()).filter(|_| !effects.is_of_caller);
                 let wait = wait.unwrap_or_default();
+                self.has_new_failure |= !was_ejected && !ticket.is_test;
                 self.fail(index, wait, effects.evidence, ticket.began, now);
             }
             // The probe has shown nothing, so another one is due.
@@ -174,6 +169,33 @@ impl Policy {
                 self.excuse(ticket.suspect?, now);
             }
             _ => {}
+        }
+        Some(())
+    }
+
+    /// Records a response that shows that the endpoint works.
+    fn succeed(
+        &mut self,
+        index: usize,
+        ticket: Ticket,
+        ending: Ending,
+        now: Instant,
+    ) -> Option<()> {
+        let eject_after = self.config.eject_after;
+        let (member, tier) = self.at(index)?;
+        let was_ejected = member.is_ejected();
+        let was_down = tier.is_down(eject_after);
+        let latency = Some(ticket.elapsed(now)).filter(|_| ending == Ending::Success);
+        tier.record_success(latency, now);
+        member.record_success(ticket, now);
+        let refutes_checks = member.checked.record_success(ticket.began);
+        if was_ejected {
+            tier.calls_until_probe = 0;
+        }
+        // One verdict was out of date, so the next one is worth a test too.
+        self.has_new_failure |= ticket.is_test;
+        if was_ejected || was_down || refutes_checks {
+            self.update(now);
         }
         Some(())
     }
@@ -208,6 +230,10 @@ impl Policy {
         let (moment, eject_after) = (self.moment(now), self.config.eject_after);
         let member = self.members.get_mut(index)?;
         if member.epoch == epoch {
+            if failed {
+                let had_verdict = member.has_verdict(moment);
+                member.age.record(had_verdict, eject_after, now, now);
+            }
             member.correct(failed, moment);
             // Each head ends a run of failures, so only their share can show one.
             if failed && member.fails_as_after(eject_after, moment) {
@@ -235,7 +261,7 @@ impl Policy {
         let was_down = tier.is_down(config.eject_after);
         tier.reach(self.calls, now);
         if evidence != Evidence::Own {
-            tier.record_failure((evidence == Evidence::Hung).then_some(began));
+            tier.record_failure(evidence == Evidence::Hung, config.eject_after, began, now);
         }
         member.consecutive_failures = member.consecutive_failures.saturating_add(1);
         let failures = member.consecutive_failures;
@@ -245,8 +271,13 @@ impl Policy {
         member.is_failing |= failures >= config.eject_after
             && outweighs(failures, member.in_flight)
             && tier.is_outlier(failures, has_next);
-        let ejects =
-            member.is_ejected() || (member.is_failing && (has_next || tier.can_spare_one()));
+        // If the checks fail too, one failure is enough.
+        let confirms_checks = member.checked.suspects()
+            && !self.ignores_checks
+            && outweighs(failures, member.in_flight);
+        let ejects = member.is_ejected()
+            || confirms_checks
+            || (member.is_failing && (has_next || tier.can_spare_one()));
         if ejects {
             member.eject(config.max_ejection, wait, now);
             tier.space_probes(member.ejections);
@@ -258,6 +289,7 @@ impl Policy {
             let is_in = |it: &&mut Member| it.listing.tier == number && !it.is_ejected();
             for member in self.members.iter_mut().filter(is_in) {
                 member.may_be_innocent = may_be_innocent;
+                member.age = tier.age.inherited();
                 member.eject(config.max_ejection, Duration::ZERO, now);
             }
         }

@@ -43,7 +43,7 @@ impl BalanceHandle {
                 weight: member.weight,
                 is_ejected: member.is_ejected() || member.checked.is_out,
                 check_error: member.checked.failure.clone(),
-                in_flight: member.load(),
+                in_flight: member.open_calls(),
                 calls: meter.calls,
                 failures: meter.failures,
                 latency: slowness * policy.latency(member.listing.tier),
@@ -79,7 +79,7 @@ impl Steer for BalanceHandle {
     }
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
-        let is_idle = |member: &Member| member.load() == 0;
+        let is_idle = |member: &Member| member.open_calls() == 0;
         self.shared.state.lock().policy.members.iter().all(is_idle)
     }
 

@@ -8,7 +8,9 @@ use crate::value::hash::hash;
 
 use super::capacity::Capacity;
 use super::checked::Checked;
+use super::doubt::Age;
 use super::policy::Ticket;
+use super::streams::Streams;
 
 /// The weight of one result in the moving means of an endpoint.
 const SAMPLE_WEIGHT: f64 = 0.1;
@@ -31,6 +33,14 @@ const FIRST_RAMP: f64 = 0.1;
 pub(super) const SPORADIC: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
+
+/// A busy client sends a probe within this time after it is due.
+const PROBE_DELAY: Duration = Duration::from_secs(1);
+
+/// An endpoint has a queue if its calls take this multiple of its tier's latency, and this many are
+/// in flight.
+const QUEUED_LATENCY: f64 = 3.0;
+const QUEUED_CALLS: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
 const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
@@ -111,8 +121,8 @@ pub(super) struct Member {
     pub(super) ramp: f64,
     /// The calls that wait for the head of their response.
     pub(super) in_flight: u32,
-    /// Each body that is being read holds a clone.
-    pub(super) streams: Arc<()>,
+    pub(super) streams: Streams,
+    pub(super) age: Age,
     pub(super) checked: Checked,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
@@ -146,7 +156,8 @@ impl Member {
             state,
             ramp: 1.0,
             in_flight: 0,
-            streams: Arc::default(),
+            streams: Streams::default(),
+            age: Age::default(),
             checked: Checked::default(),
             capacity: None,
             wants_rest: false,
@@ -172,24 +183,53 @@ impl Member {
         *self = Self {
             weight: self.weight,
             in_flight: self.in_flight,
-            streams: Arc::clone(&self.streams),
+            streams: std::mem::take(&mut self.streams),
             checked: std::mem::take(&mut self.checked),
             epoch: self.epoch,
             ..Self::new(self.id, self.listing.clone(), state, now)
         };
     }
 
+    /// Forgets the results that have expired, and then has this state. A wait that the endpoint
+    /// has requested is not cut short.
+    pub(super) fn forget_expired(&mut self, state: State, now: Moment) {
+        let is_resting = self.wants_rest && !self.age.expiry.has_passed(now.at);
+        let Some(valid) = self.age.valid_results(now.at).filter(|_| !is_resting) else {
+            return;
+        };
+        let means = self.means(now);
+        let consecutive_failures = self.consecutive_failures.min(valid);
+        let age = self.age.without_expired(valid);
+        self.forget(state, now);
+        self.consecutive_failures = consecutive_failures;
+        self.age = age;
+        if valid > 0 {
+            self.means = Means {
+                failed: means.failed.min(share_after(valid)),
+                ..means
+            };
+        }
+    }
+
+    /// Returns true if its results so far keep calls away from it, or bring its ejection nearer.
+    pub(super) fn has_verdict(&self, now: Moment) -> bool {
+        self.is_ejected() || self.consecutive_failures > 0 || self.means(now).penalty() > 1.0
+    }
+
+    /// Returns true if it fails many of its calls, or lets them wait in a queue.
+    pub(super) fn is_strained(&self, now: Moment) -> bool {
+        let means = self.means(now);
+        let has_queue = means.slowness > QUEUED_LATENCY && self.in_flight >= QUEUED_CALLS;
+        has_queue || (means.failed > SPORADIC && self.age.valid_results(now.at).is_none())
+    }
+
     pub(super) const fn is_in_use(&self) -> bool {
         self.weight > 0 && !self.checked.is_out
     }
 
-    pub(super) fn open_streams(&self) -> u32 {
-        u32::try_from(Arc::strong_count(&self.streams).saturating_sub(1)).unwrap_or(u32::MAX)
-    }
-
     /// Returns the calls that have not ended, with their bodies.
-    pub(super) fn load(&self) -> u32 {
-        self.in_flight.saturating_add(self.open_streams())
+    pub(super) fn open_calls(&self) -> u32 {
+        self.in_flight.saturating_add(self.streams.open())
     }
 
     /// As [`probe_at`](Self::probe_at), but `None` while the probe waits for a check.
@@ -210,7 +250,7 @@ impl Member {
     }
 
     /// Returns the time since the last result, as a multiple of the memory.
-    fn age(&self, now: Moment) -> f64 {
+    fn staleness(&self, now: Moment) -> f64 {
         let seconds = now.at.saturating_duration_since(self.updated.at);
         let rounds = now.rounds - self.updated.rounds;
         (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds * SAMPLE_WEIGHT)
@@ -218,7 +258,7 @@ impl Member {
 
     /// Returns the means. Reading them does not change them.
     pub(super) fn means(&self, now: Moment) -> Means {
-        let kept = (-self.age(now).max(0.0)).exp();
+        let kept = (-self.staleness(now).max(0.0)).exp();
         Means {
             slowness: 1.0 + (self.means.slowness - 1.0) * kept,
             failed: self.means.failed * kept,
@@ -249,6 +289,12 @@ impl Member {
         self.updated = now;
     }
 
+    /// Returns true if a sample, which was just added, speaks against the endpoint.
+    pub(super) fn is_bad(&self, sample: Sample, slowness: Option<f64>) -> bool {
+        let is_slow = slowness.is_some_and(|it| it.min(self.means.slowness) > TOLERATED_LATENCY);
+        sample == Sample::Failed || is_slow
+    }
+
     /// Turns the sample of a success into that of a failure, or else of an unserved call.
     pub(super) fn correct(&mut self, failed: bool, now: Moment) {
         (self.means, self.updated) = (self.means(now), now);
@@ -262,13 +308,13 @@ impl Member {
 
     /// Returns true if the share of failures is as high as after this many consecutive ones.
     pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
-        self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
+        self.means(now).failed >= share_after(failures)
     }
 
     /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of
     /// its last failure has passed, one call tries it.
     pub(super) fn is_skipped(&self, now: Moment) -> bool {
-        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.age(now) < 1.0)
+        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.staleness(now) < 1.0)
     }
 
     /// Ends a run of failures, and an ejection.
@@ -313,7 +359,9 @@ impl Member {
         let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
-        self.checked.is_awaited = true;
+        let kept = duration.saturating_add(PROBE_DELAY);
+        self.age.expiry.extend(now, kept);
+        self.checked.record_ejection();
         self.wants_rest = !requested.is_zero();
         self.epoch = self.epoch.wrapping_add(1);
     }
@@ -339,4 +387,9 @@ impl Member {
             }
         }
     }
+}
+
+/// Returns the share of failures of a healthy endpoint after this many consecutive ones.
+fn share_after(failures: u32) -> f64 {
+    1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
 }

@@ -1,11 +1,13 @@
-//! The metrics of each endpoint.
+//! The metrics and the events of each endpoint.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use crate::telemetry::{Counter, End, Gauge, Scope};
+use crate::telemetry::{Counter, End, Gauge, Scope, event, warning};
+use crate::time::Instant;
 
 use super::member::Member;
+use super::policy::Policy;
 
 /// The names that get a label of their own. A recorder keeps the series of a removed endpoint, so
 /// this counts all names that the balancer has ever had.
@@ -24,12 +26,43 @@ pub(super) struct Meter {
     /// The attempts that have ended, and the failed ones among them.
     pub(super) calls: u64,
     pub(super) failures: u64,
-    is_ejected: bool,
+    ejection: Option<Ejection>,
+    has_wrong_check: bool,
     ok: Counter,
     error: Counter,
     cancelled: Counter,
     ejections: Counter,
     ejected: Gauge,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ejection {
+    since: Instant,
+    /// The failures of the endpoint before those that have ejected it.
+    failures_before: u64,
+}
+
+/// An event with its detail. It is logged after the lock is released.
+pub(super) enum Change {
+    Ejected(String),
+    Returned(String),
+    WrongCheck(String),
+}
+
+impl Change {
+    pub(super) fn log(&self, scope: &Scope) {
+        match self {
+            Self::Ejected(detail) => event(scope, "endpoint ejected", format_args!("{detail}")),
+            Self::Returned(detail) => event(scope, "endpoint returned", format_args!("{detail}")),
+            Self::WrongCheck(detail) => {
+                warning(
+                    scope,
+                    "check fails, but calls work",
+                    format_args!("{detail}"),
+                );
+            }
+        }
+    }
 }
 
 impl MeterList {
@@ -47,33 +80,57 @@ impl MeterList {
         }
     }
 
-    /// Follows the ejections. Returns the events to log, with the names of their endpoints.
-    pub(super) fn follow(&mut self, members: &[Member]) -> Vec<(&'static str, Arc<str>)> {
-        let mut events = Vec::new();
-        for (meter, member) in self.each.iter_mut().zip(members) {
-            let event = match (
-                meter.is_ejected,
-                member.is_ejected() || member.checked.is_out,
-            ) {
-                (false, true) => {
-                    meter.ejections.increment(1);
-                    meter.ejected.increment(1.0);
-                    "endpoint ejected"
-                }
-                (true, false) => {
-                    meter.ejected.decrement(1.0);
-                    "endpoint returned"
-                }
-                _ => continue,
-            };
-            meter.is_ejected = !meter.is_ejected;
-            events.push((event, Arc::clone(&member.listing.name)));
+    /// Follows the ejections and the checks. Returns the events to log.
+    pub(super) fn follow(&mut self, policy: &Policy, now: Instant) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (meter, member) in self.each.iter_mut().zip(&policy.members) {
+            changes.extend(meter.follow_ejection(member, now));
+            // One warning covers checks that fail everywhere.
+            changes.extend(
+                meter
+                    .follow_check(member)
+                    .filter(|_| !policy.ignores_checks),
+            );
         }
-        events
+        changes
     }
 }
 
 impl Meter {
+    fn follow_ejection(&mut self, member: &Member, now: Instant) -> Option<Change> {
+        let name = &member.listing.name;
+        if !member.is_ejected() && !member.checked.is_out {
+            let ejection = self.ejection.take()?;
+            self.ejected.decrement(1.0);
+            let lasted = now.saturating_duration_since(ejection.since);
+            let failed = self.failures.saturating_sub(ejection.failures_before);
+            let detail = format!("{name}: after {lasted:.1?} and {failed} failed calls");
+            return Some(Change::Returned(detail));
+        }
+        if self.ejection.is_some() {
+            return None;
+        }
+        let run = member.consecutive_failures;
+        self.ejection = Some(Ejection {
+            since: now,
+            failures_before: self.failures.saturating_sub(run.into()),
+        });
+        self.ejections.increment(1);
+        self.ejected.increment(1.0);
+        Some(Change::Ejected(match &member.checked.failure {
+            Some(error) if member.checked.is_out => format!("{name}: check: {error}"),
+            _ if member.is_failing => format!("{name}: {run} consecutive failures"),
+            _ => format!("{name}: its tier is down"),
+        }))
+    }
+
+    fn follow_check(&mut self, member: &Member) -> Option<Change> {
+        let was_wrong = std::mem::replace(&mut self.has_wrong_check, member.checked.is_refuted());
+        let error = member.checked.failure.as_ref()?;
+        let detail = || format!("{}: {error}", member.listing.name);
+        (self.has_wrong_check && !was_wrong).then(|| Change::WrongCheck(detail()))
+    }
+
     fn new(id: u32, label: &str, scope: &Scope) -> Self {
         let endpoint = ("endpoint", label);
         let calls = |outcome| {
@@ -87,7 +144,8 @@ impl Meter {
             id,
             calls: 0,
             failures: 0,
-            is_ejected: false,
+            ejection: None,
+            has_wrong_check: false,
             ok: calls("ok"),
             error: calls("error"),
             cancelled: calls("cancelled"),
@@ -106,7 +164,7 @@ impl Meter {
 
     /// Keeps a recorder from deleting the gauge of an ejected endpoint as idle.
     pub(super) fn keep_alive(&self) {
-        if self.is_ejected {
+        if self.ejection.is_some() {
             self.ejected.increment(0.0);
         }
     }
@@ -126,7 +184,7 @@ impl Meter {
 
 impl Drop for Meter {
     fn drop(&mut self) {
-        if self.is_ejected {
+        if self.ejection.is_some() {
             self.ejected.decrement(1.0);
         }
     }

@@ -164,6 +164,7 @@ mod checked;
 mod choice;
 mod config;
 mod dns;
+mod doubt;
 mod ending;
 mod endpoint;
 mod future;
@@ -180,6 +181,7 @@ mod presets;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;
+mod streams;
 mod task;
 mod tier;
 #[cfg(feature = "http")]

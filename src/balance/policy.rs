@@ -8,9 +8,11 @@
 //! - I5: the result of a call from before an ejection changes only the load.
 //! - I6: a first attempt without a key reads a fixed number of endpoints while none changes state.
 //! - I7: a verdict that no call can correct expires.
-//! - I8: an endpoint that fails its checks gets no call while another one passes them.
+//! - I8: an endpoint that is not ready gets no call while the ready ones can serve all calls.
 //!
-//! I3 and I6 yield in overload: if the best endpoint of the last tier is full, any one is drawn.
+//! I3 and I6 yield to the call that tests a verdict; see the module `doubt`.
+//!
+//! They also yield in overload: if the best endpoint of the last tier is full, any one is drawn.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use crate::time::{self, Instant};
 
 use super::BalanceConfig;
 use super::choice::{Candidates, Dice};
+use super::doubt::Peaks;
 use super::member::{Listing, Member, Moment, State};
 use super::tier::Tier;
 
@@ -50,6 +53,8 @@ pub(super) struct Ticket {
     pub(super) began: Instant,
     /// True for a retry or a hedge.
     pub(super) is_retry: bool,
+    /// True if the call tests a doubtful verdict.
+    pub(super) is_test: bool,
     /// The first endpoint of a call that now reaches the last tier.
     pub(super) suspect: Option<u32>,
     /// True if the settings list statuses that move a call.
@@ -63,6 +68,7 @@ impl Ticket {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Policy {
     pub(super) config: BalanceConfig,
     pub(super) members: Vec<Member>,
@@ -76,12 +82,18 @@ pub(super) struct Policy {
     latest_id: u32,
     /// The next step of a slow start.
     step_at: Option<Instant>,
-    /// True if an endpoint may have been ejected or restored. The reader resets it.
-    pub(super) has_changed: bool,
+    /// `Some` if an endpoint may have been ejected or restored. The reader resets it.
+    pub(super) changed_at: Option<Instant>,
+    pub(super) peaks: Peaks,
+    /// True if a serving endpoint has failed, and no verdict was tested since.
+    pub(super) has_new_failure: bool,
     /// True while active checks run.
     pub(super) is_checked: bool,
     /// True while all endpoints fail them.
     pub(super) ignores_checks: bool,
+    /// True if the checks have taken an endpoint out, and if no call has tested one of those.
+    pub(super) has_checked_out: bool,
+    pub(super) has_untested: bool,
 }
 
 impl Policy {
@@ -95,9 +107,13 @@ impl Policy {
             rounds: 0.0,
             latest_id: Tried::first_id(),
             step_at: None,
-            has_changed: false,
+            changed_at: None,
+            peaks: Peaks::default(),
+            has_new_failure: false,
             is_checked: false,
             ignores_checks: false,
+            has_checked_out: false,
+            has_untested: false,
         }
     }
 
@@ -184,7 +200,7 @@ impl Policy {
 
     /// Derives the tiers from the states of the endpoints.
     pub(super) fn update(&mut self, now: Instant) {
-        self.apply_checks();
+        self.apply_checks(now);
         for member in &mut self.members {
             member.advance(self.config.slow_start, now);
         }
@@ -197,7 +213,7 @@ impl Policy {
         let in_use = (0..).zip(&self.tiers).filter(|(_, tier)| tier.size > 0);
         let last = in_use.max_by_key(|(_, tier)| !tier.is_down(self.config.eject_after));
         self.last = last.map_or(0, |(number, _)| number);
-        self.has_changed = true;
+        self.changed_at = Some(now);
         self.restore_excess(now);
     }
 
@@ -223,6 +239,7 @@ impl Policy {
     /// Chooses the endpoint of an attempt. Returns `None` if there are no endpoints yet.
     pub(super) fn pick(&mut self, wanted: &Wanted, now: Instant) -> Option<Ticket> {
         self.expire(now);
+        self.watch_load(now);
         if self.step_at.is_some_and(|step| step <= now) {
             self.update(now);
         }
@@ -235,6 +252,10 @@ impl Policy {
         } else {
             self.pick_first(wanted, &mut dice, now)?
         };
+        // The result of a test is evidence, also if the attempt is a retry.
+        let tested = self.choose_test(index, wanted.tried, now);
+        let is_retry = is_retry && tested.is_none();
+        let index = tested.unwrap_or(index);
         let number = self.members.get(index)?.listing.tier;
         let is_near = |member: &Member| member.listing.tier == number && is_tried(member);
         let arrives = is_retry && number >= self.last && !self.members.iter().any(is_near);
@@ -252,6 +273,7 @@ impl Policy {
             ahead: member.in_flight.saturating_sub(1),
             began: now,
             is_retry,
+            is_test: tested.is_some(),
             suspect: wanted.tried.first().filter(|_| arrives),
             may_move: !self.config.failover_on.is_empty(),
         };

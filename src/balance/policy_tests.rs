@@ -43,23 +43,22 @@ impl History {
             self.rng.bits(),
         );
         self.policy.expire(self.now);
+        self.policy.watch_load(self.now);
         let members = &self.policy.members;
         let before: Vec<_> = members.iter().map(Member::probe_at).collect();
         let is_overloaded = members.iter().any(|it| it.is_full(self.now));
         let is_retry = members.iter().any(|it| tried.contains(it.id));
         let is_fresh = |it: &Member| it.is_in_use() && !it.is_ejected() && !tried.contains(it.id);
         let has_fresh = members.iter().any(is_fresh);
+        let was_out: Vec<_> = members.iter().map(|it| it.checked.is_out).collect();
 
         let ticket = self.policy.pick(&Wanted { key, tried, seed }, self.now);
         let ticket = ticket.expect("I1");
-        let passes = |it: &Member| it.weight > 0 && it.checked.failure.is_none();
-        let (member, mut all) = (
-            &self.policy.members[ticket.index],
-            self.policy.members.iter(),
-        );
+        let member = &self.policy.members[ticket.index];
         assert!(member.weight > 0);
-        assert!(passes(member) || !all.any(passes), "I8");
-        let is_allowed = |due| is_overloaded || (!is_retry && due <= self.now);
+        let may_be_out = ticket.is_test && member.checked.may_be_tested();
+        assert!(may_be_out || !was_out[ticket.index], "I8");
+        let is_allowed = |due| is_overloaded || ticket.is_test || (!is_retry && due <= self.now);
         assert!(before[ticket.index].is_none_or(is_allowed), "I3");
         assert!(!(has_fresh && tried.contains(ticket.id)), "I4");
         self.running.push(ticket);

@@ -8,7 +8,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::context::{BodyListener, Tried};
 use crate::error::ConfigError;
 use crate::sync::{Lock, MutexGuard, Settings};
-use crate::telemetry::{Calls, End, Metered, Scope, event, warning};
+use crate::telemetry::{Calls, End, Metered, Scope, warning};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -128,11 +128,11 @@ impl<E> Pool<E> {
         let (tried, now) = (Tried::current().unwrap_or_default(), time::now());
         let mut state = self.shared.state.lock();
         let ticket = state.policy.pick(&Wanted { key, tried, seed }, now)?;
-        let member = state.policy.members.get(ticket.index)?;
+        let member = state.policy.members.get_mut(ticket.index)?;
         *picked = Some(Picked {
             ticket,
             name: EndpointName(Arc::clone(&member.listing.name)),
-            streams: Arc::downgrade(&member.streams),
+            streams: member.streams.counter(now),
         });
         let (services, is_checked) = (self.services.get(), state.policy.is_checked);
         self.shared.release(state);
@@ -242,11 +242,11 @@ impl Shared {
     /// Releases the lock, and reports the endpoints that were ejected or have returned.
     pub(super) fn release(&self, mut guard: MutexGuard<'_, State>) {
         let state = &mut *guard;
-        if std::mem::take(&mut state.policy.has_changed) {
-            let events = state.meters.follow(&state.policy.members);
+        if let Some(now) = state.policy.changed_at.take() {
+            let changes = state.meters.follow(&state.policy, now);
             drop(guard);
-            for (change, name) in events {
-                event(self.calls.scope(), change, format_args!("{name}"));
+            for change in changes {
+                change.log(self.calls.scope());
             }
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::choice::Candidates;
+use super::doubt::Age;
 use super::member::{Member, SPORADIC, State};
 
 /// The weight of one result in the moving means of a tier.
@@ -38,6 +39,7 @@ pub(super) struct Tier {
     pub(super) calls_until_probe: u32,
     pub(super) in_flight: u32,
     pub(super) consecutive_failures: u32,
+    pub(super) age: Age,
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
     /// The key of the last call that was beyond a quota.
@@ -132,12 +134,34 @@ impl Tier {
 
     /// If nothing has succeeded since a hung call began, the calls in flight count as hung too.
     /// Waiting for their timeouts would send their retries to this tier again.
-    pub(super) fn record_failure(&mut self, hung_since: Option<Instant>) {
-        if hung_since.is_some() && self.last_success < hung_since {
+    pub(super) fn record_failure(
+        &mut self,
+        has_hung: bool,
+        eject_after: u32,
+        began: Instant,
+        now: Instant,
+    ) {
+        let mut enough = eject_after.saturating_mul(2);
+        let has_verdict = self.consecutive_failures > 0;
+        if has_hung && self.last_success < Some(began) {
             self.consecutive_failures = self.consecutive_failures.max(self.in_flight);
+            enough = enough.saturating_sub(self.in_flight);
         }
+        self.age.record(has_verdict, enough, began, now);
         self.sample(1.0);
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+    }
+
+    /// Forgets the failures that have expired.
+    pub(super) fn forget_expired(&mut self, now: Instant) {
+        let Some(valid) = self.age.valid_results(now) else {
+            return;
+        };
+        self.age = self.age.without_expired(valid);
+        self.consecutive_failures = self.consecutive_failures.min(valid);
+        self.failure_share = self.failure_share.min(SAMPLE_WEIGHT * f64::from(valid));
+        self.excused_share = self.excused_share.min(self.failure_share);
+        self.calls_until_probe = 0;
     }
 
     /// Takes one failure back.

@@ -25,13 +25,14 @@ use super::config::BreakerConfig;
 use super::evidence::Failed;
 use super::half_open::{ProbeId, ProbeResult};
 use super::hung_calls::Cancellation;
+use super::log::{CircuitLog, Facts};
 use super::open_duration::BadResult;
 use super::permit::{Permit, Role};
 use super::policy::Policy;
 use super::report::Reports;
 use super::shards::Shards;
-use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
-use super::window::Counts;
+use super::state::{AdmittedAs, BreakerSnapshot, Mode, Rejected, State, Transition};
+use super::window::{Counts, Sample};
 
 pub(super) struct Circuit {
     shards: Shards,
@@ -39,7 +40,18 @@ pub(super) struct Circuit {
     rng: Lock<Rng>,
     stale: AtomicU64,
     pub(super) reports: Reports,
+    log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
+}
+
+/// The failure of a call.
+#[derive(Clone, Copy)]
+pub(super) struct Fault<'a> {
+    pub(super) failure: Failure,
+    /// True if the call had all the time that it is allowed.
+    pub(super) is_timeout: bool,
+    /// The reason, for the log.
+    pub(super) cause: Option<&'a dyn fmt::Display>,
 }
 
 /// Manual impl: omits the windows, which may hold over a hundred buckets.
@@ -60,22 +72,29 @@ impl Circuit {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let policy = Policy::new(config);
+        let reports = Reports::new(name);
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
             policy: Lock::new(policy),
             rng: Lock::new(Rng::thread()),
             stale: AtomicU64::new(0),
-            reports: Reports::new(name),
+            log: CircuitLog::new(reports.calls.scope().clone()),
+            reports,
             stack_deadline: StackDeadline::default(),
         })
     }
 
     /// Admits or rejects a call.
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
-        match self.shards.admit(now) {
+        self.log.observe_call(&self.shards, now);
+        let admission = match self.shards.admit(now) {
             Some(admission) => admission,
             None => self.admit_by_policy(now),
+        };
+        if admission.is_err() {
+            self.shards.count_rejection();
         }
+        admission
     }
 
     /// Returns whether a call would be admitted. Does not read the clock if the circuit is closed.
@@ -86,13 +105,13 @@ impl Circuit {
         }
     }
 
-    /// Checks the circuit again, but only if it has changed since the call was `rejected`.
+    /// Counts a call that was `rejected`. Checks the circuit again, but only if it has changed since.
     pub(super) fn recheck(
         &self,
         rejected: Rejected,
         now: impl Fn() -> Instant,
     ) -> Result<(), Rejected> {
-        if self.shards.phase().epoch == rejected.epoch {
+        if self.shards.count_rejection() == rejected.epoch {
             return Err(rejected);
         }
         self.check(now)
@@ -129,48 +148,48 @@ impl Circuit {
 
     /// Records the result of an admitted call.
     pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
-        self.settle_as(permit, failure, false, now);
-    }
-
-    /// Records the failure of a call that a timeout has ended.
-    pub(super) fn time_out(&self, permit: &Permit, failure: Failure, now: Instant) {
-        self.settle_as(permit, Some(failure), true, now);
-    }
-
-    #[inline]
-    fn settle_as(&self, permit: &Permit, failure: Option<Failure>, is_timeout: bool, now: Instant) {
-        let failed = failure.map(|_| Failed {
-            began: permit.began(self.shards.nanos(now)),
-            took: self.age(permit, now),
-            is_timeout,
+        let fault = failure.map(|failure| Fault {
+            failure,
+            is_timeout: false,
+            cause: None,
         });
+        self.settle_as(permit, fault, now);
+    }
+
+    /// Records the result of an admitted call, with the details of a failure.
+    #[inline]
+    pub(super) fn settle_as(&self, permit: &Permit, fault: Option<Fault<'_>>, now: Instant) {
         if let Role::Probe(probe) = permit.role {
-            return self.settle_probe(permit, probe, failure.zip(failed), now);
+            return self.settle_probe(permit, probe, fault, now);
         }
-        let Some(sample) = self.shards.record(permit, failure.is_some(), now) else {
-            return self.settle_late(permit, failure.is_none(), now);
-        };
-        if let Some(bad) = BadResult::new(failure, sample.slow) {
-            self.evaluate(permit.epoch, bad, failed, now);
+        match self.shards.record(permit, fault.is_some(), now) {
+            None => self.settle_late(permit, fault.is_none(), now),
+            Some(sample) if sample.failed || sample.slow => {
+                self.evaluate(permit, sample, fault, now)
+            }
+            Some(_) => {}
         }
     }
 
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
     pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
-        if how.is_timeout(self.age(permit, now), self.stack_deadline.total()) {
-            return self.time_out(permit, Failure::transient(), now);
+        let age = self.age(permit, now);
+        let is_timeout = how.is_timeout(age, self.stack_deadline.total());
+        let is_failure = is_timeout || {
+            let mut policy = self.policy.lock();
+            policy.evidence.observe(self.shards.take_activity());
+            policy.counts_cancelled(how, age, now)
+        };
+        if !is_failure {
+            return self.release(permit, now);
         }
-        let mut policy = self.policy.lock();
-        policy.evidence.observe(self.shards.take_activity());
-        let usual = policy.evidence.results.usual_duration();
-        let is_failure = how.is_failure(&policy.config, self.age(permit, now), usual);
-        drop(policy);
-        if is_failure {
-            self.settle(permit, Some(Failure::transient()), now);
-        } else {
-            self.release(permit, now);
-        }
+        let fault = Fault {
+            failure: Failure::transient(),
+            is_timeout,
+            cause: Some(&"the caller stopped waiting"),
+        };
+        self.settle_as(permit, Some(fault), now);
     }
 
     /// Ends an admitted call without a result.
@@ -209,18 +228,20 @@ impl Circuit {
         &self,
         permit: &Permit,
         probe: ProbeId,
-        failure: Option<(Failure, Failed)>,
+        fault: Option<Fault<'_>>,
         now: Instant,
     ) {
         self.reports.probe_ended();
         let took = self.age(permit, now);
         let draw = self.draw();
-        let mut policy = self.policy.lock();
-        let (failure, failed) = failure.unzip();
-        if let Some(failed) = failed.filter(|_| policy.is_probing_since(permit.epoch)) {
-            policy.evidence.record_failure(failed, now);
+        if fault.is_some() {
+            self.log.count_failure();
         }
-        let bad = BadResult::new(failure, policy.config.is_slow(took));
+        let mut policy = self.policy.lock();
+        let bad = BadResult::new(fault.map(|it| it.failure), policy.config.is_slow(took));
+        if bad.is_some() && policy.is_probing_since(permit.epoch) {
+            self.record_bad(&mut policy, permit, fault, now);
+        }
         let expired = policy.expire(now, draw);
         let held = permit.held(self.shards.nanos(now));
         let (result, settled) = policy.settle(permit.epoch, probe, bad, held, now, draw);
@@ -243,22 +264,51 @@ impl Circuit {
                 return self.publish(policy, [None, Some(closed)]);
             }
         }
+        if !is_success {
+            self.log.count_failure();
+        }
         self.count_stale();
     }
 
-    /// Opens the circuit if a bad result of `epoch` exceeds a limit.
+    /// Opens the circuit if the bad result of a call exceeds a limit.
     #[cold]
-    fn evaluate(&self, epoch: Epoch, bad: BadResult, failed: Option<Failed>, now: Instant) {
+    fn evaluate(&self, permit: &Permit, sample: Sample, fault: Option<Fault<'_>>, now: Instant) {
         let draw = self.draw();
         let mut policy = self.policy.lock();
-        if policy.may_open(epoch) {
-            policy.evidence.observe(self.shards.take_activity());
-            if let Some(failed) = failed {
-                policy.evidence.record_failure(failed, now);
-            }
-            let opened = self.evaluate_locked(&mut policy, bad, now, draw);
-            self.publish(policy, [None, opened]);
+        if !policy.may_open(permit.epoch) {
+            return;
         }
+        policy.evidence.observe(self.shards.take_activity());
+        if policy.forget_expired(self.began(permit, now)) {
+            self.shards.forget_bad(Some(sample));
+        }
+        self.record_bad(&mut policy, permit, fault, now);
+        let bad = BadResult::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
+        let opened = self.evaluate_locked(&mut policy, bad, now, draw);
+        self.publish_after(policy, [None, opened], fault.and_then(|it| it.cause));
+    }
+
+    /// Adds a call that has failed or was slow to the evidence.
+    fn record_bad(
+        &self,
+        policy: &mut Policy,
+        permit: &Permit,
+        fault: Option<Fault<'_>>,
+        now: Instant,
+    ) {
+        policy.remember(self.began(permit, now), now);
+        if let Some(fault) = fault {
+            let failed = Failed {
+                began: permit.began(self.shards.nanos(now)),
+                took: self.age(permit, now),
+                is_timeout: fault.is_timeout,
+            };
+            policy.evidence.record_failure(failed, now);
+        }
+    }
+
+    fn began(&self, permit: &Permit, now: Instant) -> Instant {
+        now.checked_sub(self.age(permit, now)).unwrap_or(now)
     }
 
     /// Begins the next period if it is due, and opens a closed circuit if too many calls in flight
@@ -271,6 +321,9 @@ impl Circuit {
     ) -> Option<Transition> {
         let is_closed = matches!(policy.phase().mode, Mode::Closed | Mode::Disabled);
         if is_closed && self.shards.next_period(now) && self.shards.slow_in_flight() > 0 {
+            if policy.forget_expired(now) {
+                self.shards.forget_bad(None);
+            }
             self.evaluate_locked(policy, BadResult::default(), now, draw)
         } else {
             None
@@ -296,9 +349,25 @@ impl Circuit {
 
     /// Publishes the phase to the shards, releases the lock and reports the transitions.
     fn publish(&self, policy: MutexGuard<'_, Policy>, transitions: [Option<Transition>; 2]) {
+        self.publish_after(policy, transitions, None);
+    }
+
+    /// The same after a `failure`. Events are logged last, because a subscriber is user code and
+    /// must not delay wake-ups.
+    fn publish_after(
+        &self,
+        policy: MutexGuard<'_, Policy>,
+        transitions: [Option<Transition>; 2],
+        failure: Option<&dyn fmt::Display>,
+    ) {
         self.shards.set_phase(policy.phase());
+        let stats = policy.opened_by().unwrap_or_default();
         drop(policy);
         self.reports.transitions(transitions);
+        for transition in transitions.into_iter().flatten() {
+            self.log
+                .record(transition, Facts { stats, failure }, &self.shards);
+        }
     }
 
     fn count_stale(&self) {

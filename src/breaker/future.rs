@@ -12,11 +12,11 @@ use crate::context::is_superseded;
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Cutoff;
 use crate::sync::ShardedRef;
-use crate::telemetry::End;
+use crate::telemetry::{Cause, End};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::circuit::Circuit;
+use super::circuit::{Circuit, Fault};
 use super::hung_calls::Cancellation;
 use super::permit::{Permit, Role};
 
@@ -120,7 +120,7 @@ where
                 };
                 admitted.responded(End::classified(&result, classified), now);
                 let unsettled = if is_settled {
-                    admitted.settle_result(outcome, running_call_ended_by(&result), now);
+                    admitted.settle_result(outcome, &result, &*call.classify, now);
                     None
                 } else {
                     call.admitted
@@ -324,15 +324,26 @@ impl AdmittedCall {
 
     /// Settles the call with the outcome of its result, which an inner layer may have caused.
     #[inline]
-    fn settle_result(&mut self, outcome: Outcome, ended_by: Option<Kind>, now: Instant) {
+    fn settle_result<T, E: StackError>(
+        &mut self,
+        outcome: Outcome,
+        result: &Result<T, E>,
+        classify: &impl Classify<T, E>,
+        now: Instant,
+    ) {
         self.stage = Stage::Settled;
-        match (outcome, ended_by) {
+        match (outcome, running_call_ended_by(result)) {
             (Outcome::Ignored, Some(Kind::DeadlineExceeded)) => {
                 self.circuit
                     .cancel(&self.permit, Cancellation::Deadline, now);
             }
-            (Outcome::Failure(failure), Some(Kind::Timeout)) => {
-                self.circuit.time_out(&self.permit, failure, now);
+            (Outcome::Failure(failure), ended_by) => {
+                let fault = Fault {
+                    failure,
+                    is_timeout: ended_by == Some(Kind::Timeout),
+                    cause: Some(&Cause::of(result, failure, classify)),
+                };
+                self.circuit.settle_as(&self.permit, Some(fault), now);
             }
             _ => self.settle(outcome, now),
         }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::time::nanos;
+use crate::time::{Instant, nanos};
 use crate::verdict::has_hung;
 
 use super::config::{BreakerConfig, Cancelled};
@@ -73,6 +73,32 @@ impl InFlight {
 const LONG_POLL: Duration = Duration::from_secs(8);
 /// One part in this many of a stack's deadline may pass before the attempt starts.
 const DEADLINE_PARTS: u32 = 10;
+
+/// Calls that end within this time were probably cancelled by one caller. Dropping a call takes
+/// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
+const TOGETHER: Duration = Duration::from_millis(2);
+
+/// Counts calls that are cancelled together once, such as those of a page that its user leaves.
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    last_counted: Option<Instant>,
+}
+
+impl Departures {
+    /// Returns true if a call that was cancelled at this age, and is a failure, is new evidence.
+    pub(super) fn counts(&mut self, config: &BreakerConfig, age: Duration, now: Instant) -> bool {
+        // A setting counts every call, and no page waits as long as a long poll.
+        if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
+            return true;
+        }
+        let is_apart = |last| now.saturating_duration_since(last) >= TOGETHER;
+        let counts = self.last_counted.is_none_or(is_apart);
+        if counts {
+            self.last_counted = Some(now);
+        }
+        counts
+    }
+}
 
 /// The way in which a caller ended its call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

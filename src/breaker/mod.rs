@@ -272,7 +272,7 @@
 // the `window`.
 //
 // For all other calls, `circuit` asks `policy`. It opens by `opening`, `evidence` and `hung_calls`,
-// and closes by `open_duration`, `half_open` and `ramp`. `report` writes metrics and events.
+// and closes by `open_duration`, `half_open` and `ramp`. `report` writes metrics, and `log` events.
 
 mod circuit;
 mod config;
@@ -282,6 +282,7 @@ mod future;
 mod half_open;
 mod hung_calls;
 mod layer;
+mod log;
 mod open_duration;
 mod opening;
 mod permit;

@@ -12,6 +12,8 @@
 //!   Exceptions: a forced-open circuit, a circuit that is open without an end, and a probe lease of
 //!   `Duration::MAX`. During a ramp, only a share of the calls is admitted.
 //! - B5: a success never opens the circuit.
+//! - B6: bad results expire, whichever rule has counted them. They then neither keep a circuit open
+//!   nor help to open it. An open duration is never cut short.
 //!
 //! The invariants of the probes are in `half_open`.
 
@@ -20,10 +22,12 @@ mod transitions;
 use std::time::Duration;
 
 use crate::time::Instant;
+use crate::verdict::{Expiry, QUIET};
 
 use super::config::BreakerConfig;
 use super::evidence::Evidence;
 use super::half_open::{HalfOpen, ProbeId, ProbeResult};
+use super::hung_calls::{Cancellation, Departures};
 use super::open_duration::{BadResult, small_part, trip_duration};
 use super::opening::{self, CallStats};
 use super::ramp::Ramp;
@@ -31,6 +35,9 @@ use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, Tran
 
 /// The probes that must outlive the failures to end an outage. One or two may be slow failures.
 const SURVIVORS: usize = 3;
+
+/// A probe of this age may hang. The bad results then wait for its end before they expire.
+const SUSPECT_PROBE: Duration = Duration::from_secs(10);
 
 /// Decides transitions and admissions. It owns no clock, lock or random source.
 ///
@@ -44,6 +51,8 @@ pub(super) struct Policy {
     pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
     pub(super) evidence: Evidence,
+    expiry: Expiry,
+    departures: Departures,
     /// `Some` while the circuit goes back and forth between open and half-open.
     probing: Option<Probing>,
 }
@@ -83,6 +92,8 @@ impl Policy {
             last_cause: None,
             opened_by: CallStats::default(),
             evidence: Evidence::default(),
+            expiry: Expiry::default(),
+            departures: Departures::default(),
             probing: None,
         }
     }
@@ -103,8 +114,11 @@ impl Policy {
         &mut self,
         now: Instant,
     ) -> (Result<AdmittedAs, Rejected>, Option<Transition>) {
-        let transition = match self.state {
-            CircuitState::Open(Some(until)) if until <= now => Some(self.begin_probation(until)),
+        let transition = match (&self.state, self.lapsed_at(now)) {
+            (_, Some(lapsed)) => Some(self.lapse(lapsed)),
+            (&CircuitState::Open(Some(until)), _) if until <= now => {
+                Some(self.begin_probation(until))
+            }
             _ if self.do_probes_survive(now) => {
                 self.evidence.forget_run();
                 Some(self.close(now))
@@ -136,6 +150,7 @@ impl Policy {
     /// Returns whether a call would be admitted.
     pub(super) fn would_admit(&self, now: Instant) -> Result<(), Rejected> {
         match &self.state {
+            _ if self.lapsed_at(now).is_some() => Ok(()),
             CircuitState::HalfOpen(half_open) if !self.do_probes_survive(now) => {
                 let reject = |until| Rejected::until(until, self.epoch, now);
                 half_open.would_admit(now).map_err(reject)
@@ -152,6 +167,37 @@ impl Policy {
     /// Returns true if the circuit has only been open and half-open since `epoch`.
     pub(super) fn is_probing_since(&self, epoch: Epoch) -> bool {
         self.probing.is_some_and(|probing| probing.since <= epoch)
+    }
+
+    /// Returns true if a call that was cancelled at this age counts as a failure.
+    pub(super) fn counts_cancelled(
+        &mut self,
+        how: Cancellation,
+        age: Duration,
+        now: Instant,
+    ) -> bool {
+        let usual = self.evidence.results.usual_duration();
+        how.is_failure(&self.config, age, usual) && self.departures.counts(&self.config, age, now)
+    }
+
+    /// Forgets the bad results of a closed circuit if they had expired when a call `began`. Returns
+    /// true if the statistics must forget them too.
+    #[must_use]
+    pub(super) fn forget_expired(&mut self, began: Instant) -> bool {
+        let has_expired = self.expiry.has_passed(began);
+        if has_expired {
+            self.expiry = Expiry::default();
+            self.evidence.forget_run();
+        }
+        has_expired
+    }
+
+    /// Records the times of a call with a bad result. A circuit that stays open for long remembers
+    /// it longer, so that calls which are rarer than a minute can open it.
+    pub(super) fn remember(&mut self, began: Instant, now: Instant) {
+        self.expiry.record(began, now);
+        let open = self.config.open_base.saturating_add(QUIET);
+        self.expiry.extend(now, open);
     }
 
     /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the
@@ -237,11 +283,13 @@ impl Policy {
     pub(super) fn reset(&mut self) -> Transition {
         self.failed_probations = 0;
         self.evidence = Evidence::default();
+        self.expiry = Expiry::default();
         self.enter(CircuitState::Closed(None), None)
     }
 
     /// Opens the circuit for `duration`.
     pub(super) fn open_for(&mut self, duration: Duration, now: Instant) -> Transition {
+        self.expiry = Expiry::default();
         self.open(now, duration, Cause::Handle)
     }
 
@@ -309,6 +357,16 @@ impl Policy {
             CircuitState::HalfOpen(half_open) if self.epoch == epoch => Some(half_open),
             _ => None,
         }
+    }
+
+    /// Returns the instant at which the reason for an open or half-open circuit has expired.
+    fn lapsed_at(&self, now: Instant) -> Option<Instant> {
+        let may_lapse = match &self.state {
+            CircuitState::Open(until) => until.is_some(),
+            CircuitState::HalfOpen(half_open) => half_open.age_of(0, now) < Some(SUSPECT_PROBE),
+            CircuitState::Closed(_) | CircuitState::ForcedOpen | CircuitState::Disabled => false,
+        };
+        self.expiry.passed_at(now).filter(|_| may_lapse)
     }
 
     /// Returns the age of the outage, if any sign of life closes the circuit.

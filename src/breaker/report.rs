@@ -1,4 +1,4 @@
-//! Reports of a circuit to metrics, watches, waiting tasks and the log.
+//! Reports of a circuit to metrics, watches and waiting tasks.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::error::Kind;
 use crate::sync;
-use crate::telemetry::{Calls, Counter, Gauge, Scope, event};
+use crate::telemetry::{Calls, Counter, Gauge, Scope};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -109,15 +109,14 @@ impl Reports {
     /// Reports transitions.
     ///
     /// Threads may arrive here out of order. So the gauges change by difference, and the watch
-    /// keeps the newer epoch. Events are logged last, because a subscriber is user code and must
-    /// not delay wake-ups.
+    /// keeps the newer epoch.
     pub(super) fn transitions(&self, transitions: [Option<Transition>; 2]) {
         let transitions = transitions.into_iter().flatten();
         if transitions.clone().next().is_none() {
             return;
         }
         let now = time::now();
-        for transition in transitions.clone() {
+        for transition in transitions {
             #[cfg(test)]
             self.reported.lock().push(transition);
             if transition.from != transition.to {
@@ -136,37 +135,6 @@ impl Reports {
             sync::wake(|| self.latest.send_if_modified(update));
         }
         self.wake();
-        for transition in transitions {
-            self.log(transition);
-        }
-    }
-
-    fn log(&self, transition: Transition) {
-        let scope = self.calls.scope();
-        let epoch = transition.epoch.0;
-        let message = match transition.to {
-            State::Closed => "circuit closed",
-            State::Open => "circuit opened",
-            State::HalfOpen => "circuit half open",
-            State::ForcedOpen => "circuit forced open",
-            State::Disabled => "circuit disabled",
-        };
-        let Some(opened) = transition.opened else {
-            return event(scope, message, format_args!("epoch {epoch}"));
-        };
-        let cause = opened.cause;
-        match opened.duration {
-            Some(duration) => event(
-                scope,
-                message,
-                format_args!("epoch {epoch}: {cause}, for {duration:?}"),
-            ),
-            None => event(
-                scope,
-                message,
-                format_args!("epoch {epoch}: {cause}, until reset"),
-            ),
-        }
     }
 }
 
@@ -250,6 +218,7 @@ mod tests {
             to,
             epoch,
             opened: None,
+            is_lapse: false,
         };
         let (first, second) = (Epoch::FIRST.next(), Epoch::FIRST.next().next());
         let mut latest = LatestState::FIRST;

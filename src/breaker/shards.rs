@@ -37,6 +37,8 @@ struct Shard {
     window: ShardWindow,
     in_flight: InFlight,
     activity: Activity,
+    /// The calls that the circuit has rejected so far.
+    rejected: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +60,7 @@ impl Shards {
             window: window.clone(),
             in_flight: InFlight::default(),
             activity: Activity::default(),
+            rejected: 0,
         };
         Self {
             by_thread: Sharded::new(|| Lock::new(shard())),
@@ -72,6 +75,19 @@ impl Shards {
 
     pub(super) fn phase(&self) -> Phase {
         self.by_thread.mine().lock().phase
+    }
+
+    /// Counts a rejected call, and returns the current epoch.
+    pub(super) fn count_rejection(&self) -> Epoch {
+        let mut shard = self.by_thread.mine().lock();
+        shard.rejected = shard.rejected.saturating_add(1);
+        shard.phase.epoch
+    }
+
+    /// Returns the number of calls that were rejected so far.
+    pub(super) fn rejected(&self) -> u64 {
+        let each = self.by_thread.iter().map(|shard| shard.lock().rejected);
+        each.fold(0, u64::saturating_add)
     }
 
     /// Admits or rejects a call. Returns `None` if the policy must decide.
@@ -155,6 +171,19 @@ impl Shards {
             // Healthy calls only read, so threads do not contend for the cache line.
             count.store(0, Ordering::Relaxed);
         }
+    }
+
+    /// Forgets the bad results before the `newest` call. A window by time forgets them by itself.
+    pub(super) fn forget_bad(&self, newest: Option<Sample>) {
+        let shard = self.by_thread.mine().lock();
+        if let ShardWindow::Count(window) = &shard.window {
+            window.lock().forget_bad(newest);
+        }
+        let kept = newest.is_some_and(|sample| sample.failed);
+        let count = &self.consecutive_failures;
+        let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
+            Some(count.min(kept.into()))
+        });
     }
 
     /// Returns the statistics of ended calls.

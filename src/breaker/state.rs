@@ -300,6 +300,8 @@ pub(super) struct Transition {
     pub(super) to: State,
     pub(super) epoch: Epoch,
     pub(super) opened: Option<Opened>,
+    /// True if the circuit closed without a probe, because its bad results had expired.
+    pub(super) is_lapse: bool,
 }
 
 /// Why the circuit opened, and for how long.

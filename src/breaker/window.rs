@@ -22,7 +22,8 @@ pub enum Window {
         /// The number of buckets. Calls leave the window one bucket at a time. Range: 1 to 120.
         buckets: u8,
     },
-    /// The last calls, regardless of their age.
+    /// The last calls. If their failures have [expired](super#old-failures), the window starts
+    /// again.
     Count {
         /// The number of calls. Range: 1 to 100 000, and at least `min_calls`.
         calls: u32,
@@ -198,6 +199,16 @@ impl CountWindow {
 
     pub(super) fn counts(&self) -> Counts {
         self.total
+    }
+
+    /// Starts again with the `newest` call, if any earlier call was bad.
+    pub(super) fn forget_bad(&mut self, newest: Option<Sample>) {
+        let mut own = Counts::default();
+        newest.inspect(|sample| own.add(*sample));
+        if self.total.failures > own.failures || self.total.slow > own.slow {
+            self.clear();
+            newest.inspect(|sample| self.record(*sample));
+        }
     }
 
     pub(super) fn clear(&mut self) {

@@ -46,6 +46,10 @@ impl TokenBucket {
         });
     }
 
+    pub(super) fn fill(&self) {
+        self.put(self.capacity);
+    }
+
     /// Applies `next`, which returns `None` if nothing changes. A full bucket is then only read,
     /// not written.
     fn update(&self, next: impl FnMut(u64) -> Option<u64>) -> bool {

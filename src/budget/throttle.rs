@@ -3,8 +3,10 @@
 
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::ConfigError;
-use crate::time::Instant;
+use crate::sync::Lock;
+use crate::time::{self, Instant};
 use crate::value::Ratio;
+use crate::verdict::Expiry;
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -18,9 +20,13 @@ use super::{Budget, Receipt};
 /// - Under lasting failures, retries stop if there is more than one failure for ten successes.
 ///
 /// A failure that is not transient takes no token, unless the service forbade the retry.
+///
+/// Unlike in gRFC A6, the bucket is full again after 25 s without a failure. A client with few
+/// calls would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct ThrottleBudget {
     millionths: TokenBucket,
+    expiry: Lock<Expiry>,
     config: ThrottleBudgetConfig,
 }
 
@@ -87,16 +93,27 @@ impl ThrottleBudget {
     fn full(config: ThrottleBudgetConfig) -> Self {
         Self {
             millionths: TokenBucket::full(TOKEN.saturating_mul(config.tokens_max.into())),
+            expiry: Lock::default(),
             config,
         }
     }
 
     /// Returns the number of whole tokens left.
     pub fn balance(&self) -> u64 {
+        self.refill(time::now());
         self.millionths.left().checked_div(TOKEN).unwrap_or(0)
     }
 
-    fn allows_retry(&self) -> bool {
+    /// Fills the bucket if its failures have expired.
+    fn refill(&self, now: Instant) {
+        let expiry = self.expiry.lock();
+        if expiry.has_passed(now) {
+            self.millionths.fill();
+        }
+    }
+
+    fn allows_retry(&self, now: Instant) -> bool {
+        self.refill(now);
         let most = TOKEN.saturating_mul(self.config.tokens_max.into());
         self.millionths.left().saturating_mul(2) > most
     }
@@ -111,8 +128,8 @@ impl Default for ThrottleBudget {
 impl Budget for ThrottleBudget {
     fn enter(&self) {}
 
-    fn withdraw(&self, _now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
-        self.allows_retry().then(|| Receipt::new(0))
+    fn withdraw(&self, now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
+        self.allows_retry(now).then(|| Receipt::new(0))
     }
 
     fn refund(&self, _receipt: Receipt) {}
@@ -126,6 +143,11 @@ impl Budget for ThrottleBudget {
             Outcome::Failure(failure)
                 if failure.is_transient() || failure.requested_pushback() == Pushback::Never =>
             {
+                let now = time::now();
+                let mut expiry = self.expiry.lock();
+                if expiry.renew(now) {
+                    self.millionths.fill();
+                }
                 self.millionths.drain(TOKEN);
             }
             Outcome::Failure(_) | Outcome::Ignored => {}

@@ -2,7 +2,9 @@
 
 use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
-use crate::time::Instant;
+use crate::sync::Lock;
+use crate::time::{self, Instant};
+use crate::verdict::Expiry;
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -17,9 +19,13 @@ use super::{Budget, Receipt};
 ///
 /// This budget limits only retries that fail. If a service fails every first attempt but no second
 /// one, it receives every call twice.
+///
+/// Unlike in those SDKs, the bucket is full again after 25 s in which no call asked for an extra
+/// attempt. A client with few calls would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct TokenBudget {
     tokens: TokenBucket,
+    expiry: Lock<Expiry>,
     config: TokenConfig,
 }
 
@@ -88,12 +94,17 @@ impl TokenBudget {
     fn full(config: TokenConfig) -> Self {
         Self {
             tokens: TokenBucket::full(config.capacity.into()),
+            expiry: Lock::default(),
             config,
         }
     }
 
     /// Returns the number of tokens left.
     pub fn balance(&self) -> u64 {
+        let now = time::now();
+        if self.expiry.lock().has_passed(now) {
+            return self.config.capacity.into();
+        }
         self.tokens.left()
     }
 }
@@ -108,7 +119,10 @@ impl Default for TokenBudget {
 impl Budget for TokenBudget {
     fn enter(&self) {}
 
-    fn withdraw(&self, _now: Instant, failure: Option<Failure>) -> Option<Receipt> {
+    fn withdraw(&self, now: Instant, failure: Option<Failure>) -> Option<Receipt> {
+        if self.expiry.lock().renew(now) {
+            self.tokens.fill();
+        }
         let price = if failure.is_some_and(Failure::is_overload) {
             self.config.cost_overload
         } else {

@@ -14,17 +14,20 @@
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
-//!   maximum after [`CALM`] windows or [`IDLE`].
+//!   maximum after [`CALM`] windows.
 //! - I4: the baseline grows only after [`LASTING`] consecutive slow windows, which began
 //!   with a test.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
 //! - I6: an upload that times out is no overload if a later call got its response without delay.
+//! - I7: once the pressure on the service has expired, everything is as new.
 //!
 //! This file and its modules use nothing of the crate, so that `tests/traffic/limits` can run them
 //! in a model. The paths of the modules are explicit for the same reason.
 
 #[path = "growth.rs"]
 mod growth;
+#[path = "pressure.rs"]
+mod pressure;
 #[path = "window.rs"]
 mod window;
 
@@ -32,6 +35,7 @@ use std::mem;
 use std::time::Duration;
 
 use growth::Growth;
+use pressure::{Pressure, REMEMBERED};
 pub(super) use window::Sample;
 use window::{HALF_CALLS, Window};
 
@@ -59,8 +63,6 @@ const UNDELAYED: f64 = 0.05;
 /// After this number of windows below the limit, it returns to its maximum. Longer calls then find
 /// room.
 const CALM: u32 = 20;
-/// It also returns after this time without calls. Rare bursts would need long to raise it.
-const IDLE: Duration = Duration::from_secs(60);
 /// After this number of slow windows, the service itself must have become slower. Several clients
 /// empty a shared queue sooner.
 const LASTING: u32 = 150;
@@ -88,7 +90,7 @@ pub(super) struct Gradient {
     untested_calls: u32,
     /// The start of the last call that succeeded within the tolerance.
     last_undelayed: Duration,
-    last_end: Duration,
+    pressure: Pressure,
     window: Window,
 }
 
@@ -125,10 +127,14 @@ pub(super) enum Signal {
 impl Gradient {
     /// Starts at `max`, so that a healthy service gets every call from the first second.
     pub(super) fn new(min: u32, max: u32) -> Self {
+        Self::starting_with(Window::default(), min.min(max).into(), max.into())
+    }
+
+    fn starting_with(window: Window, min: f64, max: f64) -> Self {
         Self {
-            min: min.min(max).into(),
-            max: max.into(),
-            limit: max.into(),
+            min,
+            max,
+            limit: max,
             state: State::Free,
             baseline: None,
             growth: Growth::default(),
@@ -137,8 +143,8 @@ impl Gradient {
             was_exhausted: false,
             untested_calls: 0,
             last_undelayed: Duration::ZERO,
-            last_end: Duration::ZERO,
-            window: Window::default(),
+            pressure: Pressure::default(),
+            window,
         }
     }
 
@@ -166,9 +172,14 @@ impl Gradient {
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
-        if self.limit < self.max && in_flight <= 1 && now.saturating_sub(self.last_end) >= IDLE {
-            (self.limit, self.state) = (self.max, State::Free);
-            self.window = self.window.next(now);
+        if self.pressure.has_expired(now) {
+            *self = Self::starting_with(self.window.after_pause(now), self.min, self.max);
+        } else if f64::from(in_flight) < self.min && self.window.is_open_for(REMEMBERED, now) {
+            // So few calls need no limit. Their old results must not decide about the next burst.
+            self.window = self.window.after_pause(now);
+        }
+        if in_flight >= self.limit() {
+            self.pressure.record_full(now);
         }
         self.untested_calls = self.untested_calls.saturating_add(1);
         // The first window is short, so that it closes before an overload has built a long queue.
@@ -189,20 +200,24 @@ impl Gradient {
             }
             _ => signal,
         };
-        self.last_end = now;
         self.window.end(sample, signal, now);
         self.decide_if_complete(now);
+        match signal {
+            Signal::Success => (self.pressure).record_success(sample.began(), self.baseline, now),
+            Signal::Overload => self.pressure.record_overload(sample.began(), now),
+            Signal::Other => {}
+        }
     }
 
     fn decide_if_complete(&mut self, now: Duration) {
         if self.window.is_complete(now) {
             let next = self.window.next(now);
             let window = mem::replace(&mut self.window, next);
-            self.decide(&window);
+            self.decide(&window, now);
         }
     }
 
-    fn decide(&mut self, window: &Window) {
+    fn decide(&mut self, window: &Window, now: Duration) {
         let Some(share) = window.share_of_successes() else {
             return;
         };
@@ -216,6 +231,7 @@ impl Gradient {
             return self.set_limit(self.limit.max(used * factor));
         }
         self.set_limit(self.limit.min(used) * factor);
+        self.pressure.record_fall(window.opened, now);
         self.calm = 0;
         if self.state == State::Free {
             self.state = State::Limiting;

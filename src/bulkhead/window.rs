@@ -73,7 +73,7 @@ impl Sample {
 #[derive(Debug, Default)]
 pub(super) struct Window {
     number: u16,
-    opened: Duration,
+    pub(super) opened: Duration,
     /// The time since which the window takes no further calls.
     closed: Option<Duration>,
     /// The longest wait for its calls, unless that is below [`MIN_PATIENCE`].
@@ -108,6 +108,19 @@ impl Window {
             opened: now,
             ..Self::default()
         }
+    }
+
+    /// Returns a window that follows this one, and inherits nothing.
+    pub(super) fn after_pause(&self, now: Duration) -> Self {
+        Self {
+            patience: Duration::ZERO,
+            ..self.next(now)
+        }
+    }
+
+    /// Returns true if the window has waited this long for enough calls.
+    pub(super) fn is_open_for(&self, time: Duration, now: Duration) -> bool {
+        self.closed.is_none() && now.saturating_sub(self.opened) >= time
     }
 
     /// Adds a call, unless the window is closed. A short window has no minimum time.

@@ -55,7 +55,8 @@
 //! - it is the first attempt of an outer retry layer, or there is no such layer,
 //! - a call of the median duration would end before the deadline,
 //! - at most 5 % of the calls are then hedged; unused hedges are saved, up to 30,
-//! - no attempt has met an overload (503) for one window, or a rate limit (429) for ten, and
+//! - no attempt has met an overload (503) for one window, or a rate limit (429) for at least 55 s,
+//!   and
 //! - the [budget](HedgeLayer::budget) allows it.
 //!
 //! Otherwise the first attempt continues alone. The layer never rejects a call.

@@ -13,6 +13,7 @@ use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::Executed;
 use crate::time::Instant;
 use crate::value::{Quantiles, Ratio};
+use crate::verdict::REMEMBERED;
 
 use super::HedgeConfig;
 
@@ -22,9 +23,6 @@ const PRICE: u32 = Ratio::ONE.millionths();
 const MAX_CREDIT: u32 = 30 * PRICE;
 /// The number of calls after which the delay is computed again.
 const REFRESH: u32 = 100;
-/// The number of windows without hedges after a rate limit. An overload ends, but a client that is
-/// near its limit stays there.
-const RATE_LIMIT_WINDOWS: u32 = 10;
 
 /// The durations of recent calls, and the credit for hedges.
 #[derive(Debug)]
@@ -83,13 +81,13 @@ impl Policy {
     /// Pays for a hedge. Returns false if there is too little credit, or after a recent overload.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
-        let is_over = |last: Option<Instant>, windows| {
-            let pause = self.config.window.saturating_mul(windows);
+        let is_over = |last: Option<Instant>, pause| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= pause)
         };
+        // An overload ends, but a client that is near its limit for a minute stays there.
         let is_allowed = self.credit >= PRICE
-            && is_over(self.last_overload, 1)
-            && is_over(self.last_rate_limit, RATE_LIMIT_WINDOWS);
+            && is_over(self.last_overload, self.config.window)
+            && is_over(self.last_rate_limit, self.config.window.max(REMEMBERED));
         if is_allowed {
             self.credit = self.credit.saturating_sub(PRICE);
         }

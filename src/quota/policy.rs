@@ -89,7 +89,7 @@ impl Policy {
             named: Named::default(),
             ledger: Ledger::new(now),
             pause: Pause::default(),
-            margin: Margin::default(),
+            margin: Margin::new(now),
             queues: Queues::default(),
             calls: 0,
             oversized: 0,
@@ -182,6 +182,7 @@ impl Policy {
     pub(super) fn abandon(&mut self, charge: &Charge, now: Instant) {
         // The call needed more time than it had. Doubling lets a short margin grow.
         let elapsed = now.saturating_duration_since(charge.paid);
+        self.margin.advance(self.queues.waiting() > 0, now);
         self.margin.record(elapsed.saturating_mul(2));
         self.end(charge);
     }
@@ -297,6 +298,7 @@ impl Policy {
         let max_age = *self.config.max_report_age;
         self.each(|meter| meter.advance(max_age, now));
         self.ledger.advance(now);
+        self.margin.advance(self.queues.waiting() > 0, now);
         let last_waiting = self.calls.saturating_add(self.queues.waiting().into());
         self.pause.advance(last_waiting, max_age, now);
     }

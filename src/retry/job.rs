@@ -7,6 +7,7 @@
 //! - J3: an outage needs consecutive failures of *first* attempts. Retries do not count, because
 //!   the items that always fail collect in the workers of a healthy job.
 //! - J4: an outage ends with the first success, and delays no call after `max_delay`.
+//! - J5: failures expire. A call that begins after that, while no call waits, finds no outage.
 
 use std::mem;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::classify::{Failure, Pushback};
 use crate::error::{Class, Executed, Rejection};
 use crate::sync::{Lock, Toggle};
 use crate::time::{self, Instant};
+use crate::verdict::{Expiry, QUIET};
 
 use super::Stop;
 use super::layer::Shared;
@@ -59,14 +61,14 @@ struct Counts {
     waiting: u32,
     failures: u32,
     outage_since: Option<Instant>,
+    expiry: Expiry,
 }
 
 impl Job {
     /// Records a transient failure. Without room to wait, the call is retried as any other.
     pub(super) fn fail<S>(&mut self, layer: &Shared<S>, call: &RetryState, now: Instant) {
-        if call.attempt().number() == 1 {
-            layer.waiters().record_failure(now);
-        }
+        let is_first = call.attempt().number() == 1;
+        layer.waiters().record_failure(is_first, now);
         self.checks = 0;
         self.join(layer);
     }
@@ -135,8 +137,11 @@ impl Job {
     /// Stops counting the call as waiting.
     pub(super) fn leave<S>(&mut self, layer: &Shared<S>) {
         if mem::take(&mut self.is_waiting) {
+            let now = time::now();
             let mut counts = layer.waiters().counts.lock();
             counts.waiting = counts.waiting.saturating_sub(1);
+            // The job has sent nothing during this wait, so the wait is no sign of health.
+            counts.expiry.extend(now, QUIET);
         }
     }
 
@@ -164,17 +169,37 @@ impl Waiters {
         }
     }
 
+    /// Records the start of a call.
     #[inline]
-    pub(super) fn record_success(&self) {
+    pub(super) fn record_call(&self) {
         if self.has_failures.is_on() {
+            let now = time::now();
             let mut counts = self.counts.lock();
-            (counts.failures, counts.outage_since) = (0, None);
-            self.has_failures.turn(false);
+            if counts.waiting == 0 && counts.expiry.has_passed(now) {
+                self.forget_failures(&mut counts);
+            }
         }
     }
 
-    fn record_failure(&self, now: Instant) {
+    #[inline]
+    pub(super) fn record_success(&self) {
+        if self.has_failures.is_on() {
+            self.forget_failures(&mut self.counts.lock());
+        }
+    }
+
+    fn forget_failures(&self, counts: &mut Counts) {
+        counts.failures = 0;
+        counts.outage_since = None;
+        self.has_failures.turn(false);
+    }
+
+    fn record_failure(&self, is_first_attempt: bool, now: Instant) {
         let mut counts = self.counts.lock();
+        counts.expiry.extend(now, QUIET);
+        if !is_first_attempt {
+            return;
+        }
         counts.failures = counts.failures.saturating_add(1);
         if counts.failures == OUTAGE_AFTER {
             counts.outage_since = Some(now);

@@ -1,8 +1,6 @@
 //! Decides on the retries of one call, waits for them and sends them.
 
-use std::any::type_name;
 use std::error::Error as StdError;
-use std::num::NonZeroU16;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -154,7 +152,8 @@ where
             RetryDecision::RetryAt(_) if !self.guard.withdraw(now, failure) => Stop::Budget,
             RetryDecision::RetryAt(at) => {
                 let wait = at.saturating_duration_since(now);
-                self.guard.announce(self.cause(result, failure), wait);
+                self.guard
+                    .announce(Cause::of(result, failure, &self.classify), wait);
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
@@ -166,16 +165,6 @@ where
         }
         self.stop(stop, result);
         None
-    }
-
-    fn cause<'r>(&self, result: &'r AttemptResult<S, Req>, failure: Failure) -> Cause<'r> {
-        let Err(error) = result else {
-            return Cause::Response(failure.code().map(NonZeroU16::get));
-        };
-        let rejection = error.rejection().map(|rejection| rejection as _);
-        let read = rejection.or_else(|| self.classify.read_client_error(error));
-        let read = read.or_else(|| error.service_error());
-        read.map_or(Cause::Unreadable(type_name::<S::Error>()), Cause::Error)
     }
 
     /// Drops the result of the previous attempt, and keeps its error or a description of it.
@@ -195,7 +184,7 @@ where
             // A classifier can retry an open circuit, which must not hide the failure before it.
             Some(rejection) if rejection.executed() == Executed::No => return,
             Some(rejection) => rejection.clone().into(),
-            None => self.cause(&last, failure).to_string().into(),
+            None => Cause::of(&last, failure, &self.classify).to_string().into(),
         };
         self.failed = Some(error.into());
     }

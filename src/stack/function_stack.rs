@@ -119,6 +119,8 @@ impl FunctionStack {
                 is_transient,
                 answer: None,
                 failure: None,
+                markers: None,
+                earlier: None,
                 unfinished: 0,
                 attempt: PhantomData,
             });
@@ -127,7 +129,10 @@ impl FunctionStack {
             let error = match (end, state.answer.take(), state.failure.take()) {
                 (Ok(Answered), Some(answer), _) => return answer.map_err(CallError::answer),
                 (Err(Error::Inner(_)), _, Some(failure)) => Error::Inner(failure),
-                (Err(Error::Rejected(rejection)), _, None) => Error::Rejected(rejection),
+                (Err(Error::Rejected(rejection)), _, None) => match state.earlier.take() {
+                    Some(earlier) => Error::Rejected(rejection.with_source(earlier)),
+                    None => Error::Rejected(rejection),
+                },
                 (Err(Error::Rejected(rejection)), _, Some(failure)) => {
                     Error::Rejected(add_failure(rejection, failure.into(), state.unfinished))
                 }
@@ -190,19 +195,24 @@ where
 #[derive(Debug)]
 pub struct Answered;
 
-/// Marks an attempt that has stored a transient error. It has that error's text, for the log.
+/// Marks an attempt that has stored a transient error.
 #[derive(Debug)]
-pub struct Failed(BoxError);
+pub struct Failed {
+    /// The text of that error, for the log.
+    text: BoxError,
+    /// Keeps the stored error from being dropped.
+    _claim: Arc<()>,
+}
 
 impl AsRef<dyn StdError + Send + Sync> for Failed {
     fn as_ref(&self) -> &(dyn StdError + Send + Sync + 'static) {
-        &*self.0
+        &*self.text
     }
 }
 
 impl From<Failed> for BoxError {
     fn from(failed: Failed) -> Self {
-        failed.0
+        failed.text
     }
 }
 
@@ -236,6 +246,10 @@ struct Call<F, P, Fut, T, E> {
     is_transient: P,
     answer: Option<Result<T, E>>,
     failure: Option<E>,
+    /// Each [`Failed`] holds a clone.
+    markers: Option<Arc<()>>,
+    /// The text of a failure that was dropped for a retry.
+    earlier: Option<Arc<dyn StdError + Send + Sync>>,
     /// The attempts that are running or were cut off.
     unfinished: u32,
     attempt: PhantomData<fn() -> Fut>,
@@ -251,10 +265,15 @@ where
     F: FnMut() -> Fut + Send,
     Fut: Future<Output = Result<T, E>> + Send,
     T: Send,
-    E: fmt::Debug + Send,
+    E: fmt::Debug + Into<BoxError> + Send,
 {
     fn start(&self) -> BoxFuture<'_, Failed> {
         let mut call = self.lock();
+        // The error may hold a connection that this attempt needs. A hedge may still return it.
+        let is_claimed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
+        if let Some(failure) = call.failure.take_if(|_| !is_claimed) {
+            call.earlier = Some(earlier_failure(&*failure.into()));
+        }
         call.unfinished = call.unfinished.saturating_add(1);
         let attempt = (call.function)();
         Box::pin(Running {
@@ -290,7 +309,10 @@ where
                 // `Display` leaves out the sources, and `{:?}` makes anyhow resolve a backtrace.
                 let text = format!("{error:#?}");
                 call.failure = Some(error);
-                Err(Failed(text.into()))
+                Err(Failed {
+                    text: text.into(),
+                    _claim: Arc::clone(call.markers.get_or_insert_default()),
+                })
             }
             answer => {
                 call.answer = Some(answer);

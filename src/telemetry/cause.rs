@@ -1,10 +1,15 @@
 //! The cause of a failed attempt, in a form that is safe to log.
 
+use std::any::type_name;
 use std::error::Error as StdError;
 use std::fmt;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use tower::BoxError;
+
+use crate::classify::{Classify, Failure};
+use crate::error::StackError;
 
 use super::{Causes, without_secrets};
 
@@ -16,6 +21,23 @@ pub(crate) enum Cause<'a> {
     Response(Option<u16>),
     /// The name of an error's type. Without a bound, the error itself cannot be printed.
     Unreadable(&'static str),
+}
+
+impl<'a> Cause<'a> {
+    /// Returns the cause of a result that `classify` has called a `failure`.
+    pub(crate) fn of<T, E: StackError>(
+        result: &'a Result<T, E>,
+        failure: Failure,
+        classify: &impl Classify<T, E>,
+    ) -> Self {
+        let Err(error) = result else {
+            return Self::Response(failure.code().map(NonZeroU16::get));
+        };
+        let rejection = error.rejection().map(|rejection| rejection as _);
+        let read = rejection.or_else(|| classify.read_client_error(error));
+        let read = read.or_else(|| error.service_error());
+        read.map_or(Self::Unreadable(type_name::<E>()), Self::Error)
+    }
 }
 
 impl fmt::Display for Cause<'_> {

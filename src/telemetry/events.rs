@@ -2,11 +2,11 @@
 
 #[cfg(not(feature = "tracing"))]
 pub(crate) use disabled::{
-    CallSpan, decided, event, fell_back, further_attempt, record, rejected, warning,
+    CallSpan, decided, event, fell_back, further_attempt, minor_event, record, rejected, warning,
 };
 #[cfg(feature = "tracing")]
 pub(crate) use enabled::{
-    CallSpan, decided, event, fell_back, further_attempt, record, rejected, warning,
+    CallSpan, decided, event, fell_back, further_attempt, minor_event, record, rejected, warning,
 };
 
 #[cfg(feature = "tracing")]
@@ -26,6 +26,17 @@ mod enabled {
     /// The detail may hold foreign text. It is a string field, so that text logs quote it.
     pub(crate) fn event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
         tracing::info!(
+            target: "mainstay",
+            layer = scope.layer,
+            name = &*scope.name,
+            detail = public(detail),
+            "{what}"
+        );
+    }
+
+    /// Logs a step within a longer change at debug level, with the fields of [`event`].
+    pub(crate) fn minor_event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
+        tracing::debug!(
             target: "mainstay",
             layer = scope.layer,
             name = &*scope.name,
@@ -145,6 +156,8 @@ mod disabled {
     use crate::telemetry::Scope;
 
     pub(crate) fn event(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+
+    pub(crate) fn minor_event(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
     pub(crate) fn warning(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 

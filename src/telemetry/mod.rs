@@ -38,7 +38,7 @@
 //!
 //! - at level warn the outage of a store, once for each cause and with the whole chain of errors;
 //! - at level info each change of state, such as a circuit that opens, with the fields `layer`,
-//!   `name` and `detail`;
+//!   `name` and `detail`. The probes of an open circuit are at level debug;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
 //!   not to retry, with `why`;
 //! - at level debug each retry and hedge, with `attempt`, `cause` and `wait`, and each fallback,
@@ -71,7 +71,9 @@ pub use secrets::without_secrets;
 
 pub(crate) use calls::{Calls, End, Metered, Tally};
 pub(crate) use cause::{Cause, earlier_failure};
-pub(crate) use events::{CallSpan, decided, event, fell_back, further_attempt, record, warning};
+pub(crate) use events::{
+    CallSpan, decided, event, fell_back, further_attempt, minor_event, record, warning,
+};
 pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};
 #[cfg(feature = "metrics")]

@@ -132,7 +132,7 @@ async fn slightly_too_many_slow_calls_do_not_become_the_delay() {
 
 #[tokio::test(start_paused = true)]
 async fn overload_stops_hedges_and_a_rate_limit_for_longer() {
-    for (status, pause) in [(503, 15), (429, 150)] {
+    for (status, pause) in [(503, 15), (429, 55)] {
         let (peer, client, _) = warm(&metrics()).await;
         peer.then(1, status, "");
         get(&client).await.unwrap();

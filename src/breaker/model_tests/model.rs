@@ -1,6 +1,7 @@
 //! A simple model of the breaker. It keeps every call, counts whole lists, and has no locks, shards
 //! or packed words. The random schedules compare the circuit with it.
 
+mod expiry;
 mod limits;
 
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub(super) struct Model {
     pub(super) probing: Option<Probing>,
     history: History,
     in_flight: usize,
+    /// The time from which the bad results so far no longer count.
+    expiry: Option<Time>,
     /// The state of the circuit after the current step. The model follows it only where statistics
     /// decide.
     pub(super) circuit_state: State,
@@ -74,6 +77,7 @@ impl Model {
             probing: None,
             history: History::default(),
             in_flight: 0,
+            expiry: None,
             circuit_state: State::Closed,
         }
     }
@@ -115,6 +119,7 @@ impl Model {
 
     pub(super) fn admit(&mut self, id: u64) -> Option<Call> {
         self.expire();
+        self.lapse();
         let now = self.now;
         let outage = self.outage().map(|age| self.history.shortest_pause(age));
         if let (Mode::HalfOpen(half_open), Some(_)) = (&self.mode, outage) {
@@ -122,7 +127,7 @@ impl Model {
             let survives = third.map_or(Some(false), |it| self.history.survives(now - it.started));
             if survives.unwrap_or(self.circuit_state == State::Closed) {
                 self.history.run.clear();
-                self.close();
+                self.close(self.now);
             }
         }
         match &mut self.mode {
@@ -181,6 +186,9 @@ impl Model {
             if failed.is_some() && self.probing.is_some_and(|it| it.since <= call.epoch) {
                 self.history.fail(call.started, self.now, self.in_flight);
             }
+            if (failed.is_some() || slow) && self.probing.is_some_and(|it| it.since <= call.epoch) {
+                self.remember(call);
+            }
             self.expire();
             return self.settle_probe(call, failed.is_none() && !slow, retry_after, trips);
         }
@@ -192,6 +200,10 @@ impl Model {
             return;
         }
         self.in_flight -= 1;
+        if (failed.is_some() || slow) && matches!(self.mode, Mode::Closed(_)) {
+            self.forget_expired(call);
+            self.remember(call);
+        }
         if failed.is_none() {
             self.history.succeed(took);
             self.history.latest_success = self.history.latest_success.max(call.started);
@@ -228,7 +240,7 @@ impl Model {
         } else {
             return;
         };
-        self.enter(Mode::Open(later(self.now, time)));
+        self.open(self.now, time);
         self.opened_by = stats;
     }
 
@@ -299,13 +311,15 @@ impl Model {
 
     pub(super) fn reset(&mut self) {
         self.failed_probations = 0;
+        self.expiry = None;
         self.history.run.clear();
         self.enter(Mode::Closed(None));
     }
 
     pub(super) fn open_for(&mut self, time: Duration) {
         self.begin_probing(false);
-        self.enter(Mode::Open(later(self.now, time)));
+        self.expiry = None;
+        self.open(self.now, time);
     }
 
     pub(super) fn reconfigure(&mut self, config: BreakerConfig) {
@@ -338,14 +352,15 @@ impl Model {
 
     fn recover(&mut self, call: Call) {
         self.history.succeed(self.now - call.started);
-        self.close();
+        self.close(self.now);
     }
 
-    fn close(&mut self) {
+    fn close(&mut self, at: Time) {
         self.failed_probations = 0;
+        self.expiry = None;
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp {
-            from: self.now,
+            from: at,
             length: length.as_nanos(),
             floor,
             credit: u128::from(1_000_000 - floor.millionths()),
@@ -361,7 +376,7 @@ impl Model {
         if trips && retry_after.is_some_and(|wait| !wait.is_zero()) {
             self.begin_probing(false);
         }
-        self.enter(Mode::Open(later(at, time)));
+        self.open(at, time);
     }
 
     /// Returns the open duration without jitter, which has tests of its own.

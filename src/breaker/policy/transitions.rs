@@ -8,6 +8,7 @@ use crate::breaker::opening::CallStats;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
 use crate::time::{self, Instant};
+use crate::verdict::{Expiry, QUIET};
 
 use super::{CircuitState, Policy, Probing};
 
@@ -28,9 +29,19 @@ impl Policy {
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
         self.failed_probations = 0;
+        self.expiry = Expiry::default();
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
         self.enter(CircuitState::Closed(ramp), None)
+    }
+
+    /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
+    pub(super) fn lapse(&mut self, at: Instant) -> Transition {
+        self.evidence.forget_run();
+        Transition {
+            is_lapse: true,
+            ..self.close(at)
+        }
     }
 
     pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
@@ -50,6 +61,7 @@ impl Policy {
     }
 
     pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
+        self.expiry.extend(now, duration.saturating_add(QUIET));
         let until = time::after(now, duration);
         let duration = until.map(|_| duration);
         if matches!(cause, Cause::Pushback | Cause::Handle) {
@@ -75,6 +87,7 @@ impl Policy {
             to: self.phase().mode.state(),
             epoch: self.epoch,
             opened,
+            is_lapse: false,
         }
     }
 }

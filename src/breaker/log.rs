@@ -1,0 +1,286 @@
+//! Logs an outage in a few lines: its start with its cause, and its end with its cost.
+//!
+//! All transitions in between are logged at level debug.
+
+use std::fmt;
+
+use crate::sync::{Lock, Toggle};
+use crate::telemetry::{Scope, event, minor_event};
+use crate::time::{self, Instant};
+use crate::verdict::QUIET;
+
+use super::opening::CallStats;
+use super::shards::Shards;
+use super::state::{Cause, Epoch, Opened, State, Transition};
+
+/// A circuit flaps if it opens again this often, each time less than [`QUIET`] after it closed.
+/// Its outage then lasts until it stays closed.
+const RELAPSES: u32 = 2;
+
+#[derive(Debug)]
+pub(super) struct CircuitLog {
+    scope: Scope,
+    /// Is on while a circuit that has flapped is closed, so that healthy calls take no lock.
+    awaits_end: Toggle,
+    history: Lock<History>,
+}
+
+#[derive(Debug)]
+struct History {
+    /// Threads may report out of order.
+    epoch: Epoch,
+    outage: Option<Outage>,
+    /// `Some` while the circuit admits all calls, after it has rejected them.
+    closed: Option<Instant>,
+    relapses: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    began: Instant,
+    /// The end of the latest open duration.
+    open_until: Instant,
+    /// The calls that the circuit had rejected before.
+    rejected_before: u64,
+    failed: u64,
+}
+
+/// The facts that a transition lacks.
+#[derive(Clone, Copy)]
+pub(super) struct Facts<'a> {
+    /// The statistics that have opened the circuit.
+    pub(super) stats: CallStats,
+    /// The failure that has caused the transition. Printing it runs user code.
+    pub(super) failure: Option<&'a dyn fmt::Display>,
+}
+
+/// The meaning of a transition for the log.
+enum Step {
+    Begins,
+    BeginsToFlap,
+    Ends(Outage),
+    /// The handle has changed the state.
+    Control,
+    Minor,
+}
+
+impl CircuitLog {
+    pub(super) fn new(scope: Scope) -> Self {
+        let history = History {
+            epoch: Epoch::FIRST,
+            outage: None,
+            closed: None,
+            relapses: 0,
+        };
+        Self {
+            scope,
+            awaits_end: Toggle::new(false),
+            history: Lock::new(history),
+        }
+    }
+
+    /// Counts a failure that ends while the circuit is not closed.
+    pub(super) fn count_failure(&self) {
+        if let Some(outage) = &mut self.history.lock().outage {
+            outage.failed = outage.failed.saturating_add(1);
+        }
+    }
+
+    /// Logs the end of the flapping, once the circuit has stayed closed.
+    #[inline]
+    pub(super) fn observe_call(&self, shards: &Shards, now: Instant) {
+        if self.awaits_end.is_on() {
+            self.end_if_quiet(shards, now);
+        }
+    }
+
+    #[cold]
+    fn end_if_quiet(&self, shards: &Shards, now: Instant) {
+        let mut history = self.history.lock();
+        let is_quiet = |closed: &Instant| now.saturating_duration_since(*closed) >= QUIET;
+        let Some(closed) = history.closed.filter(is_quiet) else {
+            return;
+        };
+        let Some(outage) = history.outage.take() else {
+            return;
+        };
+        let epoch = history.epoch.0;
+        self.awaits_end.turn(false);
+        drop(history);
+        let cost = outage.cost(shards.rejected(), closed);
+        event(
+            &self.scope,
+            "circuit closed",
+            format_args!("epoch {epoch}: {cost}"),
+        );
+    }
+
+    pub(super) fn record(&self, transition: Transition, facts: Facts<'_>, shards: &Shards) {
+        let now = time::now();
+        let was_closed = transition.from.admits();
+        let rejected = (was_closed || transition.to.admits()).then(|| shards.rejected());
+        let rejected = rejected.unwrap_or_default();
+        let mut history = self.history.lock();
+        let step = history.step(transition, facts.stats, rejected, now);
+        self.awaits_end
+            .turn(history.outage.is_some() && history.closed.is_some());
+        drop(history);
+
+        let detail = Detail(transition);
+        let (scope, message) = (&self.scope, message(transition));
+        match step {
+            Step::Begins => event(scope, message, format_args!("{detail}{facts}")),
+            Step::BeginsToFlap => {
+                let what = "circuit keeps opening";
+                event(scope, what, format_args!("{detail}{facts}"));
+            }
+            Step::Ends(outage) if transition.is_lapse => {
+                let cost = outage.cost(rejected, outage.open_until);
+                let since = now.saturating_duration_since(outage.open_until);
+                event(
+                    scope,
+                    message,
+                    format_args!("{detail}: {cost}; that was {since:.0?} ago"),
+                );
+            }
+            Step::Ends(outage) => {
+                let cost = outage.cost(rejected, now);
+                event(scope, message, format_args!("{detail}: {cost}"));
+            }
+            Step::Control => event(scope, message, format_args!("{detail}")),
+            Step::Minor => minor_event(scope, message, format_args!("{detail}")),
+        }
+    }
+}
+
+impl History {
+    fn step(
+        &mut self,
+        transition: Transition,
+        stats: CallStats,
+        rejected: u64,
+        now: Instant,
+    ) -> Step {
+        let is_control = transition.to == State::Disabled
+            || transition.from == State::ForcedOpen
+            || transition
+                .opened
+                .is_some_and(|it| it.cause == Cause::Handle);
+        let other = if is_control {
+            Step::Control
+        } else {
+            Step::Minor
+        };
+        if transition.epoch <= self.epoch {
+            return other;
+        }
+        self.epoch = transition.epoch;
+        if is_control {
+            self.relapses = 0;
+        }
+        if let Some(opened) = transition.opened {
+            return self.open(opened, stats, rejected, now).unwrap_or(other);
+        }
+        if transition.to == State::HalfOpen {
+            return Step::Minor;
+        }
+        let is_flapping = self.relapses >= RELAPSES && !transition.is_lapse;
+        self.closed = Some(now);
+        match self.outage.take_if(|_| !is_flapping) {
+            Some(outage) => Step::Ends(outage),
+            None if self.outage.is_some() => Step::Minor,
+            None => Step::Control,
+        }
+    }
+
+    /// Returns `None` if the outage has begun earlier.
+    fn open(
+        &mut self,
+        opened: Opened,
+        stats: CallStats,
+        rejected: u64,
+        now: Instant,
+    ) -> Option<Step> {
+        let closed = self.closed.take();
+        let is_new = self.outage.is_none();
+        let outage = self.outage.get_or_insert(Outage {
+            began: now,
+            open_until: now,
+            rejected_before: rejected,
+            failed: 0,
+        });
+        let until = opened.duration.and_then(|time| time::after(now, time));
+        outage.open_until = until.unwrap_or(now);
+        if is_new || closed.is_some() {
+            let failed = stats.counts.failures.max(stats.consecutive_failures.into());
+            outage.failed = outage.failed.saturating_add(failed);
+        }
+        is_new.then_some(())?;
+        let is_soon = |closed| now.saturating_duration_since(closed) < QUIET;
+        self.relapses = if opened.cause != Cause::Handle && closed.is_some_and(is_soon) {
+            self.relapses.saturating_add(1)
+        } else {
+            0
+        };
+        Some(if self.relapses >= RELAPSES {
+            Step::BeginsToFlap
+        } else {
+            Step::Begins
+        })
+    }
+}
+
+impl Outage {
+    fn cost(&self, rejected: u64, ended: Instant) -> String {
+        let lasted = ended.saturating_duration_since(self.began);
+        let rejected = rejected.saturating_sub(self.rejected_before);
+        let failed = self.failed;
+        format!("after {lasted:.1?}, {rejected} rejected and {failed} failed calls")
+    }
+}
+
+fn message(transition: Transition) -> &'static str {
+    let is_control = transition
+        .opened
+        .is_some_and(|it| it.cause == Cause::Handle);
+    match transition.to {
+        State::Closed => "circuit closed",
+        State::Open if transition.from == State::HalfOpen && !is_control => "probe failed",
+        State::Open => "circuit opened",
+        State::HalfOpen => "circuit half open",
+        State::ForcedOpen => "circuit forced open",
+        State::Disabled => "circuit disabled",
+    }
+}
+
+/// Prints the epoch of a transition, and why and for how long it opens the circuit.
+struct Detail(Transition);
+
+impl fmt::Display for Detail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "epoch {}", self.0.epoch.0)?;
+        let Some(Opened { cause, duration }) = self.0.opened else {
+            return Ok(());
+        };
+        match duration {
+            Some(duration) => write!(f, ": {cause}, for {duration:.0?}"),
+            None => write!(f, ": {cause}, until reset"),
+        }
+    }
+}
+
+impl fmt::Display for Facts<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let counts = self.stats.counts;
+        if counts.calls > 0 {
+            write!(f, "; {} of {} calls failed", counts.failures, counts.calls)?;
+        }
+        if counts.slow > 0 {
+            write!(f, ", and {} were slow", counts.slow)?;
+        }
+        match self.failure {
+            Some(failure) => write!(f, "; last failure: {failure}"),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The model's old failures, which neither open the circuit nor keep it open (B6).
+
+use std::time::Duration;
+
+use crate::breaker::Window;
+
+use super::{Call, Mode, Model, NEVER, Time, later};
+
+const SECOND: Time = 1_000_000_000;
+
+impl Model {
+    pub(super) fn remember(&mut self, call: Call) {
+        self.keep_until(call.started + 55 * SECOND);
+        self.keep_until(later(self.now + 25 * SECOND, *self.config.open_base));
+    }
+
+    pub(super) fn open(&mut self, at: Time, time: Duration) {
+        self.keep_until(later(at + 25 * SECOND, time));
+        self.enter(Mode::Open(later(at, time)));
+    }
+
+    /// Closes the circuit if its reason has expired.
+    pub(super) fn lapse(&mut self) {
+        let may_lapse = match &self.mode {
+            Mode::Open(until) => *until != NEVER,
+            Mode::HalfOpen(half_open) => {
+                let mut probes = half_open.live.iter();
+                probes.all(|probe| self.now - probe.started < 10 * SECOND)
+            }
+            Mode::Closed(_) | Mode::Forced | Mode::Disabled => false,
+        };
+        if let Some(at) = self.expiry.filter(|at| may_lapse && *at <= self.now) {
+            self.history.run.clear();
+            self.close(at);
+        }
+    }
+
+    /// Forgets the bad results that had expired when a call began. That call is not recorded yet.
+    pub(super) fn forget_expired(&mut self, call: Call) {
+        if self.expiry.take_if(|at| *at <= call.started).is_none() {
+            return;
+        }
+        self.history.run.clear();
+        self.consecutive_failures = 0;
+        if let Window::Count { calls } = self.config.window {
+            let mut staying = self.kept.iter().rev().take(calls as usize - 1);
+            if staying.any(|kept| kept.failed || kept.slow) {
+                self.kept.clear();
+            }
+        }
+    }
+
+    fn keep_until(&mut self, end: Time) {
+        self.expiry = self.expiry.max(Some(end)).filter(|end| *end != NEVER);
+    }
+}

@@ -1,0 +1,64 @@
+//! Decides how long the limit of an adaptive bulkhead remembers an overload.
+//!
+//! A service is under pressure if a call meets an overload, or if calls are delayed while the limit
+//! is reached. Reaching the limit is not enough: each burst reaches a limit that is too low.
+//!
+//! This file uses nothing of the crate; see `gradient.rs`.
+
+use std::time::Duration;
+
+/// Pressure counts for these times from the start of its call, and from its end. They are those of
+/// `verdict.rs`.
+pub(super) const REMEMBERED: Duration = Duration::from_secs(55);
+const QUIET: Duration = Duration::from_secs(25);
+
+/// Calls are delayed if they take this multiple of the baseline. Behind a limit that is needed,
+/// they take about 2.5 times as long.
+const DELAYED: f64 = 2.0;
+/// The weight of one success in the recent duration.
+const WEIGHT: f64 = 0.1;
+
+/// Times count from any fixed instant.
+#[derive(Debug, Default)]
+pub(super) struct Pressure {
+    /// `None` if there is nothing to forget.
+    expires: Option<Duration>,
+    /// The last time at which the limit was reached or lowered.
+    last_full: Option<Duration>,
+    /// The moving mean of the square roots of the durations of successes, in seconds.
+    recent_root: f64,
+}
+
+impl Pressure {
+    pub(super) fn has_expired(&self, now: Duration) -> bool {
+        self.expires.is_some_and(|expires| expires <= now)
+    }
+
+    pub(super) const fn record_full(&mut self, now: Duration) {
+        self.last_full = Some(now);
+    }
+
+    /// Records that the calls since `began` have lowered the limit.
+    pub(super) fn record_fall(&mut self, began: Duration, now: Duration) {
+        self.record_full(now);
+        self.expires = self.expires.max(Some(began.saturating_add(REMEMBERED)));
+    }
+
+    pub(super) fn record_overload(&mut self, began: Duration, now: Duration) {
+        let expires = began
+            .saturating_add(REMEMBERED)
+            .max(now.saturating_add(QUIET));
+        self.expires = self.expires.max(Some(expires));
+    }
+
+    /// Records a success. The baseline is in seconds.
+    pub(super) fn record_success(&mut self, began: Duration, baseline: Option<f64>, now: Duration) {
+        let root = now.saturating_sub(began).as_secs_f64().sqrt();
+        self.recent_root += WEIGHT * (root - self.recent_root);
+        let shortest_root = self.recent_root.min(root);
+        let is_delayed = baseline.is_some_and(|it| shortest_root.powi(2) > DELAYED * it);
+        if is_delayed && self.last_full >= Some(began) {
+            self.record_overload(began, now);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! A balancer whose checks are wrong answers as many calls as one without checks.
+//!
+//! All replicas serve calls. All times are in seconds.
+
+use mainstay::balance::Endpoint;
+
+use crate::callers::{Callers, Page};
+use crate::client::{Circuit, Retries, Settings, balancer};
+use crate::dice::{Dice, count};
+use crate::service::{Fault, Replica, Service, Shape, Trouble};
+use crate::{Compared, assert_never_loses, seeds, wait};
+
+/// The calls of a story with steady traffic.
+const CALLS: u32 = 500;
+
+#[derive(Debug)]
+struct Story {
+    replicas: u32,
+    shape: Shape,
+    posts: f64,
+    /// The status of a wrong check, or `None` if it hangs.
+    status: Option<u16>,
+    /// The replicas whose checks are wrong, as bits, and the time from which they are.
+    wrong: u64,
+    wrong_from: f64,
+    /// The interval at which a new replica replaces the oldest one.
+    replaces_every: Option<f64>,
+    /// The time without calls before the page.
+    idle: f64,
+    page: Page,
+}
+
+fn draw(seed: u64) -> Story {
+    let dice = &mut Dice::of([seed, 0, 3]);
+    let replicas = dice.pick([2, 3, 5, 10]);
+    let shape = Shape {
+        takes: dice.magnitude(0.1, 1.0),
+        workers: dice.pick([4, 8]),
+        has_queue: dice.chance(0.5),
+    };
+    let in_flight = f64::from(replicas * shape.workers) * dice.uniform(0.2, 0.8);
+    let (calls, gap) = if dice.chance(0.25) {
+        (count(in_flight), 0.0)
+    } else {
+        (CALLS, shape.takes / in_flight)
+    };
+    let idle = dice.pick([0.0, 8.0]);
+    let length = idle + f64::from(calls) * gap;
+    let share = dice.uniform(0.1, 1.1);
+    let wrong = (0..u64::BITS).map(|bit| u64::from(dice.chance(share)) << bit);
+    Story {
+        replicas,
+        shape,
+        wrong: wrong.sum(),
+        wrong_from: dice.pick([0.0, 0.2]) * length,
+        posts: dice.pick([0.0, 1.0]),
+        status: dice.pick([Some(500), Some(404), None]),
+        replaces_every: dice.chance(0.4).then(|| dice.magnitude(1.5, 10.0)),
+        idle,
+        page: Page {
+            calls,
+            gap,
+            leaves_after: None,
+        },
+    }
+}
+
+impl Compared for Story {
+    async fn answers(&self, is_twin: bool, luck: u64) -> f64 {
+        let service = Service::new(self.shape, luck);
+        let endpoint = |number: u32| Endpoint::new(number.to_string(), service.replica(number));
+        let all: Vec<_> = (0..u64::BITS).map(endpoint).collect();
+        let size = self.replicas as usize;
+        let pool = balancer(all[..size].to_vec(), !is_twin, luck);
+        let settings = Settings {
+            timeout: 10.0 * self.shape.takes,
+            deadline: 30.0 * self.shape.takes,
+            circuit: Circuit::Default,
+            retries: Retries::Windowed,
+            parts: [None; 2],
+        };
+        let client = settings.client(Replica::new(pool.clone()), luck);
+        let fault = Fault {
+            trouble: Trouble::WrongCheck(self.status),
+            replicas: self.wrong,
+            lasts: f64::MAX,
+        };
+        let (wrong_from, every) = (self.wrong_from, self.replaces_every);
+        service.set_fault((wrong_from == 0.0).then_some(fault));
+        tokio::spawn(async move {
+            wait(wrong_from).await;
+            service.set_fault(Some(fault));
+        });
+        tokio::spawn(async move {
+            for list in all.windows(size).skip(1) {
+                wait(every.unwrap_or(1e6)).await;
+                pool.replace(list.to_vec()).unwrap();
+            }
+        });
+        wait(self.idle).await;
+        let mut callers = Callers::new(client, self.posts, luck);
+        callers.page(self.page).await
+    }
+}
+
+#[test]
+fn wrong_checks_lose_no_calls() {
+    assert_never_loses(seeds(6), draw);
+}

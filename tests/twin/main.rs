@@ -1,0 +1,104 @@
+//! Compares a client with its twin, in generated stories of services that are mostly quiet.
+//!
+//! - `history`: one client has lived through faults, and its twin is new.
+//! - `checks`: one balancer has active checks that are wrong, and its twin has none.
+//!
+//! | Variable | Effect |
+//! |---|---|
+//! | `MAINSTAY_STORIES=300` | runs this many stories |
+//! | `MAINSTAY_FIRST_SEED=0` | starts with other seeds, to tune a rule on them |
+//! | `MAINSTAY_SEED=7` | runs only the story of this seed |
+//! | `MAINSTAY_THOROUGH=1` | runs 2,000 stories |
+
+mod callers;
+mod checks;
+mod client;
+#[path = "../traffic/generated/dice.rs"]
+mod dice;
+mod history;
+mod service;
+
+use std::fmt::{Debug, Write as _};
+use std::ops::Range;
+use std::time::Duration;
+
+/// The seeds from here on were not used to choose the rules.
+const FIRST_SEED: u64 = 5_000_000;
+
+/// A client loses if it answers this many percentage points fewer calls than its twin.
+const LOSS: f64 = 2.0;
+
+/// One run can be bad luck. So a loss is replaced by the mean of this many further runs.
+const FURTHER_RUNS: u32 = 12;
+
+fn variable(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{name} is not a number")))
+}
+
+/// Returns the seeds of this run, or the first part in `parts` of them.
+fn seeds(parts: u64) -> Range<u64> {
+    if let Some(seed) = variable("MAINSTAY_SEED") {
+        return seed..seed + 1;
+    }
+    let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some();
+    let count = variable("MAINSTAY_STORIES").unwrap_or(if is_thorough { 2000 } else { 120 });
+    let first = variable("MAINSTAY_FIRST_SEED").unwrap_or(FIRST_SEED);
+    first..first + count.div_ceil(parts)
+}
+
+/// A story that a client and its twin live through.
+trait Compared: Debug {
+    /// Returns the percentage of answers. `luck` decides when calls arrive, and which fail.
+    async fn answers(&self, is_twin: bool, luck: u64) -> f64;
+
+    /// Returns the percentage points that the client answers less than its twin.
+    fn loss(&self, luck: u64) -> f64 {
+        in_virtual_time(self.answers(true, luck)) - in_virtual_time(self.answers(false, luck))
+    }
+
+    /// Returns the loss, if it is too high and no bad luck.
+    fn confirmed_loss(&self, seed: u64) -> Option<f64> {
+        let luck = |run: u32| seed << 8 | u64::from(run);
+        let own = in_virtual_time(self.answers(false, luck(0)));
+        if own >= 100.0 - LOSS || in_virtual_time(self.answers(true, luck(0))) - own <= LOSS {
+            return None;
+        }
+        let sum: f64 = (1..=FURTHER_RUNS).map(|run| self.loss(luck(run))).sum();
+        Some(sum / f64::from(FURTHER_RUNS)).filter(|mean| *mean > LOSS)
+    }
+}
+
+fn assert_never_loses<S: Compared>(seeds: Range<u64>, draw: fn(u64) -> S) {
+    let mut report = String::new();
+    for seed in seeds.clone() {
+        let story = draw(seed);
+        if let Some(loss) = story.confirmed_loss(seed) {
+            writeln!(
+                report,
+                "MAINSTAY_SEED={seed}: {loss:.1} points in {story:.3?}"
+            )
+            .unwrap();
+        }
+    }
+    let losses = report.lines().count();
+    println!("losses in {losses} of the stories {seeds:?}");
+    assert_eq!(losses, 0, "\n{report}");
+}
+
+fn in_virtual_time<T>(story: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build();
+    runtime.unwrap().block_on(story)
+}
+
+fn seconds(time: f64) -> Duration {
+    Duration::from_secs_f64(time)
+}
+
+async fn wait(time: f64) {
+    tokio::time::sleep(seconds(time)).await;
+}
