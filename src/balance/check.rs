@@ -44,9 +44,13 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 /// | Event | Effect |
 /// |---|---|
 /// | the endpoint is not ready | it gets no calls and no probes; its calls in flight run to their end |
-/// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | the same |
-/// | as many consecutive passes | it returns with a slow start |
-/// | no result yet | it gets calls. Its first result counts at once |
+/// | the ready endpoints fail over a third of their calls, or take three times as long | those that are not ready get calls for 25 s, or until one fails there |
+/// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | it gets no calls, except one at a time as a test, if the chosen endpoint is busy or has just failed |
+/// | a call that began after the first of those errors succeeds | the errors are ignored, with a warning, until the checks pass again |
+/// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is in trouble |
+/// | over half of the endpoints are out | those with errors get calls until one fails there |
+/// | `threshold` consecutive passes | it returns with a slow start |
+/// | no result yet | it gets calls, and is no evidence for the check. Its first result counts at once |
 /// | its calls fail and eject it | each probe waits until a check has passed |
 /// | all endpoints fail their checks | the checks are ignored, with a warning |
 /// | the runtime of the checks ends | their verdicts end; the next call starts them again |

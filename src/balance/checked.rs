@@ -80,7 +80,7 @@ impl Checked {
 
     /// Records the success of a call. Returns true if that refutes the checks.
     pub(super) fn record_success(&mut self, began: Instant) -> bool {
-        let is_later = self.failing_since.is_some_and(|since| since <= began);
+        let is_later = self.failing_since.is_some_and(|since| since < began);
         let refutes = is_later && self.may_be_tested() && !self.is_refuted();
         if refutes {
             self.standing = Standing::Refuted;

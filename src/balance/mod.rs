@@ -44,6 +44,8 @@
 //! - Latency and failures are moving means of about ten calls. Without calls they fade to a third
 //!   in 10 s, or in ten calls for each endpoint if that takes longer. Under 5 % of failures count
 //!   as none. A call is in flight until its body ends, if the stack follows the body.
+//! - All streams of an endpoint that are older than 55 s count as at most two calls. If one
+//!   endpoint is slower or fails more, the other one counts no more streams than it has.
 //! - An error response that is no failure, such as a 404, a redirect or `UNIMPLEMENTED`, does not
 //!   count as quick work. An endpoint with many of them gets at most about its share.
 //! - If both endpoints are in trouble, the call draws up to three more.
@@ -77,6 +79,15 @@
 //!   a third of its calls fail, and a next tier has not failed them too.
 //! - At most one call in 4 is a probe, and one in 32 after three failed probes.
 //! - A new or returned endpoint starts slowly, unless 429s or cancelled calls have ejected it.
+//!
+//! # Old failures
+//! The failed and slow calls of an endpoint expire 55 s after the latest one began, but no sooner
+//! than 25 s after its end, or than the end of its ejection. A quiet client still avoids the
+//! endpoint, because a probe may fail a call. That ends as soon as the endpoint is needed:
+//!
+//! - If the calls in flight reach twice their peak of the last 10 s and three more, all expired
+//!   failures are forgotten. An ejection that needs them ends without a slow start.
+//! - If a call would go to an endpoint that has just failed, it tests the avoided one instead.
 //!
 //! # Tiers
 //! A tier keeps `1.4 * available share` of the calls that reach it, and the next tier gets the
@@ -147,8 +158,9 @@
 //! | `mainstay_endpoint_ejected` | 1 while the `endpoint` is ejected, by its calls or its checks |
 //!
 //! The first 256 names of a balancer are labels. Later ones share the label `other`. The events are
-//! `endpoint ejected`, `endpoint returned`, `all checks fail`, `lookup failed` and
-//! `lookup works again`. [`EndpointName`] is the endpoint that a response or an error came from.
+//! `endpoint ejected` with its cause, `endpoint returned` with the duration and the failed calls,
+//! `all checks fail`, `check fails, but calls work`, `lookup failed` and `lookup works again`.
+//! [`EndpointName`] is the endpoint that a response or an error came from.
 //!
 //! # In a stack
 //! It is innermost, and must run in the task of the retry and the timeout. Put a `Buffer` inside

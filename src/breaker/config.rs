@@ -191,7 +191,9 @@ impl BreakerConfig {
         self
     }
 
-    /// The number of consecutive failures that opens the circuit, regardless of the window.
+    /// The number of consecutive failures that opens the circuit, regardless of the window. They
+    /// [expire](super#old-failures) after about a minute without another one.
+    ///
     /// Default: `None`, which turns it off. Range: 1 to 16 777 215.
     pub fn consecutive_failures(mut self, failures: impl Into<Option<NonZeroU32>>) -> Self {
         self.consecutive_failures = failures.into();
@@ -267,6 +269,7 @@ impl BreakerConfig {
         /// - It applies only with [`Cancelled::Ignore`].
         /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
         /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
+        /// - Calls that are cancelled together count once.
         /// - With 0, the ratios also count calls only when they end, not while in flight.
         pub const fn overdue_factor(factor: u32);
     }

@@ -129,6 +129,18 @@
 //! - Unless `open_max` is set, a time that the service requests is cut to a hundredth of the
 //!   outage, or to 1 s if that is longer. The retry layer still waits for the whole time.
 //!
+//! # Old failures
+//! Failed and slow calls expire, with every rule. That happens 55 s after the latest one began, but
+//! no sooner than 25 s after the open duration that it caused or would have caused. Then:
+//!
+//! - An open or half-open circuit closes at the next call, without a probe, whatever has opened it.
+//!   A ramp counts from the expiry. A probe that has run for 10 s may hang, and is awaited first.
+//! - A closed circuit starts again with its consecutive failures, and with a window by count. A
+//!   window by time keeps its calls for its own length.
+//!
+//! So if calls are more than 55 s apart, only an `open_base` of about that gap lets them open the
+//! circuit. A circuit that is forced open, or open without an end, never closes by itself.
+//!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
 //! admitted. A result from another epoch is ignored and counted as stale, except for the successes
@@ -142,7 +154,8 @@
 //!   [`overdue_factor`](BreakerConfig::overdue_factor) times the mean duration of recent successful
 //!   calls, and at least 100 ms. A call that is dropped after 8 s or more is taken for a long poll,
 //!   and does not count. If your callers wait that long, give them a deadline, or set
-//!   [`Cancelled::FailureAfter`]. For shorter polls, set `overdue_factor(0)`.
+//!   [`Cancelled::FailureAfter`]. For shorter polls, set `overdue_factor(0)`. Calls that are
+//!   cancelled within 2 ms count once, because one caller may have left a page of many calls.
 //! - With a [`slow_ratio`](BreakerConfig::slow_ratio), a call in flight counts as slow once it is
 //!   older than [`slow_duration`](BreakerConfig::slow_duration).
 //!
@@ -247,8 +260,13 @@
 //! | `mainstay_breaker_stale_total` | results that came too late to count |
 //! | `mainstay_breaker_probes_in_flight` | gauge: probes in flight, also after their lease has ended |
 //!
-//! Each transition logs one event with the epoch. When the circuit opens, the event also has the
-//! cause and the open duration. Each rejection logs an event at level debug.
+//! | Event | Level | When |
+//! |---|---|---|
+//! | `circuit opened` | info | an outage begins; it has the cause, the failed calls and the last failure |
+//! | `circuit closed` | info | the outage ends; it has the duration, and the rejected and failed calls |
+//! | `circuit keeps opening` | info | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
+//! | `circuit forced open`, `circuit disabled` | info | the handle was used |
+//! | `circuit half open`, `probe failed`, `rejected a call` | debug | during an outage |
 //!
 //! Layers with the same name, or in the same [family](crate::Name::in_family), add up in one gauge.
 //! Use a family if each host has its own circuit.

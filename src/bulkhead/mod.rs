@@ -110,7 +110,11 @@
 //! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
 //!   a [classifier](BulkheadLayer::classify) for that.
 //! - Otherwise it grows, while more than half of it is used. After 20 decisions in which it was not
-//!   reached, or a minute without calls, it returns to `concurrency`.
+//!   reached, it returns to `concurrency`.
+//! - It forgets all measurements 55 s after the start of the last call under pressure, and at least
+//!   25 s after its end. Such a call meets an overload, or is slow while the limit is reached.
+//! - Calls that are too few for a decision within 55 s are dropped from the measurement, once fewer
+//!   than `min_concurrency` are in flight.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
 //!   comes only after 600 calls for each call in flight.
 //! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few

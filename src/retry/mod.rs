@@ -124,6 +124,7 @@
 //! - A call never runs more than `attempts` times. An item that always fails ends after them.
 //!   So a long outage still costs an item in about `attempts` × 5 s.
 //! - Many adjacent items that always fail look like an outage, and slow the job in the same way.
+//! - An outage also ends if a call begins after 25 s in which no call has failed or waited.
 //! - An outage delays attempts for at most `max_delay`. If the service never returns, the items
 //!   then fail at the pace of their backoff and of the circuit's probes.
 //! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a

@@ -1,8 +1,12 @@
 //! Endpoints that fail after the head of their response.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
@@ -188,4 +192,66 @@ async fn stream_is_load_until_it_ends_and_a_kept_head_is_not() {
     assert_eq!(in_flight(&handle), [1]);
     read.frame().await;
     assert_eq!(in_flight(&handle), [0]);
+}
+
+/// Opens 60 idle streams while `c` is down. After `pause`, sends 300 calls with keys or without,
+/// `gap` apart. Returns how many of them reach `c`, which then has this end.
+async fn calls_beside_streams(end: End, has_keys: bool, pause: Duration, gap: Duration) -> u64 {
+    let is_down = Arc::new(AtomicBool::new(true));
+    let replica = |name: &'static str| {
+        let is_down = Arc::clone(&is_down);
+        let service = service_fn(move |request: Request<Body>| {
+            respond(match request.uri().path() {
+                _ if name == "c" && is_down.load(Relaxed) => End::Head(14),
+                "/shop.Stock/Watch" => End::Stalls,
+                _ if name == "c" => end,
+                _ => End::Trailers(0),
+            })
+        });
+        Endpoint::new(name, Replica::new(service))
+    };
+    let config = BalanceConfig::default().eject_after(1000);
+    let pool = Balance::grpc("stock", ["a", "b", "c"].map(replica), config).unwrap();
+    let key = |request: &Request<Body>| request.headers().get("key").cloned();
+    let pool = pool.rng(Rng::seeded(1)).by_key(key);
+    let stack = Stack::tonic_client(
+        "stock",
+        IdempotentMethods::new(["/shop.Stock/Get"]).unwrap(),
+    );
+    let client = stack.build().unwrap().service(pool.clone());
+    let mut streams = Vec::new();
+    for _ in 0..60 {
+        let watch = Request::post("/shop.Stock/Watch").body(Body::empty());
+        streams.push(client.clone().oneshot(watch.unwrap()).await.unwrap());
+    }
+    is_down.store(false, Relaxed);
+    sleep(pause).await;
+    let before = pool.handle().snapshot()[2].calls();
+    let write = async |nth: u32| {
+        sleep(gap * nth).await;
+        let mut request = Request::post("/shop.Stock/Put")
+            .body(Body::empty())
+            .unwrap();
+        if has_keys {
+            request.headers_mut().insert("key", nth.into());
+        }
+        let response = client.clone().oneshot(request).await.unwrap();
+        drop(response.collect().await);
+    };
+    join_all((0..300).map(write)).await;
+    pool.handle().snapshot()[2].calls() - before
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_streams_send_no_calls_to_an_endpoint_that_fails() {
+    for (has_keys, most) in [(false, 15), (true, 115)] {
+        let calls = calls_beside_streams(End::Head(14), has_keys, MS, 30 * MS).await;
+        assert!(calls <= most, "{calls}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_streams_do_not_tilt_a_burst() {
+    let calls = calls_beside_streams(End::Trailers(0), false, 60 * SECOND, Duration::ZERO).await;
+    assert!((95..=105).contains(&calls), "{calls}");
 }

@@ -24,7 +24,7 @@ use crate::kit::{
 use crate::support::{Events, MS, SECOND, runtime};
 
 /// Returns a pool that sends its calls to one fleet, and its checks to another.
-fn checked(calls: &Fleet, checks: &Fleet, tiers: &[u8]) -> Pool {
+pub(crate) fn checked(calls: &Fleet, checks: &Fleet, tiers: &[u8]) -> Pool {
     let endpoints = tiers.iter().enumerate().map(|(number, tier)| {
         let both = [calls, checks].map(|fleet| fleet.service(number));
         let service = service_fn(move |request: Request<String>| {

@@ -7,6 +7,7 @@ mod choice;
 mod clients;
 mod cost;
 mod dns;
+mod doubts;
 mod ejection;
 mod failover;
 mod history;

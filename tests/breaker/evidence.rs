@@ -119,7 +119,11 @@ async fn hang_from_the_start_opens_but_long_polls_do_not() {
             let (service, handle) = default_breaker();
             calls(&service, reads, Act::answer().after(MS)).await;
             sleep(10 * SECOND).await;
-            join_all((0..100).map(|_| timeout(patience, call(&service, Act::hang())))).await;
+            let caller = async |nth: u32| {
+                sleep(nth * 5 * MS).await;
+                timeout(patience, call(&service, Act::hang())).await
+            };
+            join_all((0..100).map(caller)).await;
             assert_eq!(handle.state(), state, "{patience:?} after {reads} reads");
         }
     }
@@ -206,7 +210,7 @@ async fn new_rule_applies_to_an_open_circuit() {
     calls(&service, 20, Act::fail()).await;
     let by_ratio = BreakerConfig::default().rule(Rule::Ratio);
     handle.reconfigure(by_ratio).unwrap();
-    sleep(60 * SECOND).await;
+    sleep(30 * SECOND).await;
     assert_eq!(burst(&service, 100, |_| Act::answer().after(MS)).await, 1);
 }
 
@@ -217,9 +221,9 @@ async fn burst_after_a_pause_passes_unless_settings_object() {
     for (config, pause, answers) in [
         (default(), 500 * MS, 1),
         (default(), 501 * MS, 100),
-        (default().open_base(60 * SECOND), 120 * SECOND, 1),
-        (default().open_base(60 * SECOND), 121 * SECOND, 100),
-        (half, 600 * SECOND, 1),
+        (default().open_base(20 * SECOND), 40 * SECOND, 1),
+        (default().open_base(20 * SECOND), 41 * SECOND, 100),
+        (half, 50 * SECOND, 1),
     ] {
         let (service, _) = breaker(config);
         burst(&service, 100, |_| Act::fail().after(MS)).await;
@@ -245,8 +249,10 @@ async fn long_outage_needs_a_longer_pause() {
     for (pause, answers) in [(5, 1), (7, 100)] {
         let (service, _) = default_breaker();
         burst(&service, 100, |_| Act::fail().after(MS)).await;
-        sleep(600 * SECOND).await;
-        calls(&service, 1, Act::fail()).await;
+        for _ in 0..20 {
+            sleep(30 * SECOND).await;
+            calls(&service, 1, Act::fail()).await;
+        }
         sleep(pause * SECOND).await;
         let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
         assert_eq!(answered, answers, "after {pause} s");
@@ -257,12 +263,12 @@ async fn long_outage_needs_a_longer_pause() {
 async fn first_failure_after_a_pause_opens_again() {
     let (service, handle) = default_breaker();
     calls(&service, 20, Act::fail()).await;
-    sleep(600 * SECOND).await;
+    sleep(20 * SECOND).await;
     calls(&service, 1, Act::fail()).await;
     assert_eq!(handle.state(), State::Open);
 
     handle.open_for(SECOND);
-    sleep(600 * SECOND).await;
+    sleep(20 * SECOND).await;
     let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
     assert_eq!(answered, 1, "an opening by the handle is no outage");
 }

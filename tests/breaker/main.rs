@@ -7,8 +7,10 @@ mod evidence;
 mod half_open;
 mod handle;
 mod hangs;
+mod log;
 mod not_ready;
 mod opening;
+mod quiet;
 mod readiness;
 mod settle;
 #[path = "../support/mod.rs"]

@@ -247,9 +247,15 @@ async fn each_transition_logs_one_event_with_cause_and_duration() {
     calls(&service, 10, Act::answer()).await;
     let lines = events.fields();
     let expected = [
-        ("circuit opened", "epoch 1: failure_ratio, for 5s"),
+        (
+            "circuit opened",
+            "epoch 1: failure_ratio, for 5s; 20 of 20 calls failed; last failure: failed",
+        ),
         ("circuit half open", "epoch 2"),
-        ("circuit closed", "epoch 3"),
+        (
+            "circuit closed",
+            "epoch 3: after 5.0s, 20 rejected and 20 failed calls",
+        ),
         ("circuit forced open", "epoch 4: handle, until reset"),
     ];
     let expected = expected.map(|(what, detail)| {

@@ -53,7 +53,7 @@ async fn only_overloads_lower_the_limit_and_it_recovers() {
 
 #[tokio::test(start_paused = true)]
 async fn limit_returns_after_a_minute_without_calls() {
-    for (idle, responses) in [(59, 8), (60, 100)] {
+    for (idle, responses) in [(54, 8), (60, 100)] {
         let service = layer().classify(ByStatus).layer(service_fn(respond));
         load(service.clone(), 503).await;
         sleep(idle * SECOND).await;
@@ -132,5 +132,21 @@ async fn changing_limit_loses_no_permit() {
         let calls: Vec<_> = (0..100).map(|_| service.clone().call(200)).collect();
         assert_eq!(layer.handle().in_flight(), layer.handle().limit());
         drop(calls);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_returns_although_rare_calls_or_bursts_continue() {
+    for (calls, every) in [(1, 5), (1, 1), (100, 20)] {
+        let layer = layer().classify(ByStatus);
+        let service = layer.layer(service_fn(respond));
+        assert_eq!(load(service.clone(), 503).await, 8);
+        let burst = |calls| join_all((0..calls).map(|_| service.clone().oneshot(200)));
+        for _ in 0..60 / every {
+            burst(calls).await;
+            sleep(every * SECOND).await;
+        }
+        let answers = burst(100).await.iter().flatten().count();
+        assert_eq!(answers, 100, "after {calls} calls every {every} s");
     }
 }

@@ -255,3 +255,30 @@ async fn other_budgets_limit_an_outage_too() {
     assert!(sent <= 1000 + 2 * 200, "{sent}");
     assert_eq!((budget.calls(), budget.extras()), (0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_budget_is_full_a_minute_after_an_outage() {
+    /// Returns the retries that the budget allows for calls that all fail.
+    fn retries(budget: &dyn Budget) -> usize {
+        let failure = Failure::transient();
+        let retry = |_: &u32| {
+            budget.settle(None, Outcome::Failure(failure));
+            budget.withdraw(Instant::now(), Some(failure)).is_some()
+        };
+        (0..500).filter(retry).count()
+    }
+    let budgets: [Box<dyn Budget>; 3] = [
+        Box::new(WindowedBudget::default()),
+        Box::new(TokenBudget::default()),
+        Box::new(ThrottleBudget::default()),
+    ];
+    for budget in budgets {
+        let of_new = retries(&*budget);
+        for _ in 0..100 {
+            tokio::time::sleep(1000 * MS).await;
+            assert!(retries(&*budget) < of_new, "the outage goes on");
+        }
+        tokio::time::sleep(60_000 * MS).await;
+        assert_eq!(retries(&*budget), of_new);
+    }
+}

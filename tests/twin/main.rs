@@ -2,6 +2,7 @@
 //!
 //! - `history`: one client has lived through faults, and its twin is new.
 //! - `checks`: one balancer has active checks that are wrong, and its twin has none.
+//! - `functions`: single cases with a stack for functions.
 //!
 //! | Variable | Effect |
 //! |---|---|
@@ -15,6 +16,7 @@ mod checks;
 mod client;
 #[path = "../traffic/generated/dice.rs"]
 mod dice;
+mod functions;
 mod history;
 mod service;
 

@@ -1,0 +1,146 @@
+//! Clients with few calls: old failures, pages, and hangs.
+
+use std::num::NonZeroU32;
+
+use futures::future::join_all;
+use mainstay::Deadline;
+use mainstay::breaker::{State, Window};
+use mainstay::timeout::TimeoutLayer;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::support::MS;
+
+fn consecutive(failures: u32) -> BreakerConfig {
+    BreakerConfig::default().consecutive_failures(NonZeroU32::new(failures))
+}
+
+fn by_count() -> BreakerConfig {
+    let half = Ratio::percent(50).unwrap();
+    let config = BreakerConfig::default().failure_ratio(half);
+    config.window(Window::Count { calls: 20 })
+}
+
+/// Makes 40 calls, 5 ms apart, of which the first fails. Returns the number of answers.
+async fn page_with_one_failure(service: &Guarded) -> usize {
+    let one = async |nth: u32| {
+        sleep(nth * 5 * MS).await;
+        let act = match nth {
+            0 => Act::fail(),
+            _ => Act::answer().after(200 * MS),
+        };
+        call(service, act).await
+    };
+    join_all((0..40).map(one)).await.iter().flatten().count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_failure_a_minute_after_others_costs_no_other_call() {
+    let default = BreakerConfig::default;
+    let several_probes = default().probes(5).probe_successes(5);
+    let ramp = default().ramp(5 * SECOND);
+    for config in [default(), consecutive(5), by_count(), several_probes, ramp] {
+        for failures in [4, 19, 100] {
+            let (service, _) = breaker(config.clone());
+            calls(&service, failures, Act::fail()).await;
+            sleep(60 * SECOND).await;
+            let answers = page_with_one_failure(&service).await;
+            assert_eq!(answers, 39, "after {failures} failures with {config:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_few_good_probes_do_not_keep_the_circuit_half_open() {
+    let (service, _) = breaker(BreakerConfig::default().probes(5).probe_successes(5));
+    calls(&service, 20, Act::fail()).await;
+    for _ in 0..3 {
+        sleep(15 * SECOND).await;
+        calls(&service, 1, Act::answer()).await;
+    }
+    sleep(15 * SECOND).await;
+    assert_eq!(page_with_one_failure(&service).await, 39);
+}
+
+#[tokio::test(start_paused = true)]
+async fn opening_by_the_handle_expires_unless_it_has_no_end() {
+    for (duration, answers) in [(600 * SECOND, 39), (Duration::MAX, 0)] {
+        let (service, handle) = breaker(BreakerConfig::default());
+        handle.open_for(duration);
+        sleep(599 * SECOND).await;
+        rejected(&service).await;
+        sleep(26 * SECOND).await;
+        assert_eq!(page_with_one_failure(&service).await, answers);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rare_failures_add_up_within_a_minute_or_open_base() {
+    for (gap, takes, open_base, state) in [
+        (54, 0, 1, State::Open),
+        (55, 0, 1, State::Closed),
+        (0, 300, 1, State::Open),
+        (300, 0, 300, State::Open),
+    ] {
+        let (service, handle) = breaker(consecutive(3).open_base(open_base * SECOND));
+        for _ in 0..3 {
+            sleep(gap * SECOND).await;
+            calls(&service, 1, Act::fail().after(takes * SECOND)).await;
+        }
+        assert_eq!(handle.state(), state, "{gap} s apart, {takes} s long");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_that_hang_keep_the_failures_from_expiring() {
+    let config = consecutive(3).probe_lease(600 * SECOND);
+    let (service, handle) = breaker(config);
+    calls(&service, 3, Act::fail()).await;
+    for _ in 0..300 {
+        sleep(SECOND).await;
+        begin(&service, Act::hang()).await;
+    }
+    assert_eq!(handle.state(), State::HalfOpen);
+}
+
+#[tokio::test(start_paused = true)]
+async fn page_that_its_caller_leaves_is_one_failure() {
+    for has_deadline in [false, true] {
+        let layer = BreakerLayer::new("upstream", consecutive(2)).unwrap();
+        let limit = TimeoutLayer::new("upstream", 30 * SECOND).unwrap();
+        let service = layer.layer(limit.layer(Upstream));
+        let query = |_| service.clone().oneshot(Act::answer().after(900 * MS));
+        let page = join_all((0..300).map(query));
+        if has_deadline {
+            Deadline::within(500 * MS).scope(page).await;
+        } else {
+            timeout(500 * MS, page).await.unwrap_err();
+        }
+        assert_eq!(layer.handle().snapshot().failures(), 1);
+        assert_eq!(layer.handle().state(), State::Closed);
+    }
+}
+
+/// Calls a service that hangs for ten minutes. Returns the percentage of calls that fail at once.
+async fn spared_in_a_hang(config: BreakerConfig, gap: Duration) -> usize {
+    let layer = BreakerLayer::new("upstream", config).unwrap();
+    let limit = TimeoutLayer::new("upstream", 30 * SECOND).unwrap();
+    let service = layer.layer(limit.layer(Upstream));
+    let starts = (0..).map(|nth| gap * nth);
+    let one = async |start| {
+        sleep(start).await;
+        let error = service.clone().oneshot(Act::hang()).await.unwrap_err();
+        error.rejection().unwrap().kind() == Kind::CircuitOpen
+    };
+    let spared = join_all(starts.take_while(|at| *at < 600 * SECOND).map(one)).await;
+    100 * spared.iter().filter(|is_spared| **is_spared).count() / spared.len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn quiet_client_fails_fast_only_with_a_long_open_base() {
+    let patient = || consecutive(5).open_base(30 * SECOND);
+    for gap in [500 * MS, 3 * SECOND] {
+        assert!(spared_in_a_hang(BreakerConfig::default(), gap).await < 5);
+        assert!(spared_in_a_hang(patient(), gap).await > 80);
+    }
+}
