@@ -58,11 +58,9 @@ impl Expiry {
         self.passed_at(now).is_some()
     }
 
-    /// Records a failure whose start is unknown. Returns true if the earlier ones had expired.
-    pub(crate) fn renew(&mut self, now: Instant) -> bool {
-        let had_passed = self.has_passed(now);
-        self.extend(now, QUIET);
-        had_passed
+    /// Forgets failures that have expired. Returns true if there were any.
+    pub(crate) fn take_if_passed(&mut self, now: Instant) -> bool {
+        self.0.take_if(|end| *end <= now).is_some()
     }
 }
 

@@ -44,11 +44,11 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 /// | Event | Effect |
 /// |---|---|
 /// | the endpoint is not ready | it gets no calls and no probes; its calls in flight run to their end |
-/// | the ready endpoints fail over a third of their calls, or take three times as long | those that are not ready get calls for 25 s, or until one fails there |
+/// | the ready endpoints keep failing, are full, or take three times as long for ten consecutive calls | those that are not ready get calls for 25 s, or until one fails there |
 /// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | it gets no calls, except one at a time as a test, if the chosen endpoint is busy or has just failed |
 /// | a call that began after the first of those errors succeeds | the errors are ignored, with a warning, until the checks pass again |
 /// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is in trouble |
-/// | over half of the endpoints are out | those with errors get calls until one fails there |
+/// | over half of the endpoints are out | other calls wait for those tests, for at most twice the usual latency, or 5 s before any is known. If one succeeds, all tested endpoints get calls |
 /// | `threshold` consecutive passes | it returns with a slow start |
 /// | no result yet | it gets calls, and is no evidence for the check. Its first result counts at once |
 /// | its calls fail and eject it | each probe waits until a check has passed |

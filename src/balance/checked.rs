@@ -31,11 +31,18 @@ pub(super) struct Checked {
     /// True from "not ready" until the checks pass again. A stopped server sends only errors.
     is_draining: bool,
     standing: Standing,
-    has_result: bool,
-    /// The consecutive results that contradict the verdict.
-    contrary: u32,
+    /// The consecutive results that contradict the verdict. `None` before the first result.
+    contrary: Option<u32>,
     /// The first failed check since the last one that passed.
     failing_since: Option<Instant>,
+}
+
+/// A summary of the endpoints that the checks have taken out, so that a call need not read them.
+#[derive(Debug, Default)]
+pub(super) struct Out {
+    pub(super) has_any: bool,
+    pub(super) are_most: bool,
+    pub(super) has_untested: bool,
 }
 
 /// The evidence of calls about an endpoint that fails its checks.
@@ -53,24 +60,32 @@ enum Standing {
 
 impl Checked {
     /// The first result and `NotReady` count at once. Other results must agree `threshold` times.
-    fn record(&mut self, finding: Finding, threshold: u32, now: Instant) {
+    /// `is_busy` is true if the endpoint has calls in flight.
+    fn record(&mut self, finding: Finding, threshold: u32, is_busy: bool, now: Instant) {
         let is_not_ready = finding == Finding::NotReady;
-        let is_certain = !self.has_result || is_not_ready;
+        let is_certain = !self.has_result() || is_not_ready;
         let failure = match finding {
             Finding::Ready => None,
             Finding::NotReady => Some("not ready".into()),
             Finding::Error(error) => Some(error),
         };
-        self.has_result = true;
         self.is_awaited &= failure.is_some();
         self.failing_since = failure.as_ref().and(self.failing_since.or(Some(now)));
-        self.contrary = self.contrary.saturating_add(1);
-        if is_certain || self.contrary >= threshold || failure.is_some() == self.failure.is_some() {
-            (self.failure, self.contrary) = (failure, 0);
+        let contrary = self.contrary.unwrap_or(0).saturating_add(1);
+        self.contrary = Some(contrary);
+        if is_certain || contrary >= threshold || failure.is_some() == self.failure.is_some() {
+            (self.failure, self.contrary) = (failure, Some(0));
         }
         let was_draining = self.is_draining;
         self.is_draining = self.failure.is_some() && (was_draining || is_not_ready);
-        let is_relieved = |since| was_draining && now.saturating_duration_since(since) >= QUIET;
+        // After errors, the calls in flight are test enough. They may all hang.
+        let is_relieved = |since| {
+            if was_draining {
+                now.saturating_duration_since(since) >= QUIET
+            } else {
+                is_busy
+            }
+        };
         self.standing = match self.standing {
             _ if self.failure.is_none() || self.is_draining != was_draining => Standing::Untested,
             Standing::Needed(since) if is_relieved(since) => Standing::Untested,
@@ -86,6 +101,13 @@ impl Checked {
             self.standing = Standing::Refuted;
         }
         refutes
+    }
+
+    /// Gives calls to an untested endpoint, because the same check was wrong for another one.
+    pub(super) fn distrust(&mut self, now: Instant) {
+        if self.is_untested() {
+            self.standing = Standing::Needed(now);
+        }
     }
 
     /// Records that calls have ejected the endpoint.
@@ -114,6 +136,10 @@ impl Checked {
         self.may_be_tested() && self.standing == Standing::Untested
     }
 
+    const fn has_result(&self) -> bool {
+        self.contrary.is_some()
+    }
+
     const fn takes_out(&self) -> bool {
         self.failure.is_some() && matches!(self.standing, Standing::Untested | Standing::Confirmed)
     }
@@ -133,12 +159,13 @@ impl Policy {
         let moment = self.moment(now);
         let (member, tier) = self.at(index)?;
         let verdict = |it: &Checked| {
-            let fails = it.has_result.then_some(it.failure.is_some());
+            let fails = it.has_result().then_some(it.failure.is_some());
             (fails, it.is_awaited, it.is_draining, it.standing)
         };
         let before = verdict(&member.checked);
         let had_passed = member.checked.failure.is_none();
-        member.checked.record(finding, threshold, now);
+        let is_busy = member.in_flight > 0;
+        member.checked.record(finding, threshold, is_busy, now);
         if let Some(began) = member.last_served {
             member.checked.record_success(began);
         }
@@ -181,9 +208,8 @@ impl Policy {
         }
     }
 
-    /// Takes out the endpoints that fail their checks. If all do, the check is probably wrong. If
-    /// over half do, those without further evidence stay, as with ejections.
-    pub(super) fn apply_checks(&mut self, now: Instant) {
+    /// Takes out the endpoints that fail their checks. If all do, the check is probably wrong.
+    pub(super) fn apply_checks(&mut self) {
         let is_weighted = |member: &&Member| member.weight > 0;
         let all = || {
             self.members
@@ -192,22 +218,22 @@ impl Policy {
                 .map(|it| &it.checked)
         };
         // An endpoint without a result is no evidence for or against the check.
-        if all().any(|it| it.has_result && it.failure.is_none()) {
+        if all().any(|it| it.has_result() && it.failure.is_none()) {
             self.ignores_checks = false;
-        } else if all().all(|it| it.has_result) {
+        } else if all().all(Checked::has_result) {
             self.ignores_checks = self.is_checked && all().next().is_some();
         }
         let are_most_out = all().filter(|it| it.takes_out()).count() > all().count() / 2;
-        (self.has_checked_out, self.has_untested) = (false, false);
+        self.out = Out {
+            are_most: are_most_out,
+            ..Out::default()
+        };
         for member in &mut self.members {
             let checked = &mut member.checked;
-            if are_most_out && checked.is_untested() {
-                checked.standing = Standing::Needed(now);
-            }
             checked.is_out = checked.takes_out() && !self.ignores_checks;
             checked.is_awaited &= self.is_checked && checked.failure.is_none();
-            self.has_checked_out |= checked.is_out;
-            self.has_untested |= checked.is_out && checked.is_untested();
+            self.out.has_any |= checked.is_out;
+            self.out.has_untested |= checked.is_out && checked.is_untested();
         }
     }
 }

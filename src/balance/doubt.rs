@@ -5,7 +5,7 @@
 //!
 //! | Sign | Effect |
 //! |---|---|
-//! | the calls in flight surge | all expired verdicts end |
+//! | the calls in flight surge | all expired verdicts end; a `trial` finds the endpoints that are still down |
 //! | the chosen endpoint is busy | the call tests an endpoint that only a check has taken out |
 //! | the chosen endpoint has just failed | the call tests any doubtful verdict |
 //! | the chosen endpoint cannot serve its calls | endpoints that are not ready get calls too |
@@ -26,13 +26,13 @@ const SURGE: u32 = 3;
 
 /// The age of the bad results of an endpoint or a tier.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Age {
+pub(super) struct Freshness {
     pub(super) expiry: Expiry,
     /// `Some` if the verdict needs results that have expired. It counts the bad results since.
     renewed_by: Option<u32>,
 }
 
-impl Age {
+impl Freshness {
     /// Records a bad result. A verdict needs `enough` of them; `has_verdict` is the state before.
     pub(super) fn record(&mut self, has_verdict: bool, enough: u32, began: Instant, now: Instant) {
         if self.expiry.has_passed(began) {
@@ -116,7 +116,12 @@ impl Policy {
         let moment = self.moment(now);
         // A long slow start is a setting that asks for a longer memory.
         let keeps_ramp = self.config.slow_start > QUIET;
+        let mut returned = Vec::new();
+        let mut failure = None;
         for member in &mut self.members {
+            let was_ejected = member.is_ejected();
+            let tier = self.tiers.get(usize::from(member.listing.tier));
+            let last_failure = tier.and_then(|tier| tier.last_failure);
             let state = match member.state {
                 State::Ejected(_) if keeps_ramp => State::Returned(now),
                 State::Returned(_) if keeps_ramp => member.state,
@@ -124,6 +129,13 @@ impl Policy {
                 State::Serving | State::Added(_) => member.state,
             };
             member.forget_expired(state, moment);
+            if was_ejected && !member.is_ejected() && member.is_in_use() {
+                returned.push(member.id);
+                failure = failure.max(last_failure);
+            }
+        }
+        if let Some(failure) = failure {
+            self.try_returned(returned, failure, now);
         }
         for tier in &mut self.tiers {
             tier.forget_expired(now);
@@ -142,15 +154,15 @@ impl Policy {
         // An ejected endpoint is chosen for its probe, which is a test already.
         let member = self.members.get(chosen).filter(|it| !it.is_ejected())?;
         let has_failed = self.has_new_failure && member.consecutive_failures > 0;
-        if !has_failed && !self.has_checked_out {
+        if !has_failed && !self.out.has_any {
             return None;
         }
-        if member.is_strained(moment) && member.listing.tier >= self.last {
+        if member.is_strained(now) && member.listing.tier >= self.last {
             self.call_back_draining(now);
         }
         let member = self.members.get(chosen)?;
-        let is_in_trouble = has_failed || member.is_strained(moment);
-        if !is_in_trouble && (member.in_flight == 0 || !self.has_untested) {
+        let is_in_trouble = has_failed || member.is_strained(now);
+        if !is_in_trouble && (member.in_flight == 0 || !self.out.has_untested) {
             return None;
         }
         let is_due = |it: &Member| {
@@ -166,6 +178,9 @@ impl Policy {
             .members
             .iter()
             .position(|it| is_free(it) && is_due(it))?;
+        if self.out.are_most && self.members.get(index)?.checked.is_untested() {
+            self.try_unchecked(member.listing.tier, now);
+        }
         self.has_new_failure = false;
         Some(index)
     }

@@ -8,7 +8,7 @@ use crate::verdict::has_hung;
 use super::capacity::Capacity;
 use super::member::{Member, Sample, State};
 use super::policy::{Policy, Ticket};
-use super::tier::Tier;
+use super::tier::{LastFailure, Tier};
 
 /// A call has hung once it has taken this multiple of its tier's latency.
 const CLEARLY_LATE: u32 = 3;
@@ -151,6 +151,10 @@ impl Policy {
             Evidence::Works => return self.succeed(index, ticket, ending, now),
             Evidence::Quick | Evidence::Hung | Evidence::Own if counts => {
                 member.may_be_innocent = effects.is_of_caller;
+                tier.last_failure = Some(match ending {
+                    Ending::TimedOut | Ending::Cancelled => LastFailure::GivenUp(elapsed),
+                    _ => LastFailure::Answered(elapsed),
+                });
                 if ending == Ending::Cancelled {
                     member.cancelled_at = Some(now);
                 }
@@ -182,7 +186,10 @@ impl Policy {
         now: Instant,
     ) -> Option<()> {
         let eject_after = self.config.eject_after;
+        let is_reduced = self.out.has_any;
         let (member, tier) = self.at(index)?;
+        let is_late = tier.is_late(ticket.elapsed(now), CLEARLY_LATE, is_reduced);
+        member.record_delay(is_late, ticket.began);
         let was_ejected = member.is_ejected();
         let was_down = tier.is_down(eject_after);
         let latency = Some(ticket.elapsed(now)).filter(|_| ending == Ending::Success);

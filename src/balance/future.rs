@@ -18,7 +18,7 @@ use crate::value::Rng;
 
 use super::EndpointName;
 use super::ending::Ending;
-use super::pool::{Picked, Pool};
+use super::pool::{Picked, Pool, Unpicked};
 
 type ResponseOf<S, Req> = <S as Service<Req>>::Response;
 type ResultOf<S, Req> = Result<ResponseOf<S, Req>, <S as Service<Req>>::Error>;
@@ -81,12 +81,12 @@ pub struct ResponseFuture<E, Req, K, R: Route<E, Req, K>> {
     call: Call<E>,
 }
 
-/// Ends with the first list.
-type Listed = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+/// Ends when an endpoint can be chosen.
+type Waiting = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 #[pin_project(project = Projection)]
 enum Stage<R, S, Req, F> {
-    Choosing(Option<(R, Req)>, Option<Listed>),
+    Choosing(Option<(R, Req)>, Option<Waiting>),
     Readying(S, Option<Req>),
     Called(#[pin] F),
     Ended,
@@ -126,8 +126,8 @@ impl<E: Clone, Req, K, R: Route<E, Req, K>> Future for ResponseFuture<E, Req, K,
         let mut this = self.project();
         let result = loop {
             match this.stage.as_mut().project() {
-                Projection::Choosing(call, listed) => {
-                    let endpoint = ready!(this.call.poll_pick(*this.key, *this.seed, listed, cx));
+                Projection::Choosing(call, waiting) => {
+                    let endpoint = ready!(this.call.poll_pick(*this.key, *this.seed, waiting, cx));
                     let (route, request) = call.take().expect(AFTER_READY);
                     let service = route.service(endpoint);
                     this.stage.set(Stage::Readying(service, Some(request)));
@@ -216,26 +216,34 @@ impl<E> Call<E> {
         &mut self,
         key: Option<u64>,
         seed: u64,
-        listed: &mut Option<Listed>,
+        waiting: &mut Option<Waiting>,
         cx: &mut Context<'_>,
     ) -> Poll<E>
     where
         E: Clone,
     {
         let pool = &*self.tally;
-        let mut endpoint = pool.pick(key, seed, &mut self.picked);
-        if endpoint.is_none() {
-            let listed = listed.get_or_insert_with(|| {
-                time::runtime::needed_by("balance");
-                pool.lookups.start();
-                let shared = Arc::clone(&pool.shared);
-                Box::pin(async move { drop(shared.unlisted.acquire().await) })
+        let endpoint = loop {
+            if let Some(wait) = waiting {
+                ready!(wait.as_mut().poll(cx));
+            }
+            let has_list = waiting.take().is_some();
+            *waiting = Some(match pool.pick(key, seed, &mut self.picked) {
+                Ok(endpoint) => break endpoint,
+                Err(Unpicked::Held(until)) => Box::pin(time::sleep_until("balance", until)),
+                Err(Unpicked::NoList) if has_list => {
+                    unreachable!("a list is never empty, and some endpoint of it is serving")
+                }
+                Err(Unpicked::NoList) => {
+                    time::runtime::needed_by("balance");
+                    pool.lookups.start();
+                    let shared = Arc::clone(&pool.shared);
+                    Box::pin(async move { drop(shared.unlisted.acquire().await) })
+                }
             });
-            ready!(listed.as_mut().poll(cx));
-            endpoint = pool.pick(key, seed, &mut self.picked);
-        }
-        let (Some(endpoint), Some(picked)) = (endpoint, &self.picked) else {
-            unreachable!("a list is never empty, and some endpoint of it is serving")
+        };
+        let Some(picked) = &self.picked else {
+            unreachable!("the ticket is stored with the endpoint")
         };
         Tried::change(|tried| tried.record(picked.ticket.id, None, None));
         picked.name.record();

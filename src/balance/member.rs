@@ -8,7 +8,7 @@ use crate::value::hash::hash;
 
 use super::capacity::Capacity;
 use super::checked::Checked;
-use super::doubt::Age;
+use super::doubt::Freshness;
 use super::policy::Ticket;
 use super::streams::Streams;
 
@@ -37,9 +37,9 @@ const FIRST_EJECTION: Duration = Duration::from_secs(1);
 /// A busy client sends a probe within this time after it is due.
 const PROBE_DELAY: Duration = Duration::from_secs(1);
 
-/// An endpoint has a queue if its calls take this multiple of its tier's latency, and this many are
-/// in flight.
-const QUEUED_LATENCY: f64 = 3.0;
+/// An endpoint has a queue after this many consecutive late responses, while this many calls are in
+/// flight. By chance, at most a third of all calls are late.
+const LATE_RESPONSES: u32 = 10;
 const QUEUED_CALLS: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
@@ -122,7 +122,7 @@ pub(super) struct Member {
     /// The calls that wait for the head of their response.
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
-    pub(super) age: Age,
+    pub(super) age: Freshness,
     pub(super) checked: Checked,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
@@ -130,6 +130,7 @@ pub(super) struct Member {
     /// Changes with each ejection. A result from another epoch is ignored.
     pub(super) epoch: u32,
     pub(super) consecutive_failures: u32,
+    late_responses: u32,
     /// The ejections without a long healthy time between them.
     pub(super) ejections: u32,
     last_return: Option<Instant>,
@@ -157,12 +158,13 @@ impl Member {
             ramp: 1.0,
             in_flight: 0,
             streams: Streams::default(),
-            age: Age::default(),
+            age: Freshness::default(),
             checked: Checked::default(),
             capacity: None,
             wants_rest: false,
             epoch: 0,
             consecutive_failures: 0,
+            late_responses: 0,
             ejections: 0,
             last_return: None,
             is_failing: false,
@@ -216,11 +218,21 @@ impl Member {
         self.is_ejected() || self.consecutive_failures > 0 || self.means(now).penalty() > 1.0
     }
 
-    /// Returns true if it fails many of its calls, or lets them wait in a queue.
-    pub(super) fn is_strained(&self, now: Moment) -> bool {
-        let means = self.means(now);
-        let has_queue = means.slowness > QUEUED_LATENCY && self.in_flight >= QUEUED_CALLS;
-        has_queue || (means.failed > SPORADIC && self.age.valid_results(now.at).is_none())
+    /// Returns true if it keeps failing, is overloaded, or lets its calls wait in a queue.
+    pub(super) fn is_strained(&self, now: Instant) -> bool {
+        let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
+        let fails = self.is_failing || self.is_full(now);
+        has_queue || (fails && self.age.valid_results(now).is_none())
+    }
+
+    /// Records whether a response was late. Call it before [`record_success`](Self::record_success).
+    pub(super) fn record_delay(&mut self, is_late: bool, began: Instant) {
+        if !is_late {
+            self.late_responses = 0;
+        } else if self.last_served < Some(began) {
+            // A queue delays the later calls too. A call that they overtake is only long.
+            self.late_responses = self.late_responses.saturating_add(1);
+        }
     }
 
     pub(super) const fn is_in_use(&self) -> bool {

@@ -38,6 +38,7 @@ pub(super) struct Meter {
 #[derive(Clone, Copy, Debug)]
 struct Ejection {
     since: Instant,
+    is_by_check: bool,
     /// The failures of the endpoint before those that have ejected it.
     failures_before: u64,
 }
@@ -46,6 +47,8 @@ struct Ejection {
 pub(super) enum Change {
     Ejected(String),
     Returned(String),
+    /// The ejection has ended without a sign of health.
+    Untested(String),
     WrongCheck(String),
 }
 
@@ -54,6 +57,13 @@ impl Change {
         match self {
             Self::Ejected(detail) => event(scope, "endpoint ejected", format_args!("{detail}")),
             Self::Returned(detail) => event(scope, "endpoint returned", format_args!("{detail}")),
+            Self::Untested(detail) => {
+                event(
+                    scope,
+                    "endpoint gets calls untested",
+                    format_args!("{detail}"),
+                );
+            }
             Self::WrongCheck(detail) => {
                 warning(
                     scope,
@@ -105,20 +115,30 @@ impl Meter {
             let lasted = now.saturating_duration_since(ejection.since);
             let failed = self.failures.saturating_sub(ejection.failures_before);
             let detail = format!("{name}: after {lasted:.1?} and {failed} failed calls");
-            return Some(Change::Returned(detail));
+            let has_passed = ejection.is_by_check && member.checked.failure.is_none();
+            return Some(
+                if has_passed || member.last_served >= Some(ejection.since) {
+                    Change::Returned(detail)
+                } else {
+                    Change::Untested(detail)
+                },
+            );
         }
-        if self.ejection.is_some() {
+        if let Some(ejection) = &mut self.ejection {
+            ejection.is_by_check |= member.checked.is_out;
             return None;
         }
         let run = member.consecutive_failures;
         self.ejection = Some(Ejection {
             since: now,
+            is_by_check: member.checked.is_out,
             failures_before: self.failures.saturating_sub(run.into()),
         });
         self.ejections.increment(1);
         self.ejected.increment(1.0);
         Some(Change::Ejected(match &member.checked.failure {
             Some(error) if member.checked.is_out => format!("{name}: check: {error}"),
+            _ if member.is_failing && run == 0 => format!("{name}: its calls hang"),
             _ if member.is_failing => format!("{name}: {run} consecutive failures"),
             _ => format!("{name}: its tier is down"),
         }))

@@ -87,6 +87,10 @@
 //!
 //! - If the calls in flight reach twice their peak of the last 10 s and three more, all expired
 //!   failures are forgotten. An ejection that needs them ends without a slow start.
+//! - Ten calls then go to these endpoints, and all further calls wait for the first success there.
+//!   After failures within 50 ms, they wait at most 1.5 times as long as one, plus 10 ms. After
+//!   timeouts they wait for twice the usual latency, if that is under a third of the timeout.
+//!   Endpoints that are still down are ejected again. After other failures no call waits.
 //! - If a call would go to an endpoint that has just failed, it tests the avoided one instead.
 //!
 //! # Tiers
@@ -159,7 +163,8 @@
 //!
 //! The first 256 names of a balancer are labels. Later ones share the label `other`. The events are
 //! `endpoint ejected` with its cause, `endpoint returned` with the duration and the failed calls,
-//! `all checks fail`, `check fails, but calls work`, `lookup failed` and `lookup works again`.
+//! `endpoint gets calls untested` if an ejection ends without a success, `all checks fail`,
+//! `check fails, but calls work`, `lookup failed` and `lookup works again`.
 //! [`EndpointName`] is the endpoint that a response or an error came from.
 //!
 //! # In a stack
@@ -196,6 +201,7 @@ mod stack;
 mod streams;
 mod task;
 mod tier;
+mod trial;
 #[cfg(feature = "http")]
 mod url;
 

@@ -22,10 +22,12 @@ use crate::context::Tried;
 use crate::time::{self, Instant};
 
 use super::BalanceConfig;
+use super::checked::Out;
 use super::choice::{Candidates, Dice};
 use super::doubt::Peaks;
 use super::member::{Listing, Member, Moment, State};
 use super::tier::Tier;
+use super::trial::Trial;
 
 /// The time between two steps of a slow start.
 const RAMP_STEP: Duration = Duration::from_millis(100);
@@ -68,7 +70,6 @@ impl Ticket {
 }
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Policy {
     pub(super) config: BalanceConfig,
     pub(super) members: Vec<Member>,
@@ -85,15 +86,16 @@ pub(super) struct Policy {
     /// `Some` if an endpoint may have been ejected or restored. The reader resets it.
     pub(super) changed_at: Option<Instant>,
     pub(super) peaks: Peaks,
+    pub(super) trial: Option<Trial>,
+    /// Calls do not wait for another trial of the checks before this instant.
+    pub(super) next_check_trial: Option<Instant>,
     /// True if a serving endpoint has failed, and no verdict was tested since.
     pub(super) has_new_failure: bool,
     /// True while active checks run.
     pub(super) is_checked: bool,
     /// True while all endpoints fail them.
     pub(super) ignores_checks: bool,
-    /// True if the checks have taken an endpoint out, and if no call has tested one of those.
-    pub(super) has_checked_out: bool,
-    pub(super) has_untested: bool,
+    pub(super) out: Out,
 }
 
 impl Policy {
@@ -109,11 +111,12 @@ impl Policy {
             step_at: None,
             changed_at: None,
             peaks: Peaks::default(),
+            trial: None,
+            next_check_trial: None,
             has_new_failure: false,
             is_checked: false,
             ignores_checks: false,
-            has_checked_out: false,
-            has_untested: false,
+            out: Out::default(),
         }
     }
 
@@ -200,7 +203,7 @@ impl Policy {
 
     /// Derives the tiers from the states of the endpoints.
     pub(super) fn update(&mut self, now: Instant) {
-        self.apply_checks(now);
+        self.apply_checks();
         for member in &mut self.members {
             member.advance(self.config.slow_start, now);
         }
@@ -284,6 +287,7 @@ impl Policy {
             tier.space_probes(member.ejections);
             self.update(now);
         }
+        self.count_for_trial(ticket.id, now);
         Some(ticket)
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::context::{BodyListener, Tried};
@@ -33,6 +34,13 @@ pub(super) struct Picked {
     pub(super) ticket: Ticket,
     pub(super) name: EndpointName,
     pub(super) streams: Weak<()>,
+}
+
+/// The reason why an attempt has no endpoint yet.
+pub(super) enum Unpicked {
+    NoList,
+    /// It waits until this instant for the results of other attempts.
+    Held(Instant),
 }
 
 /// The part that a handle has too. It keeps no connection open.
@@ -118,17 +126,29 @@ impl<E> Pool<E> {
         Ok(())
     }
 
-    /// Chooses an endpoint, and returns a clone of it. Returns `None` before the first list.
+    /// Chooses an endpoint, and returns a clone of it.
     ///
     /// The ticket is stored first, so that it is returned even if `clone` panics.
-    pub(super) fn pick(&self, key: Option<u64>, seed: u64, picked: &mut Option<Picked>) -> Option<E>
+    pub(super) fn pick(
+        &self,
+        key: Option<u64>,
+        seed: u64,
+        picked: &mut Option<Picked>,
+    ) -> Result<E, Unpicked>
     where
         E: Clone,
     {
         let (tried, now) = (Tried::current().unwrap_or_default(), time::now());
         let mut state = self.shared.state.lock();
-        let ticket = state.policy.pick(&Wanted { key, tried, seed }, now)?;
-        let member = state.policy.members.get_mut(ticket.index)?;
+        let held = state.policy.held_until(now);
+        // Without a runtime there is no timer to wait with.
+        if let Some(until) = held.filter(|_| Handle::try_current().is_ok()) {
+            return Err(Unpicked::Held(until));
+        }
+        let ticket = state.policy.pick(&Wanted { key, tried, seed }, now);
+        let ticket = ticket.ok_or(Unpicked::NoList)?;
+        let member = state.policy.members.get_mut(ticket.index);
+        let member = member.ok_or(Unpicked::NoList)?;
         *picked = Some(Picked {
             ticket,
             name: EndpointName(Arc::clone(&member.listing.name)),
@@ -139,7 +159,8 @@ impl<E> Pool<E> {
         if !is_checked && self.checks.is_defined() {
             self.checks.start();
         }
-        Some(services.get(ticket.index)?.lock().clone())
+        let service = services.get(ticket.index).ok_or(Unpicked::NoList)?;
+        Ok(service.lock().clone())
     }
 
     /// Returns the id and a clone of each endpoint, in the order of the list.

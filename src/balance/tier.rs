@@ -6,11 +6,14 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::choice::Candidates;
-use super::doubt::Age;
+use super::doubt::Freshness;
 use super::member::{Member, SPORADIC, State};
 
 /// The weight of one result in the moving means of a tier.
 const SAMPLE_WEIGHT: f64 = 0.01;
+
+/// The mean latency of fewer calls is chance.
+const FEW_CALLS: f64 = 10.0;
 
 /// A tier keeps all its calls while this multiple of its available share is at least 1. It is the
 /// overprovisioning factor of Envoy.
@@ -24,6 +27,13 @@ const CALLS_PER_PROBE: RangeInclusive<u32> = 4..=32;
 
 /// The longest time that a verdict lasts if the balancer gets no calls.
 const LONGEST_IDLE: Duration = Duration::from_secs(30 * 60);
+
+/// The kind and the duration of a failed call. A greater one takes longer to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LastFailure {
+    Answered(Duration),
+    GivenUp(Duration),
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Tier {
@@ -39,9 +49,12 @@ pub(super) struct Tier {
     pub(super) calls_until_probe: u32,
     pub(super) in_flight: u32,
     pub(super) consecutive_failures: u32,
-    pub(super) age: Age,
+    pub(super) age: Freshness,
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
+    /// The lowest such mean since the checks have taken an endpoint out. A queue raises the mean.
+    unqueued_latency: Option<f64>,
+    pub(super) last_failure: Option<LastFailure>,
     /// The key of the last call that was beyond a quota.
     pub(super) limited_key: Option<u64>,
     /// The time and the number of the last call that could change the verdicts on this tier.
@@ -118,6 +131,15 @@ impl Tier {
     /// Returns a duration as a multiple of the tier's latency.
     pub(super) fn slowness(&self, elapsed: Duration) -> Option<f64> {
         (self.latency > 0.0).then(|| elapsed.as_secs_f64() / self.latency)
+    }
+
+    /// Returns true if a response took this multiple of the latency without a queue. `is_reduced`
+    /// is true while the checks have taken an endpoint out.
+    pub(super) fn is_late(&mut self, elapsed: Duration, factor: u32, is_reduced: bool) -> bool {
+        let lowest = self.unqueued_latency.unwrap_or(f64::MAX).min(self.latency);
+        self.unqueued_latency = (is_reduced && self.successes >= FEW_CALLS).then_some(lowest);
+        let limit = self.unqueued_latency.map(|it| it * f64::from(factor));
+        limit.is_some_and(|limit| elapsed.as_secs_f64() > limit)
     }
 
     /// An error response has no latency, because it would make the endpoints that work look slow.

@@ -165,7 +165,7 @@ impl Circuit {
         match self.shards.record(permit, fault.is_some(), now) {
             None => self.settle_late(permit, fault.is_none(), now),
             Some(sample) if sample.failed || sample.slow => {
-                self.evaluate(permit, sample, fault, now)
+                self.evaluate(permit, sample, fault, now);
             }
             Some(_) => {}
         }

@@ -78,6 +78,9 @@ const DEADLINE_PARTS: u32 = 10;
 /// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
 const TOGETHER: Duration = Duration::from_millis(2);
 
+/// After this many failures without a success, one impatient user no longer explains them.
+const DEPARTURES: u32 = 3;
+
 /// Counts calls that are cancelled together once, such as those of a page that its user leaves.
 #[derive(Debug, Default)]
 pub(super) struct Departures {
@@ -86,7 +89,14 @@ pub(super) struct Departures {
 
 impl Departures {
     /// Returns true if a call that was cancelled at this age, and is a failure, is new evidence.
-    pub(super) fn counts(&mut self, config: &BreakerConfig, age: Duration, now: Instant) -> bool {
+    /// `run` is the number of failures since the last success.
+    pub(super) fn counts(
+        &mut self,
+        config: &BreakerConfig,
+        run: u32,
+        age: Duration,
+        now: Instant,
+    ) -> bool {
         // A setting counts every call, and no page waits as long as a long poll.
         if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
             return true;
@@ -96,7 +106,7 @@ impl Departures {
         if counts {
             self.last_counted = Some(now);
         }
-        counts
+        counts || run >= DEPARTURES
     }
 }
 

@@ -244,6 +244,7 @@ fn message(transition: Transition) -> &'static str {
         .opened
         .is_some_and(|it| it.cause == Cause::Handle);
     match transition.to {
+        State::Closed if transition.is_lapse => "circuit closed untested",
         State::Closed => "circuit closed",
         State::Open if transition.from == State::HalfOpen && !is_control => "probe failed",
         State::Open => "circuit opened",

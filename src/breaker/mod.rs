@@ -131,15 +131,15 @@
 //!
 //! # Old failures
 //! Failed and slow calls expire, with every rule. That happens 55 s after the latest one began, but
-//! no sooner than 25 s after the open duration that it caused or would have caused. Then:
+//! no sooner than 25 s after the open duration, or than `open_max` and 25 s after its end. Then:
 //!
 //! - An open or half-open circuit closes at the next call, without a probe, whatever has opened it.
 //!   A ramp counts from the expiry. A probe that has run for 10 s may hang, and is awaited first.
 //! - A closed circuit starts again with its consecutive failures, and with a window by count. A
 //!   window by time keeps its calls for its own length.
 //!
-//! So if calls are more than 55 s apart, only an `open_base` of about that gap lets them open the
-//! circuit. A circuit that is forced open, or open without an end, never closes by itself.
+//! So if calls are more than 55 s apart, only an `open_base` or `open_max` of about that gap lets
+//! them open the circuit. A circuit that is forced open, or open without an end, never closes by itself.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
@@ -156,6 +156,7 @@
 //!   and does not count. If your callers wait that long, give them a deadline, or set
 //!   [`Cancelled::FailureAfter`]. For shorter polls, set `overdue_factor(0)`. Calls that are
 //!   cancelled within 2 ms count once, because one caller may have left a page of many calls.
+//!   From the third failure without a success, each one counts.
 //! - With a [`slow_ratio`](BreakerConfig::slow_ratio), a call in flight counts as slow once it is
 //!   older than [`slow_duration`](BreakerConfig::slow_duration).
 //!
@@ -264,6 +265,7 @@
 //! |---|---|---|
 //! | `circuit opened` | info | an outage begins; it has the cause, the failed calls and the last failure |
 //! | `circuit closed` | info | the outage ends; it has the duration, and the rejected and failed calls |
+//! | `circuit closed untested` | info | the same if the failures have expired; the service may still be down |
 //! | `circuit keeps opening` | info | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
 //! | `circuit forced open`, `circuit disabled` | info | the handle was used |
 //! | `circuit half open`, `probe failed`, `rejected a call` | debug | during an outage |

@@ -177,7 +177,9 @@ impl Policy {
         now: Instant,
     ) -> bool {
         let usual = self.evidence.results.usual_duration();
-        how.is_failure(&self.config, age, usual) && self.departures.counts(&self.config, age, now)
+        let run = self.evidence.results.run();
+        how.is_failure(&self.config, age, usual)
+            && self.departures.counts(&self.config, run, age, now)
     }
 
     /// Forgets the bad results of a closed circuit if they had expired when a call `began`. Returns
@@ -196,8 +198,9 @@ impl Policy {
     /// it longer, so that calls which are rarer than a minute can open it.
     pub(super) fn remember(&mut self, began: Instant, now: Instant) {
         self.expiry.record(began, now);
-        let open = self.config.open_base.saturating_add(QUIET);
-        self.expiry.extend(now, open);
+        let open = self.config.open_max.filter(|max| *max != Duration::MAX);
+        let open = open.unwrap_or(*self.config.open_base);
+        self.expiry.extend(now, open.saturating_add(QUIET));
     }
 
     /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the

@@ -6,7 +6,7 @@ use crate::error::ConfigError;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
 use crate::value::Ratio;
-use crate::verdict::Expiry;
+use crate::verdict::{Expiry, QUIET};
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -21,8 +21,8 @@ use super::{Budget, Receipt};
 ///
 /// A failure that is not transient takes no token, unless the service forbade the retry.
 ///
-/// Unlike in gRFC A6, the bucket is full again after 25 s without a failure. A client with few
-/// calls would otherwise have no retries for hours after an outage.
+/// Unlike in gRFC A6, a call finds the bucket full if it begins 25 s after the last failure. A
+/// quiet client would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct ThrottleBudget {
     millionths: TokenBucket,
@@ -100,20 +100,14 @@ impl ThrottleBudget {
 
     /// Returns the number of whole tokens left.
     pub fn balance(&self) -> u64 {
-        self.refill(time::now());
+        let now = time::now();
+        if self.expiry.lock().has_passed(now) {
+            return self.config.tokens_max.into();
+        }
         self.millionths.left().checked_div(TOKEN).unwrap_or(0)
     }
 
-    /// Fills the bucket if its failures have expired.
-    fn refill(&self, now: Instant) {
-        let expiry = self.expiry.lock();
-        if expiry.has_passed(now) {
-            self.millionths.fill();
-        }
-    }
-
-    fn allows_retry(&self, now: Instant) -> bool {
-        self.refill(now);
+    fn allows_retry(&self) -> bool {
         let most = TOKEN.saturating_mul(self.config.tokens_max.into());
         self.millionths.left().saturating_mul(2) > most
     }
@@ -126,10 +120,12 @@ impl Default for ThrottleBudget {
 }
 
 impl Budget for ThrottleBudget {
-    fn enter(&self) {}
+    fn enter(&self) {
+        self.millionths.fill_after(&self.expiry);
+    }
 
-    fn withdraw(&self, now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
-        self.allows_retry(now).then(|| Receipt::new(0))
+    fn withdraw(&self, _now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
+        self.allows_retry().then(|| Receipt::new(0))
     }
 
     fn refund(&self, _receipt: Receipt) {}
@@ -144,10 +140,7 @@ impl Budget for ThrottleBudget {
                 if failure.is_transient() || failure.requested_pushback() == Pushback::Never =>
             {
                 let now = time::now();
-                let mut expiry = self.expiry.lock();
-                if expiry.renew(now) {
-                    self.millionths.fill();
-                }
+                self.expiry.lock().extend(now, QUIET);
                 self.millionths.drain(TOKEN);
             }
             Outcome::Failure(_) | Outcome::Ignored => {}

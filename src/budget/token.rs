@@ -4,7 +4,7 @@ use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
-use crate::verdict::Expiry;
+use crate::verdict::{Expiry, QUIET};
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -20,8 +20,8 @@ use super::{Budget, Receipt};
 /// This budget limits only retries that fail. If a service fails every first attempt but no second
 /// one, it receives every call twice.
 ///
-/// Unlike in those SDKs, the bucket is full again after 25 s in which no call asked for an extra
-/// attempt. A client with few calls would otherwise have no retries for hours after an outage.
+/// Unlike in those SDKs, a call finds the bucket full if it begins 25 s after the last request for
+/// an extra attempt. A quiet client would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct TokenBudget {
     tokens: TokenBucket,
@@ -117,12 +117,12 @@ impl Default for TokenBudget {
 
 /// The note of a receipt is the price that was paid.
 impl Budget for TokenBudget {
-    fn enter(&self) {}
+    fn enter(&self) {
+        self.tokens.fill_after(&self.expiry);
+    }
 
     fn withdraw(&self, now: Instant, failure: Option<Failure>) -> Option<Receipt> {
-        if self.expiry.lock().renew(now) {
-            self.tokens.fill();
-        }
+        self.expiry.lock().extend(now, QUIET);
         let price = if failure.is_some_and(Failure::is_overload) {
             self.config.cost_overload
         } else {

@@ -113,6 +113,7 @@
 //!   reached, it returns to `concurrency`.
 //! - It forgets all measurements 55 s after the start of the last call under pressure, and at least
 //!   25 s after its end. Such a call meets an overload, or is slow while the limit is reached.
+//!   That waits while over half of the limit is used, and it was reached in the last 25 s.
 //! - Calls that are too few for a decision within 55 s are dropped from the measurement, once fewer
 //!   than `min_concurrency` are in flight.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test

@@ -30,8 +30,13 @@ pub(super) struct Pressure {
 }
 
 impl Pressure {
-    pub(super) fn has_expired(&self, now: Duration) -> bool {
-        self.expires.is_some_and(|expires| expires <= now)
+    /// A limit that is in constant use is kept. With long calls, it takes minutes to grow back into
+    /// the queue. `is_busy` is true if over half of it is used.
+    pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
+        let was_full = self
+            .last_full
+            .is_some_and(|full| now.saturating_sub(full) < QUIET);
+        !(is_busy && was_full) && self.expires.is_some_and(|expires| expires <= now)
     }
 
     pub(super) const fn record_full(&mut self, now: Duration) {

@@ -64,6 +64,75 @@ async fn quiet_client_keeps_avoiding_a_dead_endpoint() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn rare_pages_lose_no_calls_to_endpoints_that_stay_dead() {
+    let shapes = [(2, 1, 1), (6, 4, 4), (3, 3, 1)];
+    let cases = [Act::Refuses, Act::Hangs].map(|act| shapes.map(|shape| (act, shape)));
+    for (act, (endpoints, first_tier, dead)) in cases.concat() {
+        let fleet = Fleet::new(vec![WORKS; endpoints]);
+        let client = stack(&fleet.tiers(first_tier), 3);
+        paced(&client, 50, 5).await;
+        fleet.set(0..dead, act);
+        paced(&client, 1000, 10).await;
+        for _ in 0..5 {
+            sleep(120 * SECOND).await;
+            fleet.take();
+            assert_eq!(failed(&burst(&client, 100).await), 0, "{act:?} {dead}");
+            assert!(fleet.counts()[..dead].iter().sum::<usize>() <= 15);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn checks_take_out_most_endpoints_if_their_calls_hang() {
+    let [calls, checks] = [(); 2].map(|()| Fleet::new([WORKS; 5]));
+    let pool = checked(&calls, &checks, &[0; 5]);
+    let client = boxed(tower::timeout::Timeout::new(pool, 30 * SECOND));
+    paced(&client, 100, 10).await;
+    calls.set(0..4, Act::Hangs);
+    checks.set(0..4, Act::Hangs);
+    let results = paced(&client, 2000, 10).await;
+    assert_eq!(failed(&results[700..]), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn burst_loses_one_call_for_each_of_many_dead_endpoints() {
+    for (act, tiers) in [(Act::Hangs, [0, 0, 0, 1]), (Act::Refuses, [0; 4])] {
+        let [calls, checks] = [(); 2].map(|()| Fleet::new([act, act, act, WORKS]));
+        let client = stack(&checked(&calls, &checks, &tiers), 1);
+        sleep(10 * SECOND).await;
+        assert_eq!(failed(&burst(&client, 100).await), 3, "{act:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_burst_uses_endpoints_whose_checks_are_mostly_wrong() {
+    let pool = pool((0..10).map(|number| limited(number, 9, Act::Status(500))));
+    let check = ActiveCheck::http("/ready").unwrap();
+    let client = stack(&pool.active_check(check).unwrap(), 1);
+    sleep(10 * SECOND).await;
+    assert_eq!(failed(&burst(&client, 500).await), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_or_failed_calls_do_not_end_a_drain() {
+    for act in [Act::Takes(SECOND), Act::Status(500)] {
+        let calls = Fleet::new([WORKS; 2]);
+        let client = boxed(checked(
+            &calls,
+            &Fleet::new([Act::Status(503), WORKS]),
+            &[0, 0],
+        ));
+        sleep(100 * MS).await;
+        for nth in 0..2000 {
+            calls.set([1], if nth % 20 < 3 { act } else { WORKS });
+            tokio::spawn(get(&client, nth));
+            sleep(5 * MS).await;
+        }
+        assert_eq!(calls.counts()[0], 0, "{act:?}");
+    }
+}
+
 /// Ten replicas serve 100 calls a second each. The checks of the first `wrong` get this result.
 fn limited(number: usize, wrong: usize, check: Act) -> Endpoint<Replica> {
     let workers = Arc::new(Semaphore::new(2));

@@ -59,7 +59,7 @@ async fn circuit_that_flaps_is_one_outage() {
         assert!(handle.snapshot().epoch() > 100 * round);
     }
     let lines = shown(&events);
-    let messages: Vec<_> = lines.iter().flat_map(|it| it.split(':').next()).collect();
+    let messages: Vec<_> = lines.iter().filter_map(|it| it.split(':').next()).collect();
     let (opened, closed) = ("circuit opened", "circuit closed");
     let round = [
         opened,
@@ -80,6 +80,7 @@ async fn idle_hour_is_not_logged_as_a_part_of_the_outage() {
     calls(&service, 30, Act::fail()).await;
     sleep(3600 * SECOND).await;
     calls(&service, 1, Act::answer()).await;
-    let expected = "circuit closed: epoch 2: after 250.0ms, 10 rejected and 20 failed calls; that was 3600s ago";
+    let expected = "circuit closed untested: epoch 2: after 250.0ms, \
+        10 rejected and 20 failed calls; that was 3600s ago";
     assert_eq!(shown(&events)[1..], [expected]);
 }

@@ -121,6 +121,17 @@ async fn page_that_its_caller_leaves_is_one_failure() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn third_page_without_any_success_opens_the_circuit() {
+    let (service, handle) = breaker(BreakerConfig::default());
+    for state in [State::Closed, State::Closed, State::Open] {
+        let page = join_all((0..30).map(|_| call(&service, Act::hang())));
+        timeout(500 * MS, page).await.unwrap_err();
+        assert_eq!(handle.state(), state);
+        sleep(5 * SECOND).await;
+    }
+}
+
 /// Calls a service that hangs for ten minutes. Returns the percentage of calls that fail at once.
 async fn spared_in_a_hang(config: BreakerConfig, gap: Duration) -> usize {
     let layer = BreakerLayer::new("upstream", config).unwrap();

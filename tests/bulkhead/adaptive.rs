@@ -150,3 +150,30 @@ async fn limit_returns_although_rare_calls_or_bursts_continue() {
         assert_eq!(answers, 100, "after {calls} calls every {every} s");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn limit_holds_in_a_lasting_overload_of_long_calls() {
+    let workers = Semaphore::new(20);
+    let work = async |()| {
+        let began = tokio::time::Instant::now();
+        let _worker = workers.acquire().await?;
+        sleep(10 * SECOND).await;
+        Ok::<_, BoxError>(began.elapsed())
+    };
+    let config = BulkheadConfig::default().adaptive(true);
+    let layer = BulkheadLayer::new("peer", config).unwrap();
+    let service = layer.layer(service_fn(&work));
+    let mut calls = futures::stream::FuturesOrdered::new();
+    for nth in 0..6000 {
+        let start = 333 * MS * nth + 1667 * MS * nth.min(300);
+        let service = service.clone();
+        calls.push_back(async move {
+            sleep(start).await;
+            service.oneshot(()).await
+        });
+    }
+    let results: Vec<_> = futures::StreamExt::collect(calls).await;
+    let answered = results[4000..].iter().flatten();
+    let mean = answered.clone().sum::<std::time::Duration>() / answered.map(|_| 1).sum();
+    assert!(mean < 35 * SECOND, "{mean:?}");
+}

@@ -262,10 +262,11 @@ async fn every_budget_is_full_a_minute_after_an_outage() {
     fn retries(budget: &dyn Budget) -> usize {
         let failure = Failure::transient();
         let retry = |_: &u32| {
+            budget.enter();
             budget.settle(None, Outcome::Failure(failure));
             budget.withdraw(Instant::now(), Some(failure)).is_some()
         };
-        (0..500).filter(retry).count()
+        (0..50).filter(retry).count()
     }
     let budgets: [Box<dyn Budget>; 3] = [
         Box::new(WindowedBudget::default()),
@@ -281,4 +282,16 @@ async fn every_budget_is_full_a_minute_after_an_outage() {
         tokio::time::sleep(60_000 * MS).await;
         assert_eq!(retries(&*budget), of_new);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_hang_for_long_do_not_refill_a_bucket() {
+    let (budget, failure) = (TokenBudget::default(), Some(Failure::transient()));
+    let mut retries = 0;
+    for _ in 0..100 {
+        budget.enter();
+        tokio::time::sleep(30_000 * MS).await;
+        retries += u32::from(budget.withdraw(Instant::now(), failure).is_some());
+    }
+    assert_eq!(retries, 500 / 14);
 }

@@ -46,8 +46,8 @@ fn draw(seed: u64) -> Story {
     };
     let idle = dice.pick([0.0, 8.0]);
     let length = idle + f64::from(calls) * gap;
-    let share = dice.uniform(0.1, 1.1);
-    let wrong = (0..u64::BITS).map(|bit| u64::from(dice.chance(share)) << bit);
+    let portion = dice.uniform(0.1, 1.1);
+    let wrong = (0..u64::BITS).map(|bit| u64::from(dice.chance(portion)) << bit);
     Story {
         replicas,
         shape,

@@ -11,7 +11,11 @@ const SECOND: Time = 1_000_000_000;
 impl Model {
     pub(super) fn remember(&mut self, call: Call) {
         self.keep_until(call.started + 55 * SECOND);
-        self.keep_until(later(self.now + 25 * SECOND, *self.config.open_base));
+        let open = match self.config.backoff_max() {
+            Duration::MAX => *self.config.open_base,
+            longest => longest,
+        };
+        self.keep_until(later(self.now + 25 * SECOND, open));
     }
 
     pub(super) fn open(&mut self, at: Time, time: Duration) {
