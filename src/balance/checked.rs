@@ -136,6 +136,10 @@ impl Checked {
         self.may_be_tested() && self.standing == Standing::Untested
     }
 
+    pub(super) const fn passes(&self) -> bool {
+        self.has_result() && self.failure.is_none()
+    }
+
     const fn has_result(&self) -> bool {
         self.contrary.is_some()
     }
@@ -218,7 +222,7 @@ impl Policy {
                 .map(|it| &it.checked)
         };
         // An endpoint without a result is no evidence for or against the check.
-        if all().any(|it| it.has_result() && it.failure.is_none()) {
+        if all().any(Checked::passes) {
             self.ignores_checks = false;
         } else if all().all(Checked::has_result) {
             self.ignores_checks = self.is_checked && all().next().is_some();

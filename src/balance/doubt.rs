@@ -18,6 +18,7 @@ use crate::verdict::{Expiry, QUIET};
 
 use super::member::{Member, Moment, State};
 use super::policy::Policy;
+use super::trial::BURST;
 
 /// The calls in flight are compared with their peak in the period before.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -78,6 +79,7 @@ pub(super) struct Peaks {
     period_began: Option<Instant>,
     current: u32,
     previous: u32,
+    last_surge: Option<Instant>,
 }
 
 impl Peaks {
@@ -94,8 +96,15 @@ impl Peaks {
         let surges = in_flight >= self.previous.saturating_mul(2).saturating_add(SURGE);
         if surges {
             self.previous = in_flight;
+            self.last_surge = Some(now);
         }
         surges
+    }
+
+    /// Returns true if a burst may have begun: calls have just surged, or never overlapped.
+    fn may_be_burst(&self, now: Instant) -> bool {
+        let is_recent = |surge| now.saturating_duration_since(surge) < BURST;
+        self.previous == 0 || self.last_surge.is_some_and(is_recent)
     }
 }
 
@@ -178,7 +187,8 @@ impl Policy {
             .members
             .iter()
             .position(|it| is_free(it) && is_due(it))?;
-        if self.out.are_most && self.members.get(index)?.checked.is_untested() {
+        let may_crowd = self.out.are_most || self.peaks.may_be_burst(now);
+        if may_crowd && self.members.get(index)?.checked.is_untested() {
             self.try_unchecked(member.listing.tier, now);
         }
         self.has_new_failure = false;
@@ -191,7 +201,7 @@ impl Policy {
         let is_avoided = if member.listing.tier > chosen.listing.tier {
             member.listing.tier > self.last
         } else {
-            member.is_ejected() || is_worse()
+            member.is_ejected() || member.ramp < chosen.ramp || is_worse()
         };
         is_avoided && member.age.expiry.has_passed(now.at)
     }

@@ -225,7 +225,7 @@ impl Member {
         has_queue || (fails && self.age.valid_results(now).is_none())
     }
 
-    /// Records whether a response was late. Call it before [`record_success`](Self::record_success).
+    /// Records whether a response was late. Call it before `record_success`.
     pub(super) fn record_delay(&mut self, is_late: bool, began: Instant) {
         if !is_late {
             self.late_responses = 0;

@@ -115,7 +115,7 @@ impl Meter {
             let lasted = now.saturating_duration_since(ejection.since);
             let failed = self.failures.saturating_sub(ejection.failures_before);
             let detail = format!("{name}: after {lasted:.1?} and {failed} failed calls");
-            let has_passed = ejection.is_by_check && member.checked.failure.is_none();
+            let has_passed = ejection.is_by_check && member.checked.passes();
             return Some(
                 if has_passed || member.last_served >= Some(ejection.since) {
                     Change::Returned(detail)

@@ -16,10 +16,10 @@ use super::tier::LastFailure;
 const QUICK_FAILURE: Duration = Duration::from_millis(50);
 /// Each wait is this much longer than the calls are expected to take.
 const SLACK: Duration = Duration::from_millis(10);
-/// The longest wait before any call has shown a latency.
-const COLD_WAIT: Duration = Duration::from_secs(5);
+/// The longest wait for a test of the checks, and before any call has shown a latency.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// Calls that are spread over a longer time are no burst, and need no wait.
-const BURST: Duration = Duration::from_secs(1);
+pub(super) const BURST: Duration = Duration::from_secs(1);
 /// A waiting call looks at the trial again after this time.
 const STEP: Duration = Duration::from_millis(5);
 
@@ -112,7 +112,8 @@ impl Policy {
         let is_pending = tried().any(|it| it.in_flight > 0 && !it.is_ejected());
         let wait = match trial.question {
             Question::StillFail(wait) => wait,
-            Question::StillHang | Question::WrongChecks => self.usual_wait(),
+            Question::StillHang => self.usual_wait(),
+            Question::WrongChecks => self.usual_wait().min(LONGEST_WAIT),
         };
         let waited = now.saturating_duration_since(trial.sent);
         if !has_success && is_pending && waited < wait {
@@ -153,9 +154,9 @@ impl Policy {
             .fold(0.0, f64::max);
         let has_answered = self.members.iter().any(|it| it.last_served.is_some());
         if latency <= 0.0 && !has_answered {
-            return COLD_WAIT;
+            return LONGEST_WAIT;
         }
-        let twice = Duration::try_from_secs_f64(2.0 * latency).unwrap_or(COLD_WAIT);
+        let twice = Duration::try_from_secs_f64(2.0 * latency).unwrap_or(LONGEST_WAIT);
         twice.saturating_add(SLACK)
     }
 }

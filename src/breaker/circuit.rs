@@ -105,7 +105,7 @@ impl Circuit {
         }
     }
 
-    /// Counts a call that was `rejected`. Checks the circuit again, but only if it has changed since.
+    /// Counts a call that was `rejected`. Checks the circuit again if it has changed since.
     pub(super) fn recheck(
         &self,
         rejected: Rejected,

@@ -269,7 +269,7 @@ impl BreakerConfig {
         /// - It applies only with [`Cancelled::Ignore`].
         /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
         /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
-        /// - Calls that are cancelled together count once, until three have failed without a success.
+        /// - Calls that are cancelled together count once, until the third consecutive failure.
         /// - With 0, the ratios also count calls only when they end, not while in flight.
         pub const fn overdue_factor(factor: u32);
     }

@@ -139,7 +139,8 @@
 //!   window by time keeps its calls for its own length.
 //!
 //! So if calls are more than 55 s apart, only an `open_base` or `open_max` of about that gap lets
-//! them open the circuit. A circuit that is forced open, or open without an end, never closes by itself.
+//! them open the circuit. A circuit that is forced open, or open without an end, never closes by
+//! itself.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was

@@ -223,8 +223,9 @@ fn hung_probe_reopens_circuit_from_the_end_of_its_lease_b4() {
         .policy
         .settle(epoch, probe, None, 3600 * SECOND, noticed, 0);
     assert_eq!((result, transition), (ProbeResult::Late, None));
-    fixture.now = noticed;
-    fixture.probe();
+    let (admission, closed) = fixture.policy.admit(noticed);
+    assert_eq!(admission, Ok(AdmittedAs::Call), "B6");
+    assert!(closed.is_some_and(|transition| transition.is_lapse));
 }
 
 #[test]

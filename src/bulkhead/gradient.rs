@@ -172,10 +172,10 @@ impl Gradient {
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
-        let is_busy = in_flight > self.limit().div_ceil(2);
+        let is_busy = in_flight > self.limit().div_ceil(4);
         if self.pressure.has_expired(is_busy, now) {
             *self = Self::starting_with(self.window.after_pause(now), self.min, self.max);
-        } else if f64::from(in_flight) < self.min && self.window.is_open_for(REMEMBERED, now) {
+        } else if in_flight <= 1 && self.window.is_open_for(REMEMBERED, now) {
             // So few calls need no limit. Their old results must not decide about the next burst.
             self.window = self.window.after_pause(now);
         }

@@ -113,9 +113,10 @@
 //!   reached, it returns to `concurrency`.
 //! - It forgets all measurements 55 s after the start of the last call under pressure, and at least
 //!   25 s after its end. Such a call meets an overload, or is slow while the limit is reached.
-//!   That waits while over half of the limit is used, and it was reached in the last 25 s.
-//! - Calls that are too few for a decision within 55 s are dropped from the measurement, once fewer
-//!   than `min_concurrency` are in flight.
+//!   That waits while over a quarter of the limit is used, and it was reached within 25 s or 20
+//!   durations of a call.
+//! - Calls that are too few for a decision within 55 s are dropped from the measurement, once none
+//!   is in flight.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
 //!   comes only after 600 calls for each call in flight.
 //! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few

@@ -15,6 +15,9 @@ const QUIET: Duration = Duration::from_secs(25);
 /// Calls are delayed if they take this multiple of the baseline. Behind a limit that is needed,
 /// they take about 2.5 times as long.
 const DELAYED: f64 = 2.0;
+/// In an overload of a tenth, a limit that has just grown is reached again after this many calls
+/// one after the other.
+const CYCLE: f64 = 20.0;
 /// The weight of one success in the recent duration.
 const WEIGHT: f64 = 0.1;
 
@@ -31,12 +34,12 @@ pub(super) struct Pressure {
 
 impl Pressure {
     /// A limit that is in constant use is kept. With long calls, it takes minutes to grow back into
-    /// the queue. `is_busy` is true if over half of it is used.
+    /// the queue. `is_busy` is true if over a quarter of it is used.
     pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
-        let was_full = self
-            .last_full
-            .is_some_and(|full| now.saturating_sub(full) < QUIET);
-        !(is_busy && was_full) && self.expires.is_some_and(|expires| expires <= now)
+        let cycle = (CYCLE * self.recent_root.powi(2)).max(QUIET.as_secs_f64());
+        let is_recent = |full| now.saturating_sub(full).as_secs_f64() < cycle;
+        let is_in_use = is_busy && self.last_full.is_some_and(is_recent);
+        !is_in_use && self.expires.is_some_and(|expires| expires <= now)
     }
 
     pub(super) const fn record_full(&mut self, now: Duration) {

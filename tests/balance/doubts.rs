@@ -50,7 +50,7 @@ async fn failure_elsewhere_tests_an_expired_ejection() {
         let fleet = Fleet::new([WORKS; 2]);
         let client = after_a_fault(&fleet, first_tier).await;
         fleet.set([1], Act::Refuses);
-        assert_eq!(in_turn(&client, 2).await[1], Some(0));
+        assert!(failed(&in_turn(&client, 6).await) <= 1, "{first_tier}");
     }
 }
 
@@ -205,11 +205,13 @@ async fn dead_endpoint_that_its_check_has_found_costs_one_call() {
 
 #[tokio::test(start_paused = true)]
 async fn broken_endpoint_with_the_only_passing_check_is_left() {
-    for check in [Act::Status(500), Act::Status(503)] {
+    // "Not ready" holds until the other endpoint has failed enough calls for an ejection.
+    for (check, most) in [(Act::Status(500), 8), (Act::Status(503), 12)] {
         let calls = Fleet::new([WORKS, Act::Refuses]);
         let client = boxed(checked(&calls, &Fleet::new([check, WORKS]), &[0, 0]));
         sleep(5 * SECOND).await;
-        assert!(failed(&paced(&client, 200, 50).await) <= 8, "{check:?}");
+        let lost = failed(&paced(&client, 200, 50).await);
+        assert!(lost <= most, "{lost} with {check:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! A balancer whose checks are wrong answers as many calls as one without checks.
+//! A balancer with wrong checks answers as many calls as one without checks.
 //!
 //! All replicas serve calls. All times are in seconds.
 
@@ -20,7 +20,7 @@ struct Story {
     posts: f64,
     /// The status of a wrong check, or `None` if it hangs.
     status: Option<u16>,
-    /// The replicas whose checks are wrong, as bits, and the time from which they are.
+    /// The replicas with wrong checks, as bits, and the start of that fault.
     wrong: u64,
     wrong_from: f64,
     /// The interval at which a new replica replaces the oldest one.
