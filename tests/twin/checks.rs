@@ -105,5 +105,5 @@ impl Compared for Story {
 
 #[test]
 fn wrong_checks_lose_no_calls() {
-    assert_never_loses(seeds(6), draw);
+    assert_never_loses(seeds(6), &[], draw);
 }
