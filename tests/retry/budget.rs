@@ -255,3 +255,43 @@ async fn other_budgets_limit_an_outage_too() {
     assert!(sent <= 1000 + 2 * 200, "{sent}");
     assert_eq!((budget.calls(), budget.extras()), (0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_budget_is_full_a_minute_after_an_outage() {
+    /// Returns the retries that the budget allows for calls that all fail.
+    fn retries(budget: &dyn Budget) -> usize {
+        let failure = Failure::transient();
+        let retry = |_: &u32| {
+            budget.enter();
+            budget.settle(None, Outcome::Failure(failure));
+            budget.withdraw(Instant::now(), Some(failure)).is_some()
+        };
+        (0..50).filter(retry).count()
+    }
+    let budgets: [Box<dyn Budget>; 3] = [
+        Box::new(WindowedBudget::default()),
+        Box::new(TokenBudget::default()),
+        Box::new(ThrottleBudget::default()),
+    ];
+    for budget in budgets {
+        let of_new = retries(&*budget);
+        for _ in 0..100 {
+            tokio::time::sleep(1000 * MS).await;
+            assert!(retries(&*budget) < of_new, "the outage goes on");
+        }
+        tokio::time::sleep(60_000 * MS).await;
+        assert_eq!(retries(&*budget), of_new);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_hang_for_long_do_not_refill_a_bucket() {
+    let (budget, failure) = (TokenBudget::default(), Some(Failure::transient()));
+    let mut retries = 0;
+    for _ in 0..100 {
+        budget.enter();
+        tokio::time::sleep(30_000 * MS).await;
+        retries += u32::from(budget.withdraw(Instant::now(), failure).is_some());
+    }
+    assert_eq!(retries, 500 / 14);
+}
