@@ -25,7 +25,7 @@ REQUIRED = {
 }
 FIGURES = "docs/measurements/figures/"
 # Pages may link to these, though they are not in the package. `tests/house` checks that the targets exist.
-ELSEWHERE = (FIGURES, "crates/", "stores/", "examples/orders", "examples/grpc")
+ELSEWHERE = (FIGURES, "crates/", "stores/", "examples/orders", "examples/grpc", "examples/consumer")
 KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "justfile", "deny.toml")
 
 

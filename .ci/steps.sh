@@ -112,6 +112,7 @@ step_interop() {
     command -v nginx >/dev/null || install_stopped nginx nginx
     step_build
     "$python" interop/checks.py "$target/debug/mainstay-interop"
+    timeout 120 "$python" examples/grpc/grpcio_check.py "$target/debug/mainstay-grpc-example"
 }
 
 # Rolling deployments behind HAProxy in TCP mode, under clients with open connections.
@@ -221,11 +222,13 @@ check_features() {
     echo "$(wc -l <"$scratch/$1.txt") sets of features compile without a warning"
 }
 
-# The two workspaces beside that of the crate.
+# The long bench, which `--all-targets` leaves out, and the two workspaces beside that of the crate.
 step_benches() {
     local manifest
     part clippy
     need c++ g++
+    need_protoc
+    CARGO_INCREMENTAL=0 cargo clippy "${whole[@]}" --bench patterns -- -D warnings
     for manifest in benches/Cargo.toml fuzz/Cargo.toml; do
         CARGO_INCREMENTAL=0 cargo clippy --locked --manifest-path "$manifest" --workspace --all-targets -- -D warnings
     done
@@ -267,6 +270,8 @@ step_comeback() {
 step_simulations() {
     export MAINSTAY_THOROUGH=1
     traffic --include-ignored
+    CARGO_INCREMENTAL=0 cargo test --locked --quiet --test twin \
+        --config=profile.dev.package.{mainstay,tokio}.opt-level=1
     cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
 

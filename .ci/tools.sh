@@ -44,6 +44,7 @@ need_servers() {
     command -v pgbouncer >/dev/null || install_stopped pgbouncer pgbouncer
     need_postgres
     command -v nginx >/dev/null || install_stopped nginx nginx
+    command -v nats-server >/dev/null || install_stopped nats-server nats-server
     need faketime faketime
     export MAINSTAY_STORES=required
 }

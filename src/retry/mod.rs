@@ -37,7 +37,7 @@
 //! # async fn main() -> Result<(), BoxError> {
 //! let by_status = |result: Result<&u16, &BoxError>| match result {
 //!     Ok(503) => Outcome::Failure(Failure::overload()),
-//!     Ok(400..500) => Outcome::Failure(Failure::permanent()),
+//!     Ok(400..500) => Outcome::Failure(Failure::caller_mistake()),
 //!     Ok(_) => Outcome::Success,
 //!     Err(_) => Outcome::Failure(Failure::transient()),
 //! };

@@ -86,6 +86,11 @@ impl SetUp<'_> {
             let during = rate(count(&end) - count(&begin), end.at - begin.at);
             if usual > 0.0 { during / usual } else { 0.0 }
         };
+        let mut work = vec![("operations on keys", ratio(|it| it.key_operations))];
+        // The user's own queries send packets too.
+        if situation.fault != Fault::FullPool {
+            work.push(("packets", ratio(|it| it.requests)));
+        }
         let healthy = start.at..start.at + HEALTHY / 2;
         let parts = self.parts.iter();
         let parts =
@@ -93,13 +98,7 @@ impl SetUp<'_> {
         Report {
             per_second,
             parts: parts.collect(),
-            work: vec![
-                ("packets", ratio(|reading| reading.requests)),
-                (
-                    "operations on keys",
-                    ratio(|reading| reading.key_operations),
-                ),
-            ],
+            work,
             logins: self.route.most_logins_at_once(),
             places: self.places,
         }
