@@ -77,7 +77,7 @@ pub(super) struct Policy {
     pub(super) tiers: Vec<Tier>,
     /// The tier that takes all calls that reach it: the last one that is not down.
     pub(super) last: u8,
-    /// The attempts so far, and the same for each endpoint.
+    /// The first attempts so far, and all attempts for each endpoint.
     pub(super) calls: u64,
     rounds: f64,
     latest_id: u32,
@@ -262,7 +262,8 @@ impl Policy {
         let number = self.members.get(index)?.listing.tier;
         let is_near = |member: &Member| member.listing.tier == number && is_tried(member);
         let arrives = is_retry && number >= self.last && !self.members.iter().any(is_near);
-        self.calls = self.calls.saturating_add(1);
+        // The retries of one burst must not look like calls that have passed its tier by.
+        self.calls = self.calls.saturating_add((!is_retry).into());
         self.rounds += 1.0 / f64::from(u32::try_from(self.members.len()).ok()?);
         let member = self.members.get_mut(index)?;
         let tier = self.tiers.get_mut(usize::from(member.listing.tier))?;
