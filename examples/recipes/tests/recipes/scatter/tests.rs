@@ -123,7 +123,7 @@ async fn one_dead_and_one_slow_leave_19_from_the_first_query_on() {
 #[tokio::test(start_paused = true)]
 async fn a_hung_shard_delays_three_queries_and_then_none() {
     // Also if queries are so rare that each one carries a probe.
-    for pause in [0, 300, 60_000] {
+    for pause in [0, 300, 50_000] {
         let cluster = Cluster::new(&[(3, Health::Hangs), (17, Health::SlowAtFirst)]).await;
         for query in 0..50 {
             let (missing, time) = cluster.ask(query).await;
@@ -136,9 +136,22 @@ async fn a_hung_shard_delays_three_queries_and_then_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hung_shard_is_forgotten_after_a_quiet_minute() {
+    let cluster = Cluster::new(&[(3, Health::Hangs)]).await;
+    for query in 0..10 {
+        cluster.ask(query).await;
+    }
+    sleep(ms(60_000)).await;
+    let (missing, time) = cluster.ask(10).await;
+    assert_eq!(missing, [3]);
+    assert!((ms(400)..=ms(450)).contains(&time), "{time:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hung_shard_is_found_under_deadlines_from_112_ms() {
     for healthy_queries in [0, 10] {
-        for (limit, expected) in [(110, 30), (112, 5), (200, 3)] {
+        // At first, a request and its hedge count as one failure, because they end together.
+        for (limit, expected) in [(110, 30), (112, 5), (200, 4)] {
             let cluster = Cluster::new(&[]).await;
             for query in 0..healthy_queries {
                 cluster.ask(query).await;
