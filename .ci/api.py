@@ -128,13 +128,15 @@ def write(commit: str) -> None:
 
 def check() -> None:
     # With an example, the dependencies have the same features as for clippy, and are not checked again.
-    built, needed, lines = libraries(ROOT, "--example=quota"), set(), []
-    for names, more in map(read, COMMITS):
-        needed.update(names)
-        lines += more
-    if gone := sorted(needed - built.keys()):
-        sys.exit(f"released programs use these crates, which are no longer built: {gone}")
-    wrong = all_errors(lines, {key: built[key] for key in needed})
+    built = libraries(ROOT, "--example=quota")
+    lines: list[str] = []
+    wrong: dict[str, str] = {}
+    # Each commit is compiled alone, because the same name can mean another version of a driver.
+    for needed, own in map(read, COMMITS):
+        if gone := sorted(set(needed) - built.keys()):
+            sys.exit(f"released programs use these crates, which are no longer built: {gone}")
+        lines += own
+        wrong |= all_errors(own, {key: built[key] for key in needed})
     listed = read_changed(ROOT / ".ci/released/api.txt")
     if stale := [pattern for pattern in listed if not any(re.search(pattern, line) for line in wrong)]:
         sys.exit(f"no break matches these lines of .ci/released/api.txt; remove them: {stale}")
