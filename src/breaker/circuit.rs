@@ -72,21 +72,21 @@ impl Circuit {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let policy = Policy::new(config);
-        let reports = Reports::new(name);
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
             policy: Lock::new(policy),
             rng: Lock::new(Rng::thread()),
             stale: AtomicU64::new(0),
-            log: CircuitLog::new(reports.calls.scope().clone()),
-            reports,
+            log: CircuitLog::new(),
+            reports: Reports::new(name),
             stack_deadline: StackDeadline::default(),
         })
     }
 
     /// Admits or rejects a call.
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
-        self.log.observe_call(&self.shards, now);
+        let scope = self.reports.calls.scope();
+        self.log.observe_call(scope, &self.shards, now);
         let admission = match self.shards.admit(now) {
             Some(admission) => admission,
             None => self.admit_by_policy(now),
@@ -365,8 +365,9 @@ impl Circuit {
         drop(policy);
         self.reports.transitions(transitions);
         for transition in transitions.into_iter().flatten() {
-            self.log
-                .record(transition, Facts { stats, failure }, &self.shards);
+            let scope = self.reports.calls.scope();
+            let facts = Facts { stats, failure };
+            self.log.record(scope, transition, facts, &self.shards);
         }
     }
 

@@ -19,10 +19,10 @@ const RELAPSES: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct CircuitLog {
-    scope: Scope,
     /// Is on while a circuit that has flapped is closed, so that healthy calls take no lock.
     awaits_end: Toggle,
-    history: Lock<History>,
+    /// `None` until the first transition, because a stack for each key has many circuits.
+    history: Lock<Option<Box<History>>>,
 }
 
 #[derive(Debug)]
@@ -65,38 +65,35 @@ enum Step {
 }
 
 impl CircuitLog {
-    pub(super) fn new(scope: Scope) -> Self {
-        let history = History {
-            epoch: Epoch::FIRST,
-            outage: None,
-            closed: None,
-            relapses: 0,
-        };
+    pub(super) fn new() -> Self {
         Self {
-            scope,
             awaits_end: Toggle::new(false),
-            history: Lock::new(history),
+            history: Lock::new(None),
         }
     }
 
     /// Counts a failure that ends while the circuit is not closed.
     pub(super) fn count_failure(&self) {
-        if let Some(outage) = &mut self.history.lock().outage {
+        let mut history = self.history.lock();
+        if let Some(outage) = history.as_mut().and_then(|it| it.outage.as_mut()) {
             outage.failed = outage.failed.saturating_add(1);
         }
     }
 
     /// Logs the end of the flapping, once the circuit has stayed closed.
     #[inline]
-    pub(super) fn observe_call(&self, shards: &Shards, now: Instant) {
+    pub(super) fn observe_call(&self, scope: &Scope, shards: &Shards, now: Instant) {
         if self.awaits_end.is_on() {
-            self.end_if_quiet(shards, now);
+            self.end_if_quiet(scope, shards, now);
         }
     }
 
     #[cold]
-    fn end_if_quiet(&self, shards: &Shards, now: Instant) {
-        let mut history = self.history.lock();
+    fn end_if_quiet(&self, scope: &Scope, shards: &Shards, now: Instant) {
+        let mut locked = self.history.lock();
+        let Some(history) = locked.as_mut() else {
+            return;
+        };
         let is_quiet = |closed: &Instant| now.saturating_duration_since(*closed) >= QUIET;
         let Some(closed) = history.closed.filter(is_quiet) else {
             return;
@@ -106,28 +103,35 @@ impl CircuitLog {
         };
         let epoch = history.epoch.0;
         self.awaits_end.turn(false);
-        drop(history);
+        drop(locked);
         let cost = outage.cost(shards.rejected(), closed);
         event(
-            &self.scope,
+            scope,
             "circuit closed",
             format_args!("epoch {epoch}: {cost}"),
         );
     }
 
-    pub(super) fn record(&self, transition: Transition, facts: Facts<'_>, shards: &Shards) {
+    pub(super) fn record(
+        &self,
+        scope: &Scope,
+        transition: Transition,
+        facts: Facts<'_>,
+        shards: &Shards,
+    ) {
         let now = time::now();
         let was_closed = transition.from.admits();
         let rejected = (was_closed || transition.to.admits()).then(|| shards.rejected());
         let rejected = rejected.unwrap_or_default();
-        let mut history = self.history.lock();
+        let mut locked = self.history.lock();
+        let history = locked.get_or_insert_with(|| Box::new(History::new()));
         let step = history.step(transition, facts.stats, rejected, now);
         self.awaits_end
             .turn(history.outage.is_some() && history.closed.is_some());
-        drop(history);
+        drop(locked);
 
         let detail = Detail(transition);
-        let (scope, message) = (&self.scope, message(transition));
+        let message = message(transition);
         match step {
             Step::Begins => event(scope, message, format_args!("{detail}{facts}")),
             Step::BeginsToFlap => {
@@ -154,6 +158,15 @@ impl CircuitLog {
 }
 
 impl History {
+    const fn new() -> Self {
+        Self {
+            epoch: Epoch::FIRST,
+            outage: None,
+            closed: None,
+            relapses: 0,
+        }
+    }
+
     fn step(
         &mut self,
         transition: Transition,
