@@ -142,7 +142,9 @@ async fn a_hung_shard_is_forgotten_after_a_quiet_minute() {
         cluster.ask(query).await;
     }
     sleep(ms(60_000)).await;
-    let (missing, time) = cluster.ask(10).await;
+    // The circuit closes with its next call, which this query sends in the background.
+    cluster.ask(10).await;
+    let (missing, time) = cluster.ask(11).await;
     assert_eq!(missing, [3]);
     assert!((ms(400)..=ms(450)).contains(&time), "{time:?}");
 }
