@@ -113,8 +113,8 @@
 //!   reached, it returns to `concurrency`.
 //! - It forgets all measurements 55 s after the start of the last call under pressure, and at least
 //!   25 s after its end. Such a call meets an overload, or is slow while the limit is reached.
-//!   That waits while over a quarter of the limit is used, and it was reached within 25 s or 20
-//!   durations of a call.
+//!   It keeps them while over a quarter of the limit is in use and the limit was reached recently.
+//!   Recently means within 25 s, or within 20 durations of a call.
 //! - Calls that are too few for a decision within 55 s are dropped from the measurement, once none
 //!   is in flight.
 //! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test

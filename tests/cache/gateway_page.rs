@@ -5,7 +5,7 @@ use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::stack::Stack;
 use tower::ServiceExt;
 
-/// List each header by which the origin or an inner layer chooses a tenant's page.
+/// List each header that the origin or an inner layer uses to choose a tenant's page.
 fn tenant(head: &Parts) -> Vec<u8> {
     let values = ["x-forwarded-host", "x-tenant"].into_iter().flat_map(|name| head.headers.get_all(name));
     values.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b'\n')

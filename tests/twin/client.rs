@@ -69,7 +69,7 @@ pub(crate) enum Part {
 }
 
 impl Circuit {
-    /// Returns the time by which these settings extend the healthy minute.
+    /// Returns the seconds that these settings add to the healthy minute.
     pub(crate) const fn asks_for(self) -> f64 {
         match self {
             Self::SeveralProbes => 8.0,

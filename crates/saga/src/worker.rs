@@ -24,7 +24,7 @@ const CLEAN_UP_BATCH: u32 = 1000;
 const UPKEEP: Duration = Duration::from_secs(10);
 /// An operation that has only failed for this time has an outage, and not just a lost reply.
 const OUTAGE: Duration = Duration::from_secs(1);
-/// The most sagas that keep failing, of which the check can name one.
+/// The most failing sagas that are remembered. The check names one of them.
 const REPORTED: usize = 64;
 
 pub(crate) struct Worker<L> {
