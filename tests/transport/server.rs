@@ -23,10 +23,14 @@ pub(crate) fn serve(each: impl Fn(TcpStream) + Send + Sync + 'static) -> String 
     url
 }
 
-/// Returns the URL of a port that refuses connections.
+/// Returns the URL of a port that refuses connections. The port stays bound until the process
+/// ends, so that the server of another test cannot get it.
 pub(crate) fn refusing() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}/", listener.local_addr().unwrap())
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}/", socket.local_addr().unwrap());
+    std::mem::forget(socket);
+    url
 }
 
 /// Reads the head of an HTTP/1 request. Returns `false` at the end of the connection.
