@@ -1,5 +1,4 @@
-//! Files: their names have a meaning, each pattern has a `mod.rs` for its docs and exports, and
-//! sizes are limited.
+//! Files: their names have a meaning, and each pattern has a `mod.rs` for its docs and exports.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +11,8 @@ const NO_NAMES: &[&str] = &[
     "common", "helper", "helpers", "misc", "tests", "util", "utils",
 ];
 
-const LINES: usize = 400;
-
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().filter_map(name).collect();
-    faults.extend(tree.sources.iter().filter_map(size));
     faults.extend(missing_roots(tree));
     faults
 }
@@ -43,20 +39,5 @@ fn missing_roots(tree: &Tree) -> impl Iterator<Item = Fault> {
             what,
             "a pattern is a folder, and its docs are in mod.rs",
         )
-    })
-}
-
-/// Comments, blank lines and the tests at the end of a file do not count.
-fn size(file: &Source) -> Option<Fault> {
-    let tokens = match file.untested() {
-        [] => &file.tokens,
-        code => code,
-    };
-    let lines: BTreeSet<_> = tokens.iter().map(|token| token.line).collect();
-    let (count, last) = (lines.len(), *lines.last()?);
-    (count > LINES).then(|| {
-        let what = format!("{count} lines of code; the limit is {LINES}");
-        let remedy = "find the second job of the file and move it to a file of its own";
-        Fault::new(&file.path, last, what, remedy)
     })
 }

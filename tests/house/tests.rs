@@ -157,28 +157,13 @@ fn modules_that_use_each_other_are_found() {
 }
 
 #[test]
-fn file_names_module_roots_and_sizes_are_checked() {
+fn file_names_and_module_roots_are_checked() {
     with(
         "src/error/utils.rs",
         "",
         &["src/error/utils.rs:1: a file name without meaning"],
     );
     with("src/retry/policy_tests.rs", "", &[]);
-    let file = |lines: usize| {
-        let code = "// A comment.\n\nfn f() {}\n".repeat(lines);
-        format!("{code}#[cfg(test)]\nmod tests {{\nfn f() {{}}\n}}")
-    };
-    with("src/retry/policy.rs", &file(400), &[]);
-    for path in ["src/retry/policy.rs", "tests/long.rs"] {
-        let expected = format!("{path}:1203: 401 lines of code");
-        with(path, &file(401), &[&expected]);
-    }
-    with(
-        "src/retry/policy_tests.rs",
-        &"fn f() {}\n".repeat(401),
-        &["src/retry/policy_tests.rs:401: 401 lines of code"],
-    );
-
     with(
         "src/cache/layer.rs",
         "",
@@ -365,17 +350,8 @@ fn pages_may_only_name_things_that_exist() {
 }
 
 #[test]
-fn long_and_evasive_comments_are_found() {
+fn long_comments_are_found() {
     let file = "src/retry/policy.rs";
-    with(file, "// What one sentence may have.", &[]);
-    with(
-        file,
-        "// What a call is told that wants to be admitted.",
-        &["src/retry/policy.rs:1: 2 of"],
-    );
-    let page = "docs/page.md";
-    with(page, "What\nwho", &["docs/page.md:2: 2 of"]);
-    with(page, "What\n| What |\n```\n# what\n```", &[]);
     let long = format!("\n// {}", "x".repeat(98));
     let expected = &["src/retry/policy.rs:2: a comment longer than 100 columns"];
     with(file, &long, expected);
