@@ -22,12 +22,9 @@ pub(super) struct ClientDeadline {
 
 impl ClientDeadline {
     pub(super) fn new(name: Name) -> Self {
+        let layer = DeadlineLayer::named(name.clone(), DeadlineConfig::default());
         Self {
-            spare: valid(DeadlineLayer::named(
-                name.clone(),
-                DeadlineConfig::default(),
-            ))
-            .handle(),
+            spare: valid(layer).handle(),
             name,
             shared_layers: Vec::new(),
         }
@@ -43,10 +40,10 @@ impl ClientDeadline {
         let total = own.unwrap_or(&self.spare).total_time();
         // The builder lists these parts from the outermost to the innermost.
         let layers: Vec<_> = parts.iter().filter_map(call_layer).collect();
-        let sends = parts
+        let sends_deadline = parts
             .iter()
             .any(|part| matches!(part, Part::DeadlineClient(_)));
-        if own.is_some() && layers.is_empty() && !sends {
+        if own.is_some() && layers.is_empty() && !sends_deadline {
             warning(
                 &Scope::new("deadline", self.name),
                 "the deadline cannot end a running call",
@@ -65,10 +62,14 @@ impl ClientDeadline {
             _ => None,
         });
         for layer in self.shared_layers.iter().map(Arc::as_ref).chain(bodies) {
-            let (starts, ends) = (true, false);
-            layer.link(Arc::clone(&total), Duties { starts, ends });
+            let duties = Duties {
+                starts: true,
+                ends: false,
+            };
+            layer.link(Arc::clone(&total), duties);
         }
-        (own.is_none() && !layers.is_empty()).then(|| self.spare.into())
+        let needs_spare = own.is_none() && !layers.is_empty();
+        needs_spare.then(|| self.spare.into())
     }
 }
 

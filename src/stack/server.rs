@@ -26,6 +26,7 @@ use super::{Part, StackBuilder};
 /// limits, bulkhead, timeout, the limit on request bodies (`U`), the layer around the handler,
 /// idempotency and errors.
 #[derive(Clone, Debug)]
+// A tuple and not named fields, because the public bound of `Layer` names this tuple.
 pub struct Server<R, C, D, Q, K, T, I, E, U = Identity>((R, C, D, Q, K, T, U, I, E));
 
 impl<R, C, D, Q, K, T, I, E> Server<R, C, D, Q, K, T, I, E> {
@@ -72,8 +73,9 @@ impl StackBuilder<HttpServer> {
             name.clone(),
             DeadlineServerConfig::default(),
         ));
-        let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByStatus).for_server();
+        let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()))
+            .classify(ByStatus)
+            .for_server();
         let timeout = valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),
@@ -142,7 +144,12 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
                 format_args!("pass both layers as a tuple"),
             );
         }
-        self.map(|Server((r, c, d, q, k, t, u, _, e))| Server((r, c, d, q, k, t, u, layer, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, _, error) = layers;
+            Server((
+                respond, trace, deadline, rate, bulkhead, timeout, body, layer, error,
+            ))
+        })
     }
 
     /// Runs each request with an idempotency key once. The layer is the innermost one, and a part
@@ -153,8 +160,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         layer: IdempotencyLayer<P, A, S, F, X>,
     ) -> ServerBuilder<R, C, D, Q, K, T, I, (IdempotencyLayer<P, A, S, F, X>, E), U> {
-        self.part(layer.handle())
-            .map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, k, t, u, i, (layer, e))))
+        self.part(layer.handle()).map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                trace,
+                deadline,
+                rate,
+                bulkhead,
+                timeout,
+                body,
+                around,
+                (layer, error),
+            ))
+        })
     }
 
     /// Ends a request whose body stalls or trickles, with a 408; see [`RequestBodyLayer`].
@@ -181,7 +200,12 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self.without("request_body")
             .with(layer.handle())
             .set(config.into())
-            .map(|Server((r, c, d, q, k, t, _, i, e))| Server((r, c, d, q, k, t, layer, i, e)))
+            .map(|Server(layers)| {
+                let (respond, trace, deadline, rate, bulkhead, timeout, _, around, error) = layers;
+                Server((
+                    respond, trace, deadline, rate, bulkhead, timeout, layer, around, error,
+                ))
+            })
     }
 
     /// Adds a rate limit outside of the bulkhead. Most limits need a
@@ -212,18 +236,30 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         Q: RateLimits,
     {
         self.with(layer.handle())
-            .map(|Server((r, c, d, q, k, t, u, i, e))| {
-                Server((r, c, d, q.with(layer), k, t, u, i, e))
-            })
+            .map_rate(|limits| limits.with(layer))
     }
 
     /// Leaves out the rate limits that were added so far. `without_rate().rate(layer)` replaces
     /// them, also in code that is generic over them.
     pub fn without_rate(self) -> ServerBuilder<R, C, D, Identity, K, T, I, E, U> {
-        self.without("rate")
-            .map(|Server((r, c, d, _, k, t, u, i, e))| {
-                Server((r, c, d, Identity::new(), k, t, u, i, e))
-            })
+        self.without("rate").map_rate(|_| Identity::new())
+    }
+
+    fn map_rate<N>(self, change: impl FnOnce(Q) -> N) -> ServerBuilder<R, C, D, N, K, T, I, E, U> {
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                trace,
+                deadline,
+                change(rate),
+                bulkhead,
+                timeout,
+                body,
+                around,
+                error,
+            ))
+        })
     }
 
     /// Leaves the trace context out.
@@ -252,7 +288,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         change: impl FnOnce(R) -> N,
     ) -> ServerBuilder<N, C, D, Q, K, T, I, E, U> {
-        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((change(r), c, d, q, k, t, u, i, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                change(respond),
+                trace,
+                deadline,
+                rate,
+                bulkhead,
+                timeout,
+                body,
+                around,
+                error,
+            ))
+        })
     }
 
     /// Changes the trace layer, for example its sampler.
@@ -260,7 +309,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         change: impl FnOnce(C) -> N,
     ) -> ServerBuilder<R, N, D, Q, K, T, I, E, U> {
-        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, change(c), d, q, k, t, u, i, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                change(trace),
+                deadline,
+                rate,
+                bulkhead,
+                timeout,
+                body,
+                around,
+                error,
+            ))
+        })
     }
 
     /// Changes the deadline layer, for example which headers it reads.
@@ -268,7 +330,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         change: impl FnOnce(D) -> N,
     ) -> ServerBuilder<R, C, N, Q, K, T, I, E, U> {
-        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, change(d), q, k, t, u, i, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                trace,
+                change(deadline),
+                rate,
+                bulkhead,
+                timeout,
+                body,
+                around,
+                error,
+            ))
+        })
     }
 
     /// Changes the bulkhead layer, for example until when a request holds its permit.
@@ -276,7 +351,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         change: impl FnOnce(K) -> N,
     ) -> ServerBuilder<R, C, D, Q, N, T, I, E, U> {
-        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, change(k), t, u, i, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                trace,
+                deadline,
+                rate,
+                change(bulkhead),
+                timeout,
+                body,
+                around,
+                error,
+            ))
+        })
     }
 
     /// Changes the timeout layer, for example to compute the limit of each request.
@@ -284,7 +372,20 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         self,
         change: impl FnOnce(T) -> N,
     ) -> ServerBuilder<R, C, D, Q, K, N, I, E, U> {
-        self.map(|Server((r, c, d, q, k, t, u, i, e))| Server((r, c, d, q, k, change(t), u, i, e)))
+        self.map(|Server(layers)| {
+            let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
+            Server((
+                respond,
+                trace,
+                deadline,
+                rate,
+                bulkhead,
+                change(timeout),
+                body,
+                around,
+                error,
+            ))
+        })
     }
 }
 
@@ -323,6 +424,7 @@ impl<A, B: RateLimits> RateLimits for (A, B) {
     type With<N> = (A, B::With<N>);
 
     fn with<N>(self, inner: N) -> Self::With<N> {
-        (self.0, self.1.with(inner))
+        let (outermost, others) = self;
+        (outermost, others.with(inner))
     }
 }

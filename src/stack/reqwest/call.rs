@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use std::{fmt, io, mem};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
@@ -55,8 +55,9 @@ pub(super) fn to_http(request: reqwest::Request) -> reqwest::Result<Request> {
 }
 
 fn recording_max(headers: &HeaderMap) -> usize {
-    let kind = headers.get(CONTENT_TYPE);
-    let is_multipart = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/"));
+    let is_multipart = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/"));
     if is_multipart && headers.contains_key(CONTENT_LENGTH) {
         MULTIPART_MAX
     } else {
@@ -156,7 +157,8 @@ impl Outgoing {
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let ((head, body), mut witness) = (request.into_parts(), Witness::default());
+        let (head, body) = request.into_parts();
+        let mut witness = Witness::default();
         let body: Option<Body> = match in_memory(&body) {
             Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
             Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
@@ -165,8 +167,10 @@ impl Outgoing {
         let mut request = original.restore(head)?;
         *request.body_mut() = body;
         witness.note(&request);
-        let witness = Some(witness);
-        Ok(Self { request, witness })
+        Ok(Self {
+            request,
+            witness: Some(witness),
+        })
     }
 
     /// Returns a future that sends the request with `send` when it is first polled.
@@ -187,8 +191,10 @@ impl Outgoing {
 
 /// Returns reqwest's own error, or else the error as it is.
 fn downcast(error: BoxError) -> Result<reqwest::Error, BoxError> {
-    let unsent = error.downcast::<Unsent>().map(|unsent| unsent.0);
-    unsent.or_else(|error| error.downcast().map(|error| *error))
+    match error.downcast::<Unsent>() {
+        Ok(unsent) => Ok(unsent.0),
+        Err(other) => other.downcast().map(|own| *own),
+    }
 }
 
 /// Returns reqwest's own error. The error of a user's layer becomes the source of a new one.
@@ -198,7 +204,10 @@ pub(super) fn to_reqwest_error(error: BoxError) -> reqwest::Error {
 
 /// Adds a source to a body's timeout error, so that reqwest's `is_timeout` returns true.
 #[pin_project]
-struct ShowsTimeouts<B>(#[pin] B);
+struct ShowsTimeouts<B> {
+    #[pin]
+    body: B,
+}
 
 impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeouts<B> {
     type Data = B::Data;
@@ -208,7 +217,7 @@ impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeout
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
-        self.project().0.poll_frame(cx).map_err(|error| {
+        self.project().body.poll_frame(cx).map_err(|error| {
             let error: BoxError = error.into();
             match error.rejection() {
                 Some(late) if matches!(late.kind(), Kind::Timeout | Kind::DeadlineExceeded) => {
@@ -221,11 +230,11 @@ impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeout
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        self.body.size_hint()
     }
 }
 
@@ -242,7 +251,9 @@ struct Attempts<F: ?Sized> {
 
 /// The innermost service of one call. With `'static`, a cache can move it into the task of a fetch.
 #[derive(Clone)]
-pub struct Transport<'a>(Arc<Attempts<Sender<'a>>>);
+pub struct Transport<'a> {
+    attempts: Arc<Attempts<Sender<'a>>>,
+}
 
 impl<'a> Transport<'a> {
     pub(super) fn new(
@@ -250,29 +261,30 @@ impl<'a> Transport<'a> {
         original: Original,
         send: impl Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a,
     ) -> Self {
-        Self(Arc::new(Attempts {
+        let attempts = Arc::new(Attempts {
             sent: Lock::new(0),
             lifted: Lock::new(None),
             origin,
             original,
             send,
-        }))
+        });
+        Self { attempts }
     }
 
     pub(super) fn origin(&self) -> &Origin {
-        &self.0.origin
+        &self.attempts.origin
     }
 
     /// Returns whether any attempt so far can have run.
     pub(super) fn executed(&self) -> Executed {
-        match *self.0.sent.lock() {
+        match *self.attempts.sent.lock() {
             0 => Executed::No,
             _ => Executed::Unknown,
         }
     }
 
     fn count(&self, change: i32) {
-        let mut sent = self.0.sent.lock();
+        let mut sent = self.attempts.sent.lock();
         *sent = sent.saturating_add_signed(change);
     }
 
@@ -281,17 +293,22 @@ impl<'a> Transport<'a> {
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let lifted = self.0.original.timeout.and_then(|_| *self.0.lifted.lock());
+        // Only a request with a timeout needs the lock.
+        let lifted = self
+            .attempts
+            .original
+            .timeout
+            .and_then(|_| *self.attempts.lifted.lock());
         let response = Response::from(response.map(|body| match lifted {
             // A cache passes a stream on to its caller, whose timeout covers the body too.
             Some(end) => {
                 let body = TimedBody::new(body, BodyLimits::until(end), "request");
-                Body::wrap(ShowsTimeouts(body))
+                Body::wrap(ShowsTimeouts { body })
             }
-            None => Body::wrap(ShowsTimeouts(body)),
+            None => Body::wrap(ShowsTimeouts { body }),
         }));
         if guess::reqwest::is_placeholder(response.url()) {
-            return at_url(response, self.0.original.url.clone()).into();
+            return at_url(response, self.attempts.original.url.clone()).into();
         }
         response
     }
@@ -299,8 +316,8 @@ impl<'a> Transport<'a> {
     /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
     /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
     fn lift_timeout(&self, fetch: &mut reqwest::Request) {
-        let timeout = self.0.original.timeout;
-        *self.0.lifted.lock() = timeout.map(Deadline::within);
+        let timeout = self.attempts.original.timeout;
+        *self.attempts.lifted.lock() = timeout.map(Deadline::within);
         *fetch.timeout_mut() = timeout.map(|_| Duration::MAX);
     }
 }
@@ -327,13 +344,13 @@ where
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let fetch = Fetch::of(request.extensions());
         let mut spare = None;
-        let sent: Sent<'a> = match Outgoing::new(request, &self.0.original) {
+        let sent: Sent<'a> = match Outgoing::new(request, &self.attempts.original) {
             Ok(mut outgoing) => {
                 if let Some(fetch) = fetch {
                     spare = Some(Spare::of(&outgoing.request, fetch));
                     self.lift_timeout(&mut outgoing.request);
                 }
-                (self.0.send)(outgoing)
+                (self.attempts.send)(outgoing)
             }
             Err(error) => return AttemptFuture::invalid(self.clone(), error),
         };
@@ -372,7 +389,8 @@ impl Future for AttemptFuture<'_> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        if !mem::replace(&mut this.is_counted, true) {
+        if !this.is_counted {
+            this.is_counted = true;
             this.transport.count(1);
         }
         loop {
@@ -380,13 +398,17 @@ impl Future for AttemptFuture<'_> {
             if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
                 this.transport.count(-1);
             }
-            let (mut response, spare) = (result?, this.spare.take());
+            let mut response = result?;
+            let spare = this.spare.take();
             let Some(mut request) = spare.and_then(|it| it.needed_after(&mut response)) else {
                 return Poll::Ready(Ok(with_url(response)));
             };
             this.transport.lift_timeout(&mut request);
-            let witness = None;
-            this.sent = (this.transport.0.send)(Outgoing { request, witness });
+            let outgoing = Outgoing {
+                request,
+                witness: None,
+            };
+            this.sent = (this.transport.attempts.send)(outgoing);
         }
     }
 }

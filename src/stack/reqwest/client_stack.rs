@@ -35,7 +35,9 @@ use super::{HttpStack, Sending};
 /// # Ok::<(), mainstay::ConfigError>(())
 /// ```
 #[derive(Clone)]
-pub struct ClientStack(Arc<Parts<dyn HttpStack>>);
+pub struct ClientStack {
+    parts: Arc<Parts<dyn HttpStack>>,
+}
 
 struct Parts<S: ?Sized> {
     handle: StackHandle,
@@ -45,7 +47,7 @@ struct Parts<S: ?Sized> {
 impl ClientStack {
     /// Returns a handle that reads and changes the settings of all parts, and of all keys.
     pub fn handle(&self) -> &StackHandle {
-        &self.0.handle
+        &self.parts.handle
     }
 }
 
@@ -55,7 +57,9 @@ where
 {
     fn from(stack: StackLayer<L>) -> Self {
         let handle = stack.handle().clone();
-        Self(Arc::new(Parts { handle, stack }))
+        Self {
+            parts: Arc::new(Parts { handle, stack }),
+        }
     }
 }
 
@@ -65,14 +69,16 @@ where
 {
     fn from(stack: PerKeyLayer<K, L>) -> Self {
         let handle = stack.handle();
-        Self(Arc::new(Parts { handle, stack }))
+        Self {
+            parts: Arc::new(Parts { handle, stack }),
+        }
     }
 }
 
 #[diagnostic::do_not_recommend]
 impl HttpStack for ClientStack {
     fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
-        self.0.stack.send(transport, request)
+        self.parts.stack.send(transport, request)
     }
 }
 

@@ -167,9 +167,11 @@ impl Middleware for Last {
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let written = Arc::new(Lock::new(extensions.clone()));
-        let (client, latest) = (self.client.clone(), Arc::clone(&written));
+        let client = self.client.clone();
+        let latest = Arc::clone(&written);
         let transport = Transport::new(origin, original, move |outgoing| {
-            let (client, latest) = (client.clone(), Arc::clone(&latest));
+            let client = client.clone();
+            let latest = Arc::clone(&latest);
             outgoing.send(move |request| async move {
                 let mut own = latest.lock().clone();
                 let result = client.execute_with_extensions(request, &mut own).await;

@@ -154,9 +154,9 @@ impl CallError<reqwest::Error> {
 /// rejection.
 impl From<reqwest::Error> for CallError<reqwest::Error> {
     fn from(error: reqwest::Error) -> Self {
-        let mut causes = successors(error.source(), |&cause| cause.source());
-        let rejection = causes.find_map(|cause| cause.downcast_ref::<Rejection>());
-        let rejection = rejection.map(|rejection| rejection.clone().may_have_run());
+        let rejection = successors(error.source(), |&cause| cause.source())
+            .find_map(|cause| cause.downcast_ref::<Rejection>())
+            .map(|rejection| rejection.clone().may_have_run());
         let outcome = match error.status() {
             Some(status) => {
                 let mut response = http::Response::new(());
@@ -166,7 +166,10 @@ impl From<reqwest::Error> for CallError<reqwest::Error> {
             None => transport::outcome(&error),
         };
         let is_outage = rejection.is_some() || of_last_attempt(outcome).is_some();
-        let error = rejection.map_or(Error::Inner(error), Error::Rejected);
+        let error = match rejection {
+            Some(rejection) => Error::Rejected(rejection),
+            None => Error::Inner(error),
+        };
         Self::new(error, Executed::Unknown, is_outage)
     }
 }

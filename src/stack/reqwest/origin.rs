@@ -80,8 +80,12 @@ impl Origin {
 }
 
 /// Adds a default header as the client would.
-fn add_default(text: &ClientText, name: HeaderName, request: &mut Request) -> Option<()> {
-    let value = text.default_header(&name)?;
-    let place = request.headers_mut().try_entry(name).ok()?;
-    place.or_try_insert(value).ok().map(drop)
+fn add_default(text: &ClientText, name: HeaderName, request: &mut Request) {
+    let Some(value) = text.default_header(&name) else {
+        return;
+    };
+    // A full map of headers stays as it is.
+    if let Ok(entry) = request.headers_mut().try_entry(name) {
+        let _ = entry.or_try_insert(value);
+    }
 }

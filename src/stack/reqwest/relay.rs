@@ -61,7 +61,11 @@ pub(super) async fn relay<'a>(
     let mut call = stack.send(transport, request);
     // Declared last, so that a cancelled call drops its attempts before their permits.
     let mut running: Vec<BoxFuture<'a, ()>> = Vec::new();
-    let (call, running, queue) = (&mut call, &mut running, &queue);
+    // The closure owns only `send`, which need not be `Sync`. It borrows the rest, to keep the
+    // order in which they are dropped.
+    let call = &mut call;
+    let running = &mut running;
+    let queue = &queue;
     poll_fn(move |cx| {
         loop {
             queue.lock().caller = None;
@@ -102,8 +106,8 @@ async fn enqueue(queue: Weak<Lock<Queue>>, outgoing: Outgoing) -> Result<Respons
 impl Queued {
     /// Returns a future that ends with the attempt, or when the layers drop their side of it.
     fn start<'a>(self, send: impl Fn(Outgoing) -> Sent<'a>) -> BoxFuture<'a, ()> {
-        let (attempt, mut reply) = (send(self.outgoing), self.reply);
-        let attempt = self.span.over(self.context.over(attempt));
+        let attempt = self.span.over(self.context.over(send(self.outgoing)));
+        let mut reply = self.reply;
         Box::pin(async move {
             let mut attempt = pin!(attempt);
             let result = poll_fn(|cx| match reply.poll_closed(cx) {

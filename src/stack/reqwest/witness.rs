@@ -62,7 +62,8 @@ impl Witness {
     where
         F: Future<Output = Result<Response, BoxError>>,
     {
-        let (mut attempt, mut is_held) = (pin!(start()), true);
+        let mut attempt = pin!(start());
+        let mut is_held = true;
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
             is_held = self.body.as_ref().is_none_or(BodyMark::is_held);
@@ -70,15 +71,16 @@ impl Witness {
                 Some(redirects) => redirects.poll(attempt.as_mut(), cx),
                 None => attempt.as_mut().poll(cx),
             }
-        });
-        let result = result.await;
+        })
+        .await;
         let has_seen_redirect = self.redirects.is_some_and(|it| it.has_seen_redirect());
         let error = match result {
             Ok(mut response) => {
                 // A middleware that has read the body builds a response without a URL.
                 let last = response.url();
                 let has_moved = !is_placeholder(last) && self.url.is_some_and(|url| url != *last);
-                if has_seen_redirect || has_moved || !(is_held || self.is_stream) {
+                let has_lost_body = !is_held && !self.is_stream;
+                if has_seen_redirect || has_moved || has_lost_body {
                     response.extensions_mut().insert(Redirected);
                 }
                 return Ok(response);
@@ -96,13 +98,17 @@ impl Witness {
 /// Returns whether the address that `error` failed to connect to is one of its URL. Returns `None`
 /// if either is unknown.
 async fn failed_at_own_address(error: &reqwest::Error) -> Option<bool> {
-    let (failed, url) = (failed_address(error)?, error.url()?.clone());
+    let failed = failed_address(error)?;
+    let url = error.url()?.clone();
     if url.port_or_known_default()? != failed.port() {
         return Some(false);
     }
     if let Ok(own) = url.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Some(own == failed.ip());
     }
-    let own = spawn_blocking(move || url.socket_addrs(|| None)).await;
-    Some(own.ok()?.ok()?.contains(&failed))
+    let lookup = spawn_blocking(move || url.socket_addrs(|| None));
+    match lookup.await {
+        Ok(Ok(own)) => Some(own.contains(&failed)),
+        Ok(Err(_)) | Err(_) => None,
+    }
 }
