@@ -9,7 +9,7 @@ use crate::classify::Outcome;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant, Timer};
+use crate::time::{self, Instant, Timer, TimerOffer};
 
 use super::message::Record;
 
@@ -168,8 +168,11 @@ where
         cover: &impl Cover<T>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, Rejection>> {
-        let mut this = self.project();
+        let this = self.project();
         let deadline = this.deadline.head();
+        let offer = deadline
+            .instant()
+            .map(|at| TimerOffer::new(&this.timer, at, cx));
         let polled = {
             let _deadline = enter_deadline(deadline);
             let _priority = this.priority.map(Entered::new);
@@ -179,10 +182,10 @@ where
             this.tally.judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
-        if !this.timer.is_armed() {
-            this.timer.as_mut().arm("deadline", deadline.instant());
-        }
-        ready!(this.timer.poll_fired(cx));
+        let Some(offer) = offer else {
+            return Poll::Pending;
+        };
+        ready!(offer.poll_deadline(this.timer, cx));
         Poll::Ready(Err(this.deadline.expire(time::now(), this.tally)))
     }
 }

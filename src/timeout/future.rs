@@ -11,7 +11,7 @@ use crate::context::expire;
 use crate::error::{Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant, Timer};
+use crate::time::{self, Instant, Timer, TimerOffer};
 
 use super::layer::Shared;
 use super::policy::{BodyRead, Bounds, Check, EffectiveLimit, Expired, Upload};
@@ -41,7 +41,7 @@ enum State<F> {
 struct Call<F> {
     #[pin]
     inner: F,
-    /// Armed at the first pending poll.
+    /// Armed at the first pending poll, unless an outer deadline offers its timer.
     #[pin]
     timer: Timer,
     phase: Phase,
@@ -51,7 +51,11 @@ struct Call<F> {
 #[derive(Debug)]
 enum Phase {
     Unpolled(Bounds),
-    Pending(EffectiveLimit),
+    Pending {
+        limit: EffectiveLimit,
+        /// `None` if the call has no limit.
+        ends: Option<Instant>,
+    },
     /// The request is being uploaded, which can move the end of the call.
     Uploading(Arc<Progress>),
 }
@@ -61,7 +65,7 @@ impl Phase {
     fn is_pending(&self) -> bool {
         match self {
             Self::Unpolled(_) => false,
-            Self::Pending(_) => true,
+            Self::Pending { .. } => true,
             Self::Uploading(progress) => progress.is_pending(),
         }
     }
@@ -158,14 +162,20 @@ where
             Phase::Unpolled(bounds) => {
                 let now = time::now();
                 let limit = bounds.start(now);
-                // Arm the timer before the call counts as pending: without a tokio runtime, this
-                // panics.
-                this.timer.as_mut().arm("timeout", limit.ends(now));
+                let ends = limit.ends(now);
+                if !ends.is_some_and(|ends| TimerOffer::accept(ends, now, cx)) {
+                    // Arm the timer before the call counts as pending: without a tokio runtime,
+                    // this panics.
+                    this.timer.as_mut().arm("timeout", ends);
+                }
                 this.tally.pending.increment(1.0);
-                *this.phase = Phase::Pending(limit);
-                poll_limit(this.timer, limit, cx)
+                *this.phase = Phase::Pending { limit, ends };
+                if !this.timer.is_armed() {
+                    return Poll::Pending;
+                }
+                poll_limit(this.timer, limit, ends, cx)
             }
-            Phase::Pending(limit) => poll_limit(this.timer, *limit, cx),
+            Phase::Pending { limit, ends } => poll_limit(this.timer, *limit, *ends, cx),
             Phase::Uploading(progress) => poll_upload(this.timer, progress, this.tally, cx),
         });
         let rejection = this
@@ -181,14 +191,19 @@ where
 
 /// Checks whether a pending call has reached its limit.
 fn poll_limit(
-    mut timer: Pin<&mut Timer>,
+    timer: Pin<&mut Timer>,
     limit: EffectiveLimit,
+    ends: Option<Instant>,
     cx: &mut Context<'_>,
 ) -> Poll<Expired> {
-    ready!(timer.as_mut().poll_fired(cx));
-    let Some(ends) = timer.fires_at() else {
-        unreachable!("only an armed timer fires")
+    let Some(ends) = ends else {
+        return Poll::Pending;
     };
+    if timer.is_armed() {
+        ready!(timer.poll_fired(cx));
+    } else {
+        ready!(TimerOffer::poll_accepted(timer, ends, cx));
+    }
     Poll::Ready(limit.expire(ends, time::now()))
 }
 

@@ -14,5 +14,6 @@ mod shares;
 mod stacks;
 #[path = "../support/mod.rs"]
 pub mod support;
+mod timers;
 mod trust;
 mod web;
