@@ -1,5 +1,6 @@
 //! The deadline of a call.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use crate::time::{self, Instant};
@@ -37,6 +38,23 @@ struct Due {
     body_millis: u32,
 }
 
+impl Due {
+    /// Returns this instant, with the earlier of the two ends of the body.
+    fn before(self, later: Self) -> Self {
+        if self.body_millis == 0 {
+            return self;
+        }
+        let between = later.at.saturating_duration_since(self.at);
+        let later_body_millis = u32::try_from(between.as_nanos().div_ceil(1_000_000))
+            .unwrap_or(u32::MAX)
+            .saturating_add(later.body_millis);
+        Self {
+            at: self.at,
+            body_millis: self.body_millis.min(later_body_millis),
+        }
+    }
+}
+
 /// Compares only the instants, because users can neither read nor set the rest.
 impl PartialEq for Due {
     fn eq(&self, other: &Self) -> bool {
@@ -68,35 +86,23 @@ impl Deadline {
 
     /// Returns the earlier of two deadlines.
     #[must_use]
+    #[inline]
     pub fn sooner(self, other: Self) -> Self {
         let (Some(one), Some(two)) = (self.due, other.due) else {
             return Self {
                 due: self.due.or(other.due),
             };
         };
-        let (first, later) = if one.at <= two.at {
-            (one, two)
-        } else {
-            (two, one)
+        let due = match one.at.cmp(&two.at) {
+            // The usual case: each layer of a stack enters the same deadline.
+            Ordering::Equal => Due {
+                at: one.at,
+                body_millis: one.body_millis.min(two.body_millis),
+            },
+            Ordering::Less => one.before(two),
+            Ordering::Greater => two.before(one),
         };
-        let body_millis = match first.body_millis {
-            0 => 0,
-            own => {
-                let between = later.at.saturating_duration_since(first.at);
-                let between = u32::try_from(between.as_nanos().div_ceil(1_000_000));
-                own.min(
-                    between
-                        .unwrap_or(u32::MAX)
-                        .saturating_add(later.body_millis),
-                )
-            }
-        };
-        Self {
-            due: Some(Due {
-                body_millis,
-                ..first
-            }),
-        }
+        Self { due: Some(due) }
     }
 
     /// Returns a deadline that limits only the head of a response, also in further calls.

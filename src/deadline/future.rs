@@ -88,13 +88,14 @@ impl<F, C> ResponseFuture<F, C> {
     pub(super) const fn called(
         inner: F,
         deadline: CallDeadline,
+        priority: Option<Priority>,
         tally: Tally<Record>,
         cover: C,
     ) -> Self {
         let call = Call {
             inner,
             deadline,
-            priority: None,
+            priority,
             timer: Timer::unarmed(),
             tally,
         };
@@ -102,14 +103,6 @@ impl<F, C> ResponseFuture<F, C> {
             state: State::Called(call),
             cover,
         }
-    }
-
-    /// Sets the priority of the call.
-    pub(super) fn at(mut self, priority: Option<Priority>) -> Self {
-        if let State::Called(call) = &mut self.state {
-            call.priority = priority;
-        }
-        self
     }
 
     /// Rejects the call without calling the inner service.

@@ -103,13 +103,13 @@ where
         let cover = self.cover.clone();
         if !self.shared.settings.get().enabled {
             let call = self.inner.call(request);
-            return ResponseFuture::called(call, CallDeadline::Unlimited, tally, cover);
+            return ResponseFuture::called(call, CallDeadline::Unlimited, None, tally, cover);
         }
         let Some(deadline) = self.plan(&mut request) else {
             return ResponseFuture::rejected(tally, cover);
         };
         message::attach_deadline(&mut request, deadline.head());
         let _entered = enter_deadline(deadline.head());
-        ResponseFuture::called(self.inner.call(request), deadline, tally, cover)
+        ResponseFuture::called(self.inner.call(request), deadline, None, tally, cover)
     }
 }

@@ -22,7 +22,8 @@ use super::{DeadlineServer, DeadlineServerConfig, Nobody};
 #[derive(Clone, Debug)]
 pub struct DeadlineServerLayer<C = HeadOnly, T = Nobody> {
     shared: Arc<Shared>,
-    formats: Arc<[Format]>,
+    /// `None` for [`Format::KNOWN`].
+    formats: Option<Arc<[Format]>>,
     attaches: bool,
     cover: C,
     trust: T,
@@ -68,7 +69,7 @@ impl DeadlineServerLayer {
         };
         Ok(Self {
             shared: Arc::new(shared),
-            formats: Arc::new(Format::KNOWN),
+            formats: None,
             attaches: true,
             cover: HeadOnly,
             trust: Nobody,
@@ -80,7 +81,7 @@ impl<C, T> DeadlineServerLayer<C, T> {
     /// Reads only these formats. If a request has several values, the shortest time counts.
     #[must_use]
     pub fn formats(mut self, formats: impl IntoIterator<Item = Format>) -> Self {
-        self.formats = formats.into_iter().collect();
+        self.formats = Some(formats.into_iter().collect());
         self
     }
 
@@ -137,7 +138,7 @@ impl<S, C: Clone, T: Clone> Layer<S> for DeadlineServerLayer<C, T> {
         DeadlineServer::new(
             inner,
             Arc::clone(&self.shared),
-            Arc::clone(&self.formats),
+            self.formats.clone(),
             self.attaches,
             self.cover.clone(),
             self.trust.clone(),

@@ -52,6 +52,7 @@ where
         self.inner.poll_ready(cx)
     }
 
+    #[inline]
     fn call(&mut self, mut request: Req) -> Self::Future {
         if !self.shared.handle.is_on() {
             return InScope::transparent(self.inner.call(request));
