@@ -19,7 +19,9 @@ use reqwest::redirect::Policy;
 use reqwest::{Body, RequestBuilder};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tower::BoxError;
+use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::util::{MapRequestLayer, MapResultLayer};
 
 use crate::mock::{Act, Mock, Refusing, client, stack};
@@ -350,6 +352,22 @@ async fn own_layers_see_each_call_and_each_attempt() {
     client().get(&mock.url).send_with(&stack).await.unwrap();
     assert_eq!(mock.headers("call"), ["0", "0"]);
     assert_eq!(mock.headers("attempt"), ["0", "1"]);
+}
+
+#[tokio::test]
+async fn call_waits_for_an_own_layer_that_is_not_ready() {
+    let permits = Arc::new(Semaphore::new(0));
+    let limit = GlobalConcurrencyLimitLayer::with_semaphore(Arc::clone(&permits));
+    let stack = stack().around_call(limit).build().unwrap();
+    let mock = Mock::failing_once().await;
+    let request = client().get(&mock.url);
+    let mut call = Box::pin(request.send_with(&stack));
+    assert!(futures::poll!(&mut call).is_pending());
+    assert!(mock.bodies().is_empty());
+
+    // From another task, so that only the layer's waker can resume the call.
+    tokio::spawn(async move { permits.add_permits(1) });
+    assert_eq!(call.await.unwrap().status(), 200);
 }
 
 /// As a layer that signs requests does, this one reads a clone of the body before it is sent.

@@ -1,7 +1,7 @@
 //! Converts between reqwest's types and those of the layers, and sends the attempts of one call.
 
 use std::any::Any;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -12,15 +12,16 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use http_body::{Body as _, Frame, SizeHint};
 use pin_project::pin_project;
 use reqwest::{Body, Response, Url};
-use tower::{BoxError, Service};
+use tower::{BoxError, Service, ServiceExt};
 
 use crate::context::Deadline;
-use crate::error::{Executed, Kind, StackError as _};
+use crate::error::{Error, Executed, Kind, StackError as _};
 use crate::guess;
 use crate::http::{BodyLimits, Fetch, ReplayBody, Spare, TimedBody, UploadBody, at_url, with_url};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
+use super::Sending;
 use super::origin::Origin;
 use super::witness::Witness;
 
@@ -68,6 +69,9 @@ fn recording_max(headers: &HeaderMap) -> usize {
 /// Returns the bytes of a body in memory. They are its only frame, so this needs no copy.
 fn into_bytes(mut body: Body) -> Bytes {
     let length = body.as_bytes().map_or(0, <[u8]>::len);
+    if length == 0 {
+        return Bytes::new();
+    }
     match poll_now(&mut body).and_then(|frame| frame.ok()?.into_data().ok()) {
         Some(bytes) if bytes.len() == length => bytes,
         first => {
@@ -175,17 +179,19 @@ impl Outgoing {
 
     /// Returns a future that sends the request with `send` when it is first polled.
     pub(super) fn send<'a, F>(
-        self,
+        mut self,
         send: impl FnOnce(reqwest::Request) -> F + Send + 'a,
     ) -> Sent<'a>
     where
         F: Future<Output = Result<Response, BoxError>> + Send + 'a,
     {
-        let request = self.request;
-        match self.witness {
-            Some(witness) => Box::pin(witness.watch(move || send(request))),
-            None => Box::pin(async move { send(request).await }),
-        }
+        Box::pin(async move {
+            let attempt = pin!(send(self.request));
+            match &mut self.witness {
+                Some(witness) => witness.watch(attempt).await,
+                None => attempt.await,
+            }
+        })
     }
 }
 
@@ -288,8 +294,24 @@ impl<'a> Transport<'a> {
         *sent = sent.saturating_add_signed(change);
     }
 
+    /// Calls `service`, whose innermost service is this transport. Await the result at once.
+    pub(super) fn call_through<S, B>(self, service: S, request: Request) -> Sending<'a>
+    where
+        S: Service<Request, Response = http::Response<B>, Error = Error<BoxError>> + Send + 'a,
+        S::Future: Send,
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+    {
+        let mut service = service.map_response(move |response| self.to_response(response));
+        // Most services are ready. `oneshot` would copy the future of all layers once more.
+        match service.poll_ready(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(())) => Box::pin(service.call(request)),
+            Poll::Ready(Err(error)) => Box::pin(async { Err(error) }),
+            Poll::Pending => Box::pin(service.oneshot(request)),
+        }
+    }
+
     /// Converts the response for the caller. If a layer made it, it gets the URL of the request.
-    pub(super) fn to_response<B>(&self, response: http::Response<B>) -> Response
+    fn to_response<B>(&self, response: http::Response<B>) -> Response
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {

@@ -11,7 +11,7 @@ use reqwest_middleware::{
     ClientBuilder, ClientWithMiddleware, Error as TheirError, Middleware, Next,
 };
 use tower::layer::util::Identity;
-use tower::{BoxError, Layer, Service, ServiceExt};
+use tower::{BoxError, Layer, Service};
 
 use crate::error::{ConfigError, Error};
 use crate::stack::readable::Readable;
@@ -234,8 +234,7 @@ where
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
         let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
-        let convert = move |response| transport.to_response::<B>(response);
-        Box::pin(service.map_response(convert).oneshot(request))
+        transport.call_through(service, request)
     }
 }
 

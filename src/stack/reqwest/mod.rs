@@ -16,7 +16,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use reqwest::{RequestBuilder, Response};
 use tower::layer::util::Identity;
-use tower::{BoxError, Layer, Service, ServiceExt};
+use tower::{BoxError, Layer, Service};
 
 use crate::classify::Classify as _;
 use crate::error::{Error, Executed, Kind, Rejection};
@@ -215,8 +215,7 @@ where
         transport.origin().add_users(self.handle(), &mut request);
         transport.origin().describe(self.handle(), &mut request);
         let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
-        let convert = move |response| transport.to_response::<B>(response);
-        Box::pin(service.map_response(convert).oneshot(request))
+        transport.call_through(service, request)
     }
 }
 

@@ -14,7 +14,7 @@
 
 use std::future::poll_fn;
 use std::net::IpAddr;
-use std::pin::pin;
+use std::pin::Pin;
 
 use reqwest::{Request, Response, Url};
 use tokio::task::spawn_blocking;
@@ -56,13 +56,12 @@ impl Witness {
         self.redirects = Some(RedirectWatch::default());
     }
 
-    /// Starts and runs the attempt. If its request never left, the error is an [`Unsent`]. A
+    /// Runs the attempt. If its request never left, the error is an [`Unsent`]. A
     /// response after a redirect is marked as [`Redirected`].
-    pub(super) async fn watch<F>(mut self, start: impl FnOnce() -> F) -> Result<Response, BoxError>
+    pub(super) async fn watch<F>(&mut self, mut attempt: Pin<&mut F>) -> Result<Response, BoxError>
     where
         F: Future<Output = Result<Response, BoxError>>,
     {
-        let mut attempt = pin!(start());
         let mut is_held = true;
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
@@ -73,12 +72,16 @@ impl Witness {
             }
         })
         .await;
-        let has_seen_redirect = self.redirects.is_some_and(|it| it.has_seen_redirect());
+        let has_seen_redirect = self
+            .redirects
+            .as_ref()
+            .is_some_and(RedirectWatch::has_seen_redirect);
         let error = match result {
             Ok(mut response) => {
                 // A middleware that has read the body builds a response without a URL.
                 let last = response.url();
-                let has_moved = !is_placeholder(last) && self.url.is_some_and(|url| url != *last);
+                let has_moved =
+                    !is_placeholder(last) && self.url.as_ref().is_some_and(|url| url != last);
                 let has_lost_body = !is_held && !self.is_stream;
                 if has_seen_redirect || has_moved || has_lost_body {
                     response.extensions_mut().insert(Redirected);
@@ -88,7 +91,8 @@ impl Witness {
             Err(error) if is_held && !has_seen_redirect => error.downcast::<reqwest::Error>()?,
             Err(error) => return Err(error),
         };
-        if failed_at_own_address(&error).await == Some(true) {
+        // Boxed, because it would enlarge the future of every attempt.
+        if Box::pin(failed_at_own_address(&error)).await == Some(true) {
             return Err(Unsent(*error).into());
         }
         Err(error)
