@@ -69,7 +69,8 @@ pub fn places() -> String {
     let folder = std::env::temp_dir().join(format!("mainstay-places-{}", std::process::id()));
     create(&folder, "mainstay = { path = ROOT }");
     cargo(&folder, &["build", "--release"]);
-    let mut text = "| Each further place that calls | processor seconds |\n|---|--:|\n".to_owned();
+    let mut text =
+        "| Build time for each further call site of | processor seconds |\n|---|--:|\n".to_owned();
     for (name, stack) in [
         ("FunctionStack", "FunctionStack"),
         ("StackLayer", "StackLayer<PlainClient>"),

@@ -38,7 +38,9 @@ pub fn times(table: &Table, by_threads: &[Times; 2]) -> String {
 /// Shows the counts that each row adds to the first.
 pub fn counts(table: &Table, counts: &[Vec<Count>]) -> String {
     let loads = table.loads.iter().map(|load| load.name);
-    let titles = loads.chain(["locked", "allocations"]).map(str::to_owned);
+    let titles = loads
+        .chain(["locked operations", "allocations"])
+        .map(str::to_owned);
     let added = |row: usize, load: usize, of: fn(&Count) -> f64| match row {
         0 => of(&counts[0][load]),
         _ => of(&counts[row][load]) - of(&counts[0][load]),
