@@ -217,7 +217,6 @@ impl<T: CurrentValue> Entered<T> {
 }
 
 impl Entered<Deadline> {
-    #[inline]
     fn deadline(deadline: Deadline) -> Self {
         let around = DEADLINE.get();
         let holds = around.map_or(deadline, |around| around.sooner(deadline));

@@ -74,6 +74,12 @@ pub trait Carrier {
 
     /// Removes the [attached](Self::attach) value of this type.
     fn detach<T: Clone + Send + Sync + 'static>(&mut self) {}
+
+    /// Returns false if the message has none of these fields for certain.
+    #[doc(hidden)]
+    fn may_have_any_field(&self, _fields: &[Field]) -> bool {
+        true
+    }
 }
 
 /// The name of a field: a lower-case token (RFC 9110, section 5.6.2).
