@@ -152,7 +152,7 @@ impl<L> StackBuilder<L> {
         self.wrong?;
         let deadline = self
             .deadline
-            .and_then(|it| it.link(&self.parts, &self.added));
+            .and_then(|deadline| deadline.link(&self.parts, &self.added));
         for part in self.added {
             if self.parts.iter().any(|other| other.kind() == part.kind()) {
                 let allowed = "of a kind that the stack does not have yet";
@@ -161,20 +161,18 @@ impl<L> StackBuilder<L> {
             self.parts.push(part);
         }
         self.parts.extend(deadline);
-        for part in self.parts.iter().filter(|_| self.has_own_layers) {
-            if let Part::Cache(cache) = part {
-                cache.set_has_inner_layers();
-            }
-        }
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
-        for part in self.parts.iter().filter(|_| has_quota) {
-            if let Part::Retry(retry) = part {
-                retry.set_has_quota();
+        for part in &self.parts {
+            match part {
+                Part::Cache(cache) if self.has_own_layers => cache.set_has_inner_layers(),
+                Part::Retry(retry) if has_quota => retry.set_has_quota(),
+                _ => {}
             }
         }
         // The retry layer can get a budget of its own after its settings.
-        let mut retries = self.parts.iter().filter(|part| part.kind() == "retry");
-        retries.try_for_each(|retry| retry.check(&retry.config()))?;
+        for retry in self.parts.iter().filter(|part| part.kind() == "retry") {
+            retry.check(&retry.config())?;
+        }
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
         handle.complete()?;

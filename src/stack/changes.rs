@@ -27,11 +27,13 @@ impl Changes {
     /// for a stack that already exists. The changes of the `unchanged` parts stay above the file.
     #[cfg(feature = "stack-file")]
     pub(super) fn record_file(&mut self, file: ApplyFile, last_file: &Configs, unchanged: &[Slot]) {
-        let all = std::mem::take(&mut self.after_file).into_iter();
-        let (above, mut kept): (Configs, Configs) = all.partition(|it| unchanged.contains(&it.0));
-        self.after_file = above;
-        kept.retain(|slot, _| !last_file.contains_key(slot));
-        self.before_file.extend(kept);
+        for (slot, config) in std::mem::take(&mut self.after_file) {
+            if unchanged.contains(&slot) {
+                self.after_file.insert(slot, config);
+            } else if !last_file.contains_key(&slot) {
+                self.before_file.insert(slot, config);
+            }
+        }
         self.file = Some(file);
     }
 

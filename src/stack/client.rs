@@ -25,12 +25,15 @@ use super::{Part, StackBuilder};
 /// The layers of a client, the outermost first: outer layers, retry, middle layers, bulkhead,
 /// breaker, body timeout, timeout, inner layers.
 #[derive(Clone, Debug)]
-pub struct Client<O, R, M, K, C, Y, T, I>(pub(super) (O, R, M, K, C, Y, T, I));
-
-impl<O, R, M, K, C, Y, T, I> Client<O, R, M, K, C, Y, T, I> {
-    pub(super) const fn new(layers: (O, R, M, K, C, Y, T, I)) -> Self {
-        Self(layers)
-    }
+pub struct Client<O, R, M, K, C, Y, T, I> {
+    pub(super) outer: O,
+    pub(super) retry: R,
+    pub(super) middle: M,
+    pub(super) bulkhead: K,
+    pub(super) breaker: C,
+    pub(super) body_timeout: Y,
+    pub(super) timeout: T,
+    pub(super) inner: I,
 }
 
 impl<S, O, R, H, L, Q, K, C, Y, T, I> Layer<S> for Client<O, R, Middle<H, L, Q>, K, C, Y, T, I>
@@ -44,10 +47,26 @@ where
     type Service = <(O::Layer, R, H::Layer, L::Layer, Q, K, C, Y, T, I) as Layer<S>>::Service;
 
     fn layer(&self, inner: S) -> Self::Service {
-        let (o, retry, (h, l, quota), k, breaker, body, limit, last) = self.clone().0;
-        let o = o.with_stack_rules(&retry, &breaker);
-        let (h, l) = (h.with_rules_of(&retry), l.with_rules_of(&retry));
-        (o, retry, h, l, quota, k, breaker, body, limit, last).layer(inner)
+        let client = self.clone();
+        let (hedge, throttle, quota) = client.middle;
+        let outer = client
+            .outer
+            .with_stack_rules(&client.retry, &client.breaker);
+        let hedge = hedge.with_rules_of(&client.retry);
+        let throttle = throttle.with_rules_of(&client.retry);
+        let layers = (
+            outer,
+            client.retry,
+            hedge,
+            throttle,
+            quota,
+            client.bulkhead,
+            client.breaker,
+            client.body_timeout,
+            client.timeout,
+            client.inner,
+        );
+        layers.layer(inner)
     }
 }
 
@@ -84,10 +103,10 @@ pub type Inner<T = Identity, D = Identity, E = ErrorLayer> = (T, D, E);
 impl StackBuilder<HttpClient> {
     pub(super) fn http(name: Name) -> Self {
         let retry = valid(RetryLayer::http(name.clone(), RetryConfig::default()));
-        let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByStatus);
+        let bulkhead =
+            valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default())).classify(ByStatus);
         let breaker = valid(BreakerLayer::http(name.clone(), BreakerConfig::default()));
-        let bodies = valid(BodyTimeoutLayer::new(
+        let body_timeout = valid(BodyTimeoutLayer::new(
             name.clone(),
             BodyTimeoutConfig::default(),
         ));
@@ -96,13 +115,19 @@ impl StackBuilder<HttpClient> {
             Part::Retry(retry.handle()),
             Part::Bulkhead(bulkhead.handle()),
             Part::Breaker(breaker.handle()),
-            Part::BodyTimeout(bodies.handle()),
+            Part::BodyTimeout(body_timeout.handle()),
             Part::Timeout(timeout.handle()),
         ];
-        let (outer, middle, inner) = Default::default();
-        let layers = Client((
-            outer, retry, middle, bulkhead, breaker, bodies, timeout, inner,
-        ));
+        let layers = Client {
+            outer: Outer::default(),
+            retry,
+            middle: Middle::default(),
+            bulkhead,
+            breaker,
+            body_timeout,
+            timeout,
+            inner: Inner::default(),
+        };
         Self::new(name, layers, parts)
     }
 }
@@ -119,10 +144,16 @@ impl StackBuilder<PlainClient> {
             Part::Breaker(breaker.handle()),
             Part::Timeout(timeout.handle()),
         ];
-        let (outer, middle, bodies, inner) = Default::default();
-        let layers = Client((
-            outer, retry, middle, bulkhead, breaker, bodies, timeout, inner,
-        ));
+        let layers = Client {
+            outer: Outer::default(),
+            retry,
+            middle: Middle::default(),
+            bulkhead,
+            breaker,
+            body_timeout: Identity::new(),
+            timeout,
+            inner: Inner::default(),
+        };
         Self::new(name, layers, parts)
     }
 }
@@ -171,19 +202,15 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ) -> ClientBuilder<Outer<DeadlineLayer, B, A>, R, M, K, C, Y, T, I> {
         let name = self.name().clone();
         let deadline = valid(DeadlineLayer::named(name, DeadlineConfig::default()));
-        let set = self.replace(deadline.handle()).set(config.into());
-        set.map(|Client(((a, _, b), r, m, k, c, y, t, i))| {
-            Client(((a, deadline, b), r, m, k, c, y, t, i))
-        })
+        self.replace(deadline.handle())
+            .set(config.into())
+            .map_outer(|(around, _, bodies)| (around, deadline, bodies))
     }
 
     /// Records streamed request bodies, so that a retry can send them again. The transport then
     /// gets requests with a [`ReplayBody`](crate::http::ReplayBody).
     pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, M, K, C, Y, T, I> {
-        let replay = ReplayBodyLayer::new();
-        self.map(|Client(((a, d, _), r, m, k, c, y, t, i))| {
-            Client(((a, d, replay), r, m, k, c, y, t, i))
-        })
+        self.map_outer(|(around, deadline, _)| (around, deadline, ReplayBodyLayer::new()))
     }
 }
 
@@ -193,7 +220,16 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
         self,
         change: impl FnOnce(Middle<H, L, Q>) -> N,
     ) -> ClientBuilder<O, R, N, K, C, Y, T, I> {
-        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, change(m), k, c, y, t, i)))
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: change(client.middle),
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
     }
 }
 
@@ -205,10 +241,8 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     /// A request that is not HTTP must implement [`Carrier`](crate::context::Carrier).
     pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
         let trace = TraceClientLayer::new(self.name().clone());
-        let builder = self.replace(trace.handle());
-        builder.map(|Client((o, r, m, k, c, y, t, (_, d, e)))| {
-            Client((o, r, m, k, c, y, t, (trace, d, e)))
-        })
+        self.replace(trace.handle())
+            .map_inner(|(_, deadline, errors)| (trace, deadline, errors))
     }
 
     /// Sends the time that is left with each attempt, so that the callee stops when its caller
@@ -221,10 +255,9 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
             self.name().clone(),
             DeadlineClientConfig::default(),
         ));
-        let set = self.replace(deadline.handle()).set(config.into());
-        set.map(|Client((o, r, m, k, c, y, t, (tr, _, e)))| {
-            Client((o, r, m, k, c, y, t, (tr, deadline, e)))
-        })
+        self.replace(deadline.handle())
+            .set(config.into())
+            .map_inner(|(trace, _, errors)| (trace, deadline, errors))
     }
 
     /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
@@ -234,9 +267,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
             let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
             self.wrong = self.wrong.and(Err(wrong));
         }
-        self.map(|Client((o, r, m, k, c, y, t, (tr, d, _)))| {
-            Client((o, r, m, k, c, y, t, (tr, d, Identity::new())))
-        })
+        self.map_inner(|(trace, deadline, _)| (trace, deadline, Identity::new()))
     }
 }
 
@@ -261,7 +292,7 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
     /// transport.
     pub fn without_body_timeout(self) -> ClientBuilder<O, R, M, K, C, Identity, T, I> {
         self.without("body_timeout")
-            .map(|Client((o, r, m, k, c, _, t, i))| Client((o, r, m, k, c, Identity::new(), t, i)))
+            .map_body_timeout(|_| Identity::new())
     }
 
     /// Leaves the timeout out. A deadline still ends a running attempt.
@@ -275,7 +306,16 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         self,
         change: impl FnOnce(R) -> N,
     ) -> ClientBuilder<O, N, M, K, C, Y, T, I> {
-        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, change(r), m, k, c, y, t, i)))
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: change(client.retry),
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
     }
 
     /// Changes the bulkhead layer, for example until when a call holds its permit.
@@ -283,7 +323,16 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         self,
         change: impl FnOnce(K) -> N,
     ) -> ClientBuilder<O, R, M, N, C, Y, T, I> {
-        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, change(k), c, y, t, i)))
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: change(client.bulkhead),
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
     }
 
     /// Changes the breaker layer, for example its classifier.
@@ -291,7 +340,16 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         self,
         change: impl FnOnce(C) -> N,
     ) -> ClientBuilder<O, R, M, K, N, Y, T, I> {
-        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, k, change(c), y, t, i)))
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: change(client.breaker),
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
     }
 
     /// Changes the timeout layer, for example to compute the limit of each request.
@@ -299,7 +357,64 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
         self,
         change: impl FnOnce(T) -> N,
     ) -> ClientBuilder<O, R, M, K, C, Y, N, I> {
-        self.map(|Client((o, r, m, k, c, y, t, i))| Client((o, r, m, k, c, y, change(t), i)))
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: change(client.timeout),
+            inner: client.inner,
+        })
+    }
+
+    pub(super) fn map_outer<N>(
+        self,
+        change: impl FnOnce(O) -> N,
+    ) -> ClientBuilder<N, R, M, K, C, Y, T, I> {
+        self.map(|client| Client {
+            outer: change(client.outer),
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    fn map_body_timeout<N>(
+        self,
+        change: impl FnOnce(Y) -> N,
+    ) -> ClientBuilder<O, R, M, K, C, N, T, I> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: change(client.body_timeout),
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    pub(super) fn map_inner<N>(
+        self,
+        change: impl FnOnce(I) -> N,
+    ) -> ClientBuilder<O, R, M, K, C, Y, T, N> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: change(client.inner),
+        })
     }
 }
 

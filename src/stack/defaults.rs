@@ -128,18 +128,22 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
                 body.idle.follow(at_least_limit);
             }
             PartConfig::RequestBody(body) => {
-                let half = leading.timeout.and_then(|limit| limit.checked_div(2));
-                let half = half.filter(|half| !half.is_zero());
+                let half = leading
+                    .timeout
+                    .and_then(|limit| limit.checked_div(2))
+                    .filter(|half| !half.is_zero());
                 body.idle
                     .follow(|own| half.map_or(own, |half| own.min(half)));
             }
             PartConfig::Bulkhead(bulkhead) => {
                 let is_guard = is_client && !bulkhead.adaptive;
-                let concurrency = &mut bulkhead.concurrency;
-                concurrency.follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
+                bulkhead
+                    .concurrency
+                    .follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
                 bulkhead.queue.follow(|own| own.max(leading.max_waiting));
-                let max_wait = &mut bulkhead.max_wait;
-                max_wait.follow(|own| if is_job { JOB_WAIT } else { own });
+                bulkhead
+                    .max_wait
+                    .follow(|own| if is_job { JOB_WAIT } else { own });
             }
             PartConfig::Quota(quota) => {
                 // A job waits for the quota's rejections in its retry layer.
@@ -207,7 +211,8 @@ impl Leading {
                     leading.lease = *own.probe_lease;
                 }
                 PartConfig::Retry(own) if own.enabled => {
-                    (leading.max_waiting, leading.max_delay) = (*own.max_waiting, *own.max_delay);
+                    leading.max_waiting = *own.max_waiting;
+                    leading.max_delay = *own.max_delay;
                 }
                 _ => {}
             }
@@ -222,7 +227,8 @@ impl Leading {
 
     /// Returns the limit of an attempt, or zero if the user has set none.
     fn set_limit(&self) -> Duration {
-        let set = self.timeout.filter(Defaulted::is_set);
-        set.map_or(Duration::ZERO, |limit| *limit)
+        self.timeout
+            .filter(Defaulted::is_set)
+            .map_or(Duration::ZERO, |limit| *limit)
     }
 }

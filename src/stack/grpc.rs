@@ -90,8 +90,8 @@ impl Stack {
     ) -> StackBuilder<TonicClient> {
         let name = name.into();
         let retry = valid(RetryLayer::grpc(name.clone(), RetryConfig::default()));
-        let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByCode::default());
+        let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()))
+            .classify(ByCode::default());
         let breaker = valid(BreakerLayer::grpc(name.clone(), BreakerConfig::default()));
         let timeout = valid(TimeoutLayer::grpc(name.clone(), TimeoutConfig::default()));
         let config = DeadlineClientConfig::default();
@@ -106,18 +106,17 @@ impl Stack {
         let outer = (StatusLayer::new(), Identity::new(), ReplayBodyLayer::new());
         let inner = (Identity::new(), deadline, ChannelLayer::new());
         let has_wildcard_reads = idempotent.has_wildcard();
-        let retry = retry.replay(idempotent);
-        let layers = (
+        let layers = Client {
             outer,
-            retry,
-            Middle::default(),
+            retry: retry.replay(idempotent),
+            middle: Middle::default(),
             bulkhead,
             breaker,
-            Identity::new(),
+            body_timeout: Identity::new(),
             timeout,
             inner,
-        );
-        let mut builder = StackBuilder::new(name, Client::new(layers), parts);
+        };
+        let mut builder = StackBuilder::new(name, layers, parts);
         builder.has_wildcard_reads = has_wildcard_reads;
         builder
     }
@@ -128,8 +127,9 @@ impl Stack {
         let name = name.into();
         let config = DeadlineServerConfig::default();
         let deadline = valid(DeadlineServerLayer::grpc(name.clone(), config));
-        let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()));
-        let bulkhead = bulkhead.classify(ByCode::default()).for_server();
+        let bulkhead = valid(BulkheadLayer::grpc(name.clone(), BulkheadConfig::default()))
+            .classify(ByCode::default())
+            .for_server();
         let timeout = valid(TimeoutLayer::grpc(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),
@@ -137,7 +137,8 @@ impl Stack {
             Part::Timeout(timeout.handle()),
         ];
         let trace = TraceServerLayer::new(name.clone());
-        let (respond, error) = (RespondLayer::new(), ErrorLayer::new());
+        let respond = RespondLayer::new();
+        let error = ErrorLayer::new();
         let layers = (
             respond,
             trace,
@@ -189,8 +190,7 @@ impl<T> Outage for Result<T, Status> {
 /// Returns true if the status stands for an error of the connection. tonic reports some of these as
 /// `UNKNOWN` or `INTERNAL`. A status that a server has sent has no source.
 fn is_of_connection(status: &Status) -> bool {
-    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
-    causes.any(|cause| {
+    std::iter::successors(status.source(), |&cause| cause.source()).any(|cause| {
         cause.is::<hyper::Error>() || cause.is::<h2::Error>() || cause.is::<std::io::Error>()
     })
 }

@@ -156,7 +156,8 @@ impl StackHandle {
 
     /// Gives a new stack the defaults that follow from its other settings.
     pub(super) fn complete(&self) -> Result<(), ConfigError> {
-        let (none, sources) = (Configs::new(), self.sources.lock());
+        let none = Configs::new();
+        let sources = self.sources.lock();
         self.check(&none, &sources).map_err(|(_, error)| error)?;
         self.store(&none, &sources, Phase::Building);
         Ok(())
@@ -164,12 +165,16 @@ impl StackHandle {
 
     /// Finds the part for each of these settings. Of too many for one kind, the last one counts.
     fn assign(&self, configs: impl IntoIterator<Item = PartConfig>) -> Configs {
-        let (mut assigned, mut next) = (Configs::new(), Slot::numbering());
+        let mut assigned = Configs::new();
+        let mut next = Slot::numbering();
         let shares_tables = self.sources.lock().shares_tables;
         for config in configs {
             let wanted = next(config.kind());
-            let slots = self.tables().map(|(slot, _)| slot);
-            let slots: Vec<_> = slots.filter(|slot| slot.kind == wanted.kind).collect();
+            let slots: Vec<_> = self
+                .tables()
+                .map(|(slot, _)| slot)
+                .filter(|slot| slot.kind == wanted.kind)
+                .collect();
             let own = slots.last().map_or(wanted, |last| wanted.min(*last));
             let following = slots
                 .into_iter()
@@ -186,15 +191,19 @@ impl StackHandle {
         sources: &Sources,
     ) -> Result<(), (Slot, ConfigError)> {
         for (slot, config) in configs {
-            let check = || {
-                defaults::alone(config.clone()).validate()?;
-                let part = self.tables().find(|(each, _)| each == slot);
-                part.ok_or_else(|| missing(slot.kind))?.1.check(config)
-            };
-            check().map_err(|error| (*slot, error))?;
+            self.check_part(*slot, config)
+                .map_err(|error| (*slot, error))?;
         }
-        let together = defaults::check_together(&self.resolve(configs, sources));
-        together.map_err(|error| (Slot::first(error.part().unwrap_or_default()), error))
+        defaults::check_together(&self.resolve(configs, sources))
+            .map_err(|error| (Slot::first(error.part().unwrap_or_default()), error))
+    }
+
+    fn check_part(&self, slot: Slot, config: &PartConfig) -> Result<(), ConfigError> {
+        defaults::alone(config.clone()).validate()?;
+        match self.tables().find(|(each, _)| *each == slot) {
+            Some((_, part)) => part.check(config),
+            None => Err(missing(slot.kind)),
+        }
     }
 
     /// Applies settings that are in range.
@@ -237,7 +246,7 @@ impl StackHandle {
         let is_shared = |id| other.parts.iter().any(|part| part.tables_id() == Some(id));
         let mut own = self.clone();
         own.parts
-            .retain(|it| !it.tables_id().is_some_and(is_shared));
+            .retain(|part| !part.tables_id().is_some_and(is_shared));
         own
     }
 

@@ -54,7 +54,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
         });
         let listed = Listed(listed);
         let keys = IdempotencyKeyLayer::new(self.name().clone()).only(listed.clone());
-        self.known_layer(|it| it.around_call(KeyedWritesLayer { listed, keys }))
+        self.known_layer(|builder| builder.around_call(KeyedWritesLayer { listed, keys }))
     }
 }
 

@@ -93,7 +93,8 @@ macro_rules! parts {
                         layer::reconfigure(handle, config, phase).map_err(|error| error.of($name))
                     })*
                     (_, config) => {
-                        let (kind, allowed) = (config.kind(), "for the same kind of layer");
+                        let kind = config.kind();
+                        let allowed = "for the same kind of layer";
                         Err(ConfigError::new("settings", kind, allowed).of(self.kind()))
                     }
                 }

@@ -259,15 +259,20 @@ impl<L> Instance<L> {
 
 impl<L> AtRest for Instance<L> {
     fn is_at_rest(&self, now: Instant) -> bool {
-        let mut parts = self.layer.handle().parts().iter();
-        parts.all(|part| part.is_at_rest(Self::IDLE_AFTER, now))
+        self.layer
+            .handle()
+            .parts()
+            .iter()
+            .all(|part| part.is_at_rest(Self::IDLE_AFTER, now))
     }
 }
 
 impl<L: Send + Sync> Instances for Family<L> {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)> {
-        let all = self.stacks.all().into_iter();
-        all.map(|(key, stack)| (key, stack.layer.handle().clone()))
+        self.stacks
+            .all()
+            .into_iter()
+            .map(|(key, stack)| (key, stack.layer.handle().clone()))
             .collect()
     }
 

@@ -9,7 +9,7 @@ use crate::error::ErrorLayer;
 use crate::{http::PostAndPatch, idempotency::IdempotencyKeyLayer};
 
 use super::StackBuilder;
-use super::client::{Client, ClientBuilder, Inner, Outer};
+use super::client::{ClientBuilder, Inner, Outer};
 
 impl<L> StackBuilder<L> {
     /// Lets `add` put a layer of mainstay into an open place. Such a layer makes no credential.
@@ -44,9 +44,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
         layer: N,
     ) -> ClientBuilder<Outer<D, B, (A, N)>, R, M, K, C, Y, T, I> {
         self.has_own_layers = true;
-        self.map(|Client(((a, d, b), r, m, k, c, y, t, i))| {
-            Client((((a, layer), d, b), r, m, k, c, y, t, i))
-        })
+        self.map_outer(|(around, deadline, bodies)| ((around, layer), deadline, bodies))
     }
 
     /// Adds an `Idempotency-Key` to each POST and PATCH that has none, so that the stack retries
@@ -64,7 +62,7 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     ) -> ClientBuilder<Outer<D, B, (A, IdempotencyKeyLayer<PostAndPatch>)>, R, M, K, C, Y, T, I>
     {
         let keys = IdempotencyKeyLayer::http(self.name().clone());
-        self.known_layer(|it| it.around_call(keys))
+        self.known_layer(|builder| builder.around_call(keys))
     }
 }
 
@@ -75,9 +73,7 @@ impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M,
         self,
         change: impl FnOnce(A::Fallback, A::Switch, A::Cache) -> (F, W, H),
     ) -> ClientBuilder<Outer<D, B, A::With<F, W, H>>, R, M, K, C, Y, T, I> {
-        self.map(|Client(((a, d, b), r, m, k, c, y, t, i))| {
-            Client(((a.map_front(change), d, b), r, m, k, c, y, t, i))
-        })
+        self.map_outer(|(around, deadline, bodies)| (around.map_front(change), deadline, bodies))
     }
 }
 
@@ -97,9 +93,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     {
         self.has_own_layers = true;
         self.has_attempt_layers = true;
-        self.map(|Client((o, r, m, k, c, y, t, (tr, d, e)))| {
-            Client((o, r, m, k, c, y, t, (tr, d, e.below(layer))))
-        })
+        self.map_inner(|(trace, deadline, errors)| (trace, deadline, errors.below(layer)))
     }
 }
 
@@ -152,8 +146,9 @@ impl<A, Fallback, Switch, Cache> HasFront for Front<Fallback, Switch, Cache, A> 
         self,
         change: impl FnOnce(Fallback, Switch, Cache) -> (F, W, C),
     ) -> Self::With<F, W, C> {
-        let (fallback, switch, cache) = change(self.1, self.2, self.3);
-        (self.0, fallback, switch, cache)
+        let (error_form, fallback, switch, cache) = self;
+        let (fallback, switch, cache) = change(fallback, switch, cache);
+        (error_form, fallback, switch, cache)
     }
 }
 
@@ -167,7 +162,8 @@ impl<A: HasFront, N> HasFront for (A, N) {
         self,
         change: impl FnOnce(A::Fallback, A::Switch, A::Cache) -> (F, W, C),
     ) -> Self::With<F, W, C> {
-        (self.0.map_front(change), self.1)
+        let (outer, inner) = self;
+        (outer.map_front(change), inner)
     }
 }
 
@@ -202,6 +198,7 @@ impl<N, F, E: Innermost<N>> Innermost<N> for (F, E) {
     type Layers = (F, E::Layers);
 
     fn below(self, layer: N) -> Self::Layers {
-        (self.0, self.1.below(layer))
+        let (outer, inner) = self;
+        (outer, inner.below(layer))
     }
 }

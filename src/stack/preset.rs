@@ -58,22 +58,27 @@ impl Preset {
     pub fn configs(self) -> Vec<PartConfig> {
         let seconds = Duration::from_secs;
         let attempts = RetryConfig::from;
-        let (total, limit, retry) = match self {
-            Self::Interactive => (seconds(10), seconds(3), attempts(3)),
-            Self::Critical => (seconds(30), seconds(10), attempts(4)),
-            Self::Batch => {
-                let retry = attempts(8)
-                    .max_waiting(100_000)
-                    .base_delay(Duration::from_millis(500))
-                    .jitter(Jitter::Equal)
-                    .max_delay(seconds(3600))
-                    .ready_max(seconds(60));
-                (Duration::MAX, seconds(60), retry)
-            }
-            Self::LanguageModel => {
-                let retry = attempts(4).resend(Resend::Rejected).max_delay(seconds(60));
-                (Duration::MAX, seconds(600), retry)
-            }
+        let total = match self {
+            Self::Interactive => seconds(10),
+            Self::Critical => seconds(30),
+            Self::Batch | Self::LanguageModel => Duration::MAX,
+        };
+        let limit = match self {
+            Self::Interactive => seconds(3),
+            Self::Critical => seconds(10),
+            Self::Batch => seconds(60),
+            Self::LanguageModel => seconds(600),
+        };
+        let retry = match self {
+            Self::Interactive => attempts(3),
+            Self::Critical => attempts(4),
+            Self::Batch => attempts(8)
+                .max_waiting(100_000)
+                .base_delay(Duration::from_millis(500))
+                .jitter(Jitter::Equal)
+                .max_delay(seconds(3600))
+                .ready_max(seconds(60)),
+            Self::LanguageModel => attempts(4).resend(Resend::Rejected).max_delay(seconds(60)),
         };
         let mut breaker = BreakerConfig::default();
         breaker.probe_lease.follow(|lease| lease.max(limit));

@@ -24,17 +24,16 @@ impl<O, R: Readable, M, K, C, Y, T, I> Readable for Client<O, R, M, K, C, Y, T, 
     type Layers = Client<O, R::Layers, M, K, C, Y, T, I>;
 
     fn readable(self) -> Self::Layers {
-        let (outer, retry, middle, bulkhead, breaker, body, limit, inner) = self.0;
-        Client((
-            outer,
-            retry.readable(),
-            middle,
-            bulkhead,
-            breaker,
-            body,
-            limit,
-            inner,
-        ))
+        Client {
+            outer: self.outer,
+            retry: self.retry.readable(),
+            middle: self.middle,
+            bulkhead: self.bulkhead,
+            breaker: self.breaker,
+            body_timeout: self.body_timeout,
+            timeout: self.timeout,
+            inner: self.inner,
+        }
     }
 }
 

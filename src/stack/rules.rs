@@ -50,7 +50,8 @@ impl<R, C, A: WithStackRules<R, C>, D, B> WithStackRules<R, C> for Outer<D, B, A
     type Layer = Outer<D, B, A::Layer>;
 
     fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        (self.0.with_stack_rules(retry, breaker), self.1, self.2)
+        let (around, deadline, bodies) = self;
+        (around.with_stack_rules(retry, breaker), deadline, bodies)
     }
 }
 
@@ -58,7 +59,8 @@ impl<R, C, A: WithStackRules<R, C>, N> WithStackRules<R, C> for (A, N) {
     type Layer = (A::Layer, N);
 
     fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        (self.0.with_stack_rules(retry, breaker), self.1)
+        let (outer, inner) = self;
+        (outer.with_stack_rules(retry, breaker), inner)
     }
 }
 
@@ -66,8 +68,9 @@ impl<R, C, F: WithStackRules<R, C>, W, H, A> WithStackRules<R, C> for Front<F, W
     type Layer = Front<F::Layer, W, H, A>;
 
     fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        let fallback = self.1.with_stack_rules(retry, breaker);
-        (self.0, fallback, self.2, self.3)
+        let (error_form, fallback, switch, cache) = self;
+        let fallback = fallback.with_stack_rules(retry, breaker);
+        (error_form, fallback, switch, cache)
     }
 }
 

@@ -110,7 +110,9 @@ impl Document {
             return Spot::default();
         };
         let root = DeValue::Table(root.into_inner());
-        let (mut spot, mut names, mut outer) = (Spot::default(), Vec::new(), &root);
+        let mut spot = Spot::default();
+        let mut names = Vec::new();
+        let mut outer = &root;
         for step in path {
             let position = step.parse::<usize>().ok();
             let value = if let DeValue::Table(keys) = outer {
@@ -177,7 +179,8 @@ impl Document {
 /// Returns the probable cause of an error in the syntax, if the parser's message hides it.
 fn hint(before: &str, after: &str) -> &'static str {
     let is_end = |letter| matches!(letter, '\r' | '\n');
-    let (start, end) = (before.rsplit(is_end).next(), after.split(is_end).next());
+    let start = before.rsplit(is_end).next();
+    let end = after.split(is_end).next();
     let line: String = start.into_iter().chain(end).collect();
     let is_typographic = |letter| "\u{A0}\u{202F}\u{3000}“”„‘’".contains(letter);
     if line.trim_start().starts_with("```") {

@@ -19,7 +19,8 @@ pub(super) fn document(
     variables: &BTreeMap<String, String>,
     stacks: &[StackHandle],
 ) -> Result<Document, SettingsError> {
-    let (mut lines, mut names) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut names = Vec::new();
     for (name, value) in variables {
         let rest = name.strip_prefix(prefix).unwrap_or_default();
         if let Some(path) = rest.strip_prefix(SEPARATOR) {
@@ -45,8 +46,8 @@ pub(super) fn document(
 
 fn names_a_part(name: &str, stacks: &[StackHandle]) -> bool {
     stacks.iter().any(|stack| {
-        let rest = name.strip_prefix(&(spelling(stack.name()) + "_"));
-        rest.is_some_and(|rest| {
+        let prefix = spelling(stack.name()) + "_";
+        name.strip_prefix(&prefix).is_some_and(|rest| {
             stack
                 .parts()
                 .iter()

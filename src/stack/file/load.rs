@@ -68,7 +68,8 @@ impl Registry {
     /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
     pub fn load(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         let path = path.as_ref();
-        let (origin, contents) = (Origin::File(path.to_owned()), text::read(path));
+        let origin = Origin::File(path.to_owned());
+        let contents = text::read(path);
         let result = self
             .sources
             .lock()
@@ -100,7 +101,8 @@ impl Registry {
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     pub fn load_text(&self, name: &str, text: Result<&[u8], &str>) {
-        let (origin, contents) = (Origin::Text(name.to_owned()), text::copy(text));
+        let origin = Origin::Text(name.to_owned());
+        let contents = text::copy(text);
         if !self.has_seen(&origin, &contents) {
             self.reload(&origin, contents);
         }

@@ -22,11 +22,15 @@ pub(super) fn misspelled<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> 
 }
 
 fn within<'a>(slips: usize, wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let wrong = (wrong.len() <= LONGEST).then(|| wrong.to_lowercase())?;
+    if wrong.len() > LONGEST {
+        return None;
+    }
+    let wrong = wrong.to_lowercase();
     let length = wrong.chars().count();
-    let similar = known.filter(|name| name.chars().count().abs_diff(length) <= slips);
-    let all = similar.map(|name| (distance(&wrong, &name.to_lowercase()), name));
-    let (distance, nearest) = all.min()?;
+    let (distance, nearest) = known
+        .filter(|name| name.chars().count().abs_diff(length) <= slips)
+        .map(|name| (distance(&wrong, &name.to_lowercase()), name))
+        .min()?;
     (distance <= slips).then_some(nearest)
 }
 

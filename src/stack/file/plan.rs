@@ -33,8 +33,13 @@ struct Basis {
 /// The settings of a stack before any file.
 struct Code {
     sources: Sources,
-    /// Each part with the name of its table.
-    parts: Vec<(Slot, TableName, PartConfig)>,
+    parts: Vec<CodePart>,
+}
+
+struct CodePart {
+    slot: Slot,
+    table: TableName,
+    config: PartConfig,
 }
 
 #[derive(Clone, Default)]
@@ -122,8 +127,10 @@ impl Basis {
         };
         let table = change.sources.table_name(slot);
         let allowed = self.code.explain(&error, &sections);
-        let mut latest_first = sections.iter().rev();
-        let in_section = latest_first.find_map(|each| each.out_of_range(&table, &error, &allowed));
+        let in_section = sections
+            .iter()
+            .rev()
+            .find_map(|each| each.out_of_range(&table, &error, &allowed));
         let from_code = || Some(sections.last()?.contradicts(&table, &error, &allowed));
         // Without a section the code's settings return, which a handle has made contradictory.
         let unnamed = || SettingsError::unreadable(format!("{}.{error}", self.name));
@@ -136,8 +143,11 @@ impl Basis {
         let sections = self.sections(Some(key));
         let has_key_table = sections.len() > self.documents.len();
         let known = |slot: Slot, code: &PartConfig| {
-            let mut parts = self.code.parts.iter();
-            let is_same = parts.any(|(each, _, shared)| *each == slot && shared.is_same(code));
+            let is_same = self
+                .code
+                .parts
+                .iter()
+                .any(|shared| shared.slot == slot && shared.config.is_same(code));
             self.change
                 .configs
                 .get(&slot)
@@ -165,14 +175,21 @@ impl Basis {
     /// Returns the parts that keep their settings because their own tables are unchanged.
     fn store(&self, mut change: Change, stack: &StackHandle, key: Option<&str>) -> Vec<Slot> {
         let mut unchanged = Vec::new();
-        for (slot, part) in stack.tables().filter(|it| it.1.tables_id().is_some()) {
+        for (slot, part) in stack
+            .tables()
+            .filter(|(_, part)| part.tables_id().is_some())
+        {
             let Some(config) = change.configs.remove(&slot) else {
                 continue;
             };
             let is_named = change.sources.before_file.contains_key(&slot);
-            let (sections, table) = (self.sections(key), change.sources.table_name(slot));
-            let since = sections.iter().filter_map(|each| each.since(&table)).max();
-            let since = since.unwrap_or_else(time::now);
+            let table = change.sources.table_name(slot);
+            let since = self
+                .sections(key)
+                .iter()
+                .filter_map(|section| section.since(&table))
+                .max()
+                .unwrap_or_else(time::now);
             if !part.follow(&self.name, is_named.then_some(config), since) {
                 unchanged.push(slot);
             }
@@ -181,8 +198,12 @@ impl Basis {
         *stack.sources.lock() = change.sources;
         stack.apply(&change.configs);
         if may_be_first_use {
-            let tables = stack.table_names().into_iter().map(|(_, table)| table);
-            let tables: Vec<_> = tables.chain([PRESET.into()]).collect();
+            let tables: Vec<_> = stack
+                .table_names()
+                .into_iter()
+                .map(|(_, table)| table)
+                .chain([PRESET.into()])
+                .collect();
             for section in self.sections(key) {
                 section.mark_as_used(&tables);
             }
@@ -194,17 +215,17 @@ impl Basis {
 impl Code {
     fn of(stack: &StackHandle) -> Self {
         let sources = stack.sources.lock().clone();
-        let parts = stack.tables().map(|(slot, part)| {
-            let code = part
-                .code()
-                .or_else(|| sources.before_file.get(&slot).cloned());
-            (
+        let parts = stack
+            .tables()
+            .map(|(slot, part)| CodePart {
                 slot,
-                sources.table_name(slot),
-                code.unwrap_or_else(|| part.config()),
-            )
-        });
-        let parts = parts.collect();
+                table: sources.table_name(slot),
+                config: part
+                    .code()
+                    .or_else(|| sources.before_file.get(&slot).cloned())
+                    .unwrap_or_else(|| part.config()),
+            })
+            .collect();
         Self { sources, parts }
     }
 
@@ -215,14 +236,20 @@ impl Code {
         sections: &[Section<'_>],
         known: impl Fn(Slot, &PartConfig) -> Option<PartConfig>,
     ) -> Result<Change, SettingsError> {
-        let (mut sources, mut configs) = (self.sources.clone(), Configs::new());
+        let mut sources = self.sources.clone();
+        let mut configs = Configs::new();
         let last_file = std::mem::take(&mut sources.before_file);
         sources.file_preset = None;
         for section in sections {
             sources.file_preset = section.preset()?.or(sources.file_preset);
         }
         let preset = sources.file_preset.map_or_else(Vec::new, Preset::configs);
-        for (slot, table, code) in &self.parts {
+        for CodePart {
+            slot,
+            table,
+            config: code,
+        } in &self.parts
+        {
             let in_preset = preset.iter().any(|config| config.kind() == slot.kind);
             let mut naming = sections
                 .iter()
@@ -254,8 +281,8 @@ impl Code {
                 let keys = section.settings(kind, kind);
                 keys.is_ok_and(|keys| keys.contains_key(name))
             };
-            let (.., config) = self.parts.iter().find(|(_, table, _)| table == kind)?;
-            written(config)
+            let part = self.parts.iter().find(|part| part.table == kind)?;
+            written(&part.config)
                 .remove(name)
                 .filter(|_| !sections.iter().any(sets_it))
         });

@@ -76,8 +76,10 @@ impl<'a> Reader<'a> {
     }
 
     fn list<'de, V: Visitor<'de>>(items: &[Value], visitor: V) -> Result<V::Value, Misread> {
-        let items = items.iter().enumerate();
-        let items = items.map(|(position, item)| Reader::at(Step::Position(position), item));
+        let items = items
+            .iter()
+            .enumerate()
+            .map(|(position, item)| Reader::at(Step::Position(position), item));
         SeqDeserializer::new(items).deserialize_any(visitor)
     }
 }
@@ -114,8 +116,9 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             Value::Datetime(_) => Err(Error::invalid_type(Unexpected::Other("date"), &visitor)),
             Value::Array(items) => Self::list(items, visitor),
             Value::Table(keys) => {
-                let keys = keys.iter();
-                let keys = keys.map(|(key, value)| (&**key, Reader::at(Step::Key(key), value)));
+                let keys = keys
+                    .iter()
+                    .map(|(key, value)| (&**key, Reader::at(Step::Key(key), value)));
                 visitor.visit_map(MapDeserializer::new(keys))
             }
         })
@@ -147,10 +150,10 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     ) -> Result<V::Value, Misread> {
         let typed = match self.value {
             Value::String(name) => Some((name, None)),
-            Value::Table(keys) if keys.len() == 1 => {
-                let (name, value) = keys.iter().next().unzip();
-                name.map(|name| (name, value.map(|value| Reader::at(Step::Key(name), value))))
-            }
+            Value::Table(keys) if keys.len() == 1 => keys
+                .iter()
+                .next()
+                .map(|(name, value)| (name, Some(Reader::at(Step::Key(name), value)))),
             _ => None,
         };
         let choice = typed.and_then(|(typed, settings)| {
@@ -185,8 +188,9 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 
 /// Returns a name without its case and its separators.
 fn letters(name: &str) -> impl Iterator<Item = char> {
-    let letters = name.chars().filter(|letter| !" _-".contains(*letter));
-    letters.map(|letter| letter.to_ascii_lowercase())
+    name.chars()
+        .filter(|letter| !" _-".contains(*letter))
+        .map(|letter| letter.to_ascii_lowercase())
 }
 
 /// A variant of an enum, such as `"fifo"` or `{ lifo_under_backlog = 0.5 }`.
@@ -234,7 +238,8 @@ impl<'de> VariantAccess<'de> for Choice<'_> {
         let has_keys =
             |settings: &Reader<'_>| settings.value.is_table() || settings.value.is_array();
         let Some(settings) = self.settings.filter(has_keys) else {
-            let (name, keys) = (self.name, known.join(" = .., "));
+            let name = self.name;
+            let keys = known.join(" = .., ");
             let form = format!("a table such as {{ {name} = {{ {keys} = .. }} }}");
             return Err(Why::Form(form).into());
         };

@@ -41,7 +41,8 @@ pub(super) fn report(
         )
     };
     // Both, so that each has a series from the start.
-    let (applied, rejected) = (count("applied"), count("rejected"));
+    let applied = count("applied");
+    let rejected = count("rejected");
     let Applied {
         differences,
         unused,
@@ -60,10 +61,8 @@ pub(super) fn report(
         format_args!("{origin}: {changes}"),
     );
     if !unused.is_empty() {
-        let (tables, advice) = (
-            unused.join(", "),
-            "check the names, or add `optional = true`",
-        );
+        let tables = unused.join(", ");
+        let advice = "check the names, or add `optional = true`";
         warning(
             &scope,
             "no stack uses these settings yet",
@@ -94,11 +93,13 @@ impl Differences {
             if new == old {
                 continue;
             }
-            let (old, new) = (written(&old), written(&new));
+            let old = written(&old);
+            let new = written(&new);
             for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
                 let text =
                     |value: Option<&Value>| value.map_or("default".to_owned(), Value::to_string);
-                let (old, new) = (text(old.get(key)), text(new.get(key)));
+                let old = text(old.get(key));
+                let new = text(new.get(key));
                 if old != new {
                     self.push(format!("{}.{table}.{key}: {old} -> {new}", short(name)));
                 }
@@ -141,7 +142,13 @@ impl Differences {
 
 /// The tables of a source that no stack has used so far.
 #[derive(Debug)]
-pub(super) struct Unused(Lock<(BTreeSet<Path>, Level)>);
+pub(super) struct Unused(Lock<UnusedTables>);
+
+#[derive(Debug)]
+struct UnusedTables {
+    paths: BTreeSet<Path>,
+    count: Level,
+}
 
 impl Unused {
     pub(super) fn new(origin: &Origin) -> Self {
@@ -149,7 +156,10 @@ impl Unused {
             "mainstay_settings_unused_tables",
             "Tables of a source of settings that no stack has used.",
         );
-        Self(Lock::new((BTreeSet::new(), Level::new(gauge))))
+        Self(Lock::new(UnusedTables {
+            paths: BTreeSet::new(),
+            count: Level::new(gauge),
+        }))
     }
 
     pub(super) fn fill(&self, tables: BTreeSet<Path>) {
@@ -161,29 +171,34 @@ impl Unused {
     }
 
     pub(super) fn contains(&self, path: &[&str]) -> bool {
-        self.0.lock().0.contains(&owned(path))
+        self.0.lock().paths.contains(&owned(path))
     }
 
     /// Returns the first names. The table of a key is unused until the first call of that key.
     pub(super) fn names(&self, with_keys: bool) -> Vec<String> {
         let all = self.0.lock();
         let is_key = |path: &Path| path.get(1).is_some_and(|name| name == KEYS);
-        let mut paths = all.0.iter().filter(|path| with_keys || !is_key(path));
-        let first = paths.by_ref().take(NAMED);
-        let mut names: Vec<_> = first.map(|path| short(&path.join("."))).collect();
+        let mut paths = all.paths.iter().filter(|path| with_keys || !is_key(path));
+        let mut names: Vec<_> = paths
+            .by_ref()
+            .take(NAMED)
+            .map(|path| short(&path.join(".")))
+            .collect();
         let more = paths.count();
-        names.extend((more > 0).then(|| format!("and {more} more")));
+        if more > 0 {
+            names.push(format!("and {more} more"));
+        }
         names
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeSet<Path>)) {
-        let (tables, level) = &mut *self.0.lock();
-        change(tables);
-        level.set(tables.len());
+        let tables = &mut *self.0.lock();
+        change(&mut tables.paths);
+        tables.count.set(tables.paths.len());
     }
 }
 
-fn owned(path: &[&str]) -> Path {
+pub(super) fn owned(path: &[&str]) -> Path {
     path.iter().copied().map(str::to_owned).collect()
 }
 

@@ -15,6 +15,7 @@ use super::SettingsError;
 use super::document::Document;
 use super::names::nearest;
 use super::reader::{Misread, Why, read, switch};
+use super::report::owned;
 
 /// The keys that a section can have beside the names of parts.
 pub(super) const PRESET: &str = "preset";
@@ -54,14 +55,15 @@ impl<'a> Section<'a> {
 
     /// Returns the sections of a stack, or of one key of it. Later sections override earlier ones.
     pub(super) fn all(documents: &'a [Arc<Document>], stack: &str, key: Option<&str>) -> Vec<Self> {
-        let stacks = documents
-            .iter()
-            .filter_map(|each| Self::root(each).get(stack));
-        let with_key = stacks.flat_map(|stack| {
-            let key = key.and_then(|key| stack.get(KEYS)?.get(key));
-            [Some(stack), key]
-        });
-        with_key.flatten().collect()
+        let mut sections = Vec::new();
+        for document in documents {
+            if let Some(of_stack) = Self::root(document).get(stack) {
+                let of_key = key.and_then(|key| of_stack.get(KEYS)?.get(key));
+                sections.push(of_stack);
+                sections.extend(of_key);
+            }
+        }
+        sections
     }
 
     /// Returns an inner table.
@@ -103,8 +105,9 @@ impl<'a> Section<'a> {
 
     /// Returns the time since which a table of faults has had its contents.
     pub(super) fn since(&self, table: &str) -> Option<Instant> {
-        let path = self.path_to(&[table]).into_iter().map(str::to_owned);
-        Some(self.document.faults.get(&path.collect::<Vec<_>>())?.1)
+        let path = owned(&self.path_to(&[table]));
+        let (_, since) = self.document.faults.get(&path)?;
+        Some(*since)
     }
 
     /// Returns the tables of faults in this section and below it, with their paths.
@@ -113,8 +116,7 @@ impl<'a> Section<'a> {
         for (name, value) in self.entries {
             // The names of parts are in the table of a stack, or in that of a key.
             if matches!(self.path.len(), 1 | 3) && name.starts_with("chaos") {
-                let path = self.path_to(&[name]).into_iter().map(str::to_owned);
-                found.push((path.collect(), value.clone()));
+                found.push((owned(&self.path_to(&[name])), value.clone()));
             } else if let Some(inner) = self.get(name).filter(|_| self.path.len() < 3) {
                 found.extend(inner.faults());
             }
@@ -123,13 +125,18 @@ impl<'a> Section<'a> {
     }
 
     pub(super) fn preset(&self) -> Result<Option<Preset>, SettingsError> {
-        let preset = self.entries.get(PRESET).map(read).transpose();
-        preset.map_err(|error| self.misread(PRESET, &error.path, &error.why))
+        self.entries
+            .get(PRESET)
+            .map(read)
+            .transpose()
+            .map_err(|error| self.misread(PRESET, &error.path, &error.why))
     }
 
     pub(super) fn is_optional(&self) -> Result<bool, SettingsError> {
-        let is_optional = self.entries.get(OPTIONAL).map_or(Some(false), switch);
-        is_optional.ok_or_else(|| self.wrong_value(&[OPTIONAL], "true or false"))
+        let Some(value) = self.entries.get(OPTIONAL) else {
+            return Ok(false);
+        };
+        switch(value).ok_or_else(|| self.wrong_value(&[OPTIONAL], "true or false"))
     }
 
     /// Returns the settings in the table of a part, under their present names.
@@ -143,8 +150,11 @@ impl<'a> Section<'a> {
                 // Each form sets both settings, so that it has the same effect with any code.
                 (is_on, _) if kind == "switch" => {
                     let share = is_on.map_or_else(|| value.clone(), |_| "100%".into());
-                    let both = [("on", is_on.unwrap_or(true).into()), ("share", share)];
-                    return Ok(both.into_iter().map(|it| (it.0.to_owned(), it.1)).collect());
+                    let on = Value::from(is_on.unwrap_or(true));
+                    return Ok(Table::from_iter([
+                        ("on".to_owned(), on),
+                        ("share".to_owned(), share),
+                    ]));
                 }
                 (Some(is_on), _) => return one("enabled", is_on.into()),
                 (None, Some((_, name))) => return one(name, value.clone()),
@@ -234,8 +244,9 @@ impl<'a> Section<'a> {
             Why::Name(known) => {
                 let known: Vec<_> = known.iter().map(|name| present(name)).collect();
                 let nearest = path.last().and_then(|name| nearest(name, &known));
-                let (path, missing) = (self.path_to(&path), "there is no such setting");
-                self.document.unknown(&path, missing, nearest, known)
+                let missing = "there is no such setting";
+                self.document
+                    .unknown(&self.path_to(&path), missing, nearest, known)
             }
         }
     }
@@ -259,8 +270,8 @@ pub(super) fn written(config: &PartConfig) -> Table {
 }
 
 fn with_present_names(keys: Table) -> Table {
-    let keys = keys.into_iter();
-    keys.map(|(name, value)| (present(&name).to_owned(), value))
+    keys.into_iter()
+        .map(|(name, value)| (present(&name).to_owned(), value))
         .collect()
 }
 
@@ -269,8 +280,10 @@ fn find(value: &Value, name: &str) -> Option<Vec<String>> {
     let name = present(name);
     let within = |step: String, inner: &Value| Some([vec![step], find(inner, name)?].concat());
     let is_wrong_limit = |limit: &Value| {
-        let checked = read::<Rate>(limit).map(|rate| rate.validate());
-        checked.is_ok_and(|checked| checked.is_err_and(|error| error.field() == name))
+        let error = read::<Rate>(limit)
+            .ok()
+            .and_then(|rate| rate.validate().err());
+        error.is_some_and(|error| error.field() == name)
     };
     match value {
         Value::Table(keys) if keys.contains_key(name) => Some(vec![name.to_owned()]),

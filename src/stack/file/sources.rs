@@ -1,5 +1,6 @@
 //! The sources of a registry's settings, in their order.
 
+use std::collections::BTreeSet;
 use std::path::{self, PathBuf};
 use std::sync::Arc;
 
@@ -35,17 +36,22 @@ struct Source {
 }
 
 /// The rank of a source, and its name among those of that rank.
-type Id = (u8, PathBuf);
+#[derive(Debug, PartialEq, Eq)]
+struct Id {
+    rank: u8,
+    name: PathBuf,
+}
 
 impl Origin {
     fn id(&self) -> Id {
-        match self {
+        let (rank, name) = match self {
             // Links are not followed, because Kubernetes exchanges them.
             Self::File(path) => (0, path::absolute(path).unwrap_or_else(|_| path.clone())),
             Self::Text(name) => (1, name.into()),
             Self::Applied => (2, PathBuf::new()),
             Self::Environment(prefix) => (3, prefix.into()),
-        }
+        };
+        Id { rank, name }
     }
 }
 
@@ -57,7 +63,8 @@ impl SourceList {
         document: Result<Document, SettingsError>,
         stacks: &[StackHandle],
     ) -> Result<Applied, SettingsError> {
-        let (id, is_new) = (origin.id(), self.get(origin).is_none());
+        let id = origin.id();
+        let is_new = self.get(origin).is_none();
         self.entry(origin);
         let result = document.and_then(|document| self.replace(&id, Some(document), stacks));
         if is_new && result.is_err() {
@@ -78,19 +85,23 @@ impl SourceList {
         stacks: &[StackHandle],
     ) -> Result<Applied, SettingsError> {
         let source = self.get(origin).filter(|_| may_be_cut);
-        let text = text::decode(&contents).and_then(|text| {
-            source.map_or(Ok(()), |source| source.check_end(&text, &contents))?;
-            Ok(text)
-        });
-        let text = text.map_err(|error| match origin.path() {
-            Some(path) => error.in_file(path),
-            None => error,
-        });
-        let document = text.and_then(|text| Document::parse(origin, text, Vec::new()));
+        let document = text::decode(&contents)
+            .and_then(|text| {
+                if let Some(source) = source {
+                    source.check_end(&text, &contents)?;
+                }
+                Ok(text)
+            })
+            .map_err(|error| match origin.path() {
+                Some(path) => error.in_file(path),
+                None => error,
+            })
+            .and_then(|text| Document::parse(origin, text, Vec::new()));
         let result = self.load(origin, document, stacks);
         if self.get(origin).is_some() {
             let source = self.entry(origin);
-            (source.seen, source.is_due) = (Some(contents), false);
+            source.seen = Some(contents);
+            source.is_due = false;
         }
         result
     }
@@ -117,8 +128,8 @@ impl SourceList {
 
     /// Returns true if a load of these contents would have the same result as the last one.
     pub(super) fn has_seen(&self, origin: &Origin, contents: &Contents) -> bool {
-        let source = self.get(origin).filter(|source| !source.is_due);
-        source.is_some_and(|source| source.seen.as_ref() == Some(contents))
+        self.get(origin)
+            .is_some_and(|source| !source.is_due && source.seen.as_ref() == Some(contents))
     }
 
     /// Returns the error that these contents had at the last load.
@@ -139,12 +150,19 @@ impl SourceList {
         let documents = self.documents();
         let named = Section::all(&documents, stack.name(), None);
         let last = named.last()?.document.origin.clone();
-        let error =
-            Plan::new(&documents, stack).map(|plan| plan.apply(&mut Differences::default()));
-        let error = error.err()?;
-        let mut origins = documents.iter().map(|document| &document.origin);
-        let origin = origins.find(|origin| error.path().is_some() && origin.path() == error.path());
-        let origin = origin.cloned().unwrap_or(last);
+        let error = match Plan::new(&documents, stack) {
+            Ok(plan) => {
+                plan.apply(&mut Differences::default());
+                return None;
+            }
+            Err(error) => error,
+        };
+        let origin = documents
+            .iter()
+            .map(|document| &document.origin)
+            .find(|origin| error.path().is_some() && origin.path() == error.path())
+            .cloned()
+            .unwrap_or(last);
         self.entry(&origin).record(Some(&error));
         Some(move || drop(report(&origin, Err(error))))
     }
@@ -172,25 +190,29 @@ impl SourceList {
         let source = self.0.iter().find(|source| source.id == *id);
         let last = source.and_then(Source::document).cloned();
         let new = new.map(|new| Arc::new(with_dates(new, last.as_deref())));
-        let unused = new
-            .as_ref()
-            .map(|new| tables::check(new, last.as_deref(), stacks));
-        let unused = unused.transpose()?.unwrap_or_default();
+        let unused = match &new {
+            Some(new) => tables::check(new, last.as_deref(), stacks)?,
+            None => BTreeSet::new(),
+        };
 
-        let documents = self.0.iter().map(|source| {
-            if source.id == *id {
-                new.as_ref()
-            } else {
-                source.document()
-            }
-        });
-        let documents: Vec<_> = documents.flatten().cloned().collect();
-        let both: Vec<_> = last.iter().chain(&new).cloned().collect();
-        let named = stacks
+        let documents: Vec<_> = self
+            .0
             .iter()
-            .filter(|stack| !Section::all(&both, stack.name(), None).is_empty());
-        let plans: Result<Vec<_>, _> = named.map(|stack| Plan::new(&documents, stack)).collect();
-        let plans = plans?;
+            .filter_map(|source| {
+                if source.id == *id {
+                    new.as_ref()
+                } else {
+                    source.document()
+                }
+            })
+            .cloned()
+            .collect();
+        let both: Vec<_> = last.iter().chain(&new).cloned().collect();
+        let plans = stacks
+            .iter()
+            .filter(|stack| !Section::all(&both, stack.name(), None).is_empty())
+            .map(|stack| Plan::new(&documents, stack))
+            .collect::<Result<Vec<_>, _>>()?;
 
         if let Some(new) = &new {
             new.unused.fill(unused);
@@ -238,7 +260,7 @@ impl SourceList {
         let id = origin.id();
         let known = self.0.iter().position(|source| source.id == id);
         let position = known.unwrap_or_else(|| {
-            let position = self.0.partition_point(|source| source.id.0 <= id.0);
+            let position = self.0.partition_point(|source| source.id.rank <= id.rank);
             self.0.insert(position, Source::new(origin, id));
             position
         });
@@ -289,9 +311,10 @@ impl Source {
 /// Dates the tables of injected faults, so that their end is the same for stacks that come later.
 fn with_dates(mut new: Document, last: Option<&Document>) -> Document {
     for (path, table) in Section::root(&new).faults() {
-        let before = last.and_then(|last| last.faults.get(&path));
-        let same = before.filter(|(before, _)| *before == table);
-        let since = same.map_or_else(time::now, |(_, since)| *since);
+        let since = match last.and_then(|last| last.faults.get(&path)) {
+            Some((before, since)) if *before == table => *since,
+            _ => time::now(),
+        };
         new.faults.insert(path, (table, since));
     }
     new

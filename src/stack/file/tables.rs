@@ -35,7 +35,8 @@ pub(super) fn check(
             .push(stack);
     }
     let known: Vec<_> = by_name.keys().map(|name| &**name).collect();
-    let (mut unused, mut compared) = (BTreeSet::new(), 0..COMPARED);
+    let mut unused = BTreeSet::new();
+    let mut compared = 0..COMPARED;
     for name in document.stacks.keys() {
         let section = Section::root(document).table(name)?;
         let mut check = Check {
@@ -77,15 +78,22 @@ impl Check<'_> {
             return Err(stack.document.wrong_value(&path, allowed));
         }
         let keys = stack.table(KEYS)?;
-        let mut names = keys.entries.keys();
-        names.try_for_each(|key| self.parts(&keys.table(key)?, &[]))
+        for key in keys.entries.keys() {
+            self.parts(&keys.table(key)?, &[])?;
+        }
+        Ok(())
     }
 
     /// Checks all entries of a section but the `others`.
     fn parts(&mut self, section: &Section<'_>, others: &[&str]) -> Result<(), SettingsError> {
         section.preset()?;
-        let own = self.stacks.iter().flat_map(|stack| stack.table_names());
-        let own: Vec<_> = own.map(|(_, name)| name).chain([PRESET.into()]).collect();
+        let own: Vec<_> = self
+            .stacks
+            .iter()
+            .flat_map(|stack| stack.table_names())
+            .map(|(_, name)| name)
+            .chain([PRESET.into()])
+            .collect();
         for table in section
             .entries
             .keys()
@@ -112,9 +120,10 @@ impl Check<'_> {
     fn is_strict(&self, path: &[&str]) -> bool {
         let was_there = self.last.is_some_and(|last| {
             let (name, outer) = path.split_last().unwrap_or((&"", &[]));
-            let mut outer = outer.iter();
-            let outer = outer.try_fold(Section::root(last), |section, name| section.get(name));
-            outer.is_some_and(|section| section.entries.contains_key(*name))
+            outer
+                .iter()
+                .try_fold(Section::root(last), |section, name| section.get(name))
+                .is_some_and(|section| section.entries.contains_key(*name))
         });
         !was_there && !self.is_optional
     }
@@ -126,10 +135,11 @@ impl Check<'_> {
             _ => own.iter().map(AsRef::as_ref).collect(),
         };
         // `trace` is not a slip of `rate`, even if the stack has only a rate limit.
-        let nearest = nearest(table, &[&all[..], &[KEYS, OPTIONAL]].concat());
-        let nearest = nearest.filter(|name| kind_of(table).is_none() && *name != table);
-        let nearest = nearest.filter(|name| known.contains(name) || !all.contains(name));
-        let (path, outer) = (section.path_to(&[table]), section.path_to(&[]));
+        let nearest = nearest(table, &[&all[..], &[KEYS, OPTIONAL]].concat())
+            .filter(|name| kind_of(table).is_none() && *name != table)
+            .filter(|name| known.contains(name) || !all.contains(name));
+        let path = section.path_to(&[table]);
+        let outer = section.path_to(&[]);
         let missing = "this stack has no such part";
         let error = section.document.unknown(&path, missing, nearest, known);
         let may_have_dot = self.stacks.is_empty() || outer.len() > 1;
@@ -152,17 +162,22 @@ fn check_alone(section: &Section<'_>, table: &str, kind: &str) -> Result<(), Set
             .document
             .wrong_value(&section.path_to(&[table]), allowed));
     };
-    let error = section.over(&default, table)?.validate().err();
-    let error = error.filter(|error| matches!(error.allowed(), "at least 1" | "above zero"));
-    let error = error.and_then(|error| section.out_of_range(table, &error, error.allowed()));
-    error.map_or(Ok(()), Err)
+    let Err(error) = section.over(&default, table)?.validate() else {
+        return Ok(());
+    };
+    let is_zero = matches!(error.allowed(), "at least 1" | "above zero");
+    match section.out_of_range(table, &error, error.allowed()) {
+        Some(error) if is_zero => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the kind of the part that a table is for: `rate` for `rate` and `rate_2`.
 fn kind_of(table: &str) -> Option<&'static str> {
-    let numbered = table.rsplit_once('_');
-    let numbered = numbered.filter(|(_, number)| number.parse().is_ok_and(|number: u8| number > 1));
-    let name = numbered.map_or(table, |(kind, _)| kind);
+    let name = match table.rsplit_once('_') {
+        Some((kind, number)) if number.parse().is_ok_and(|number: u8| number > 1) => kind,
+        _ => table,
+    };
     kinds().iter().copied().find(|kind| *kind == name)
 }
 
