@@ -15,10 +15,11 @@ use std::time::Duration;
 
 use crate::classify::Failure;
 use crate::error::ConfigError;
-use crate::layer::StackDeadline;
+use crate::layer::{StackDeadline, Trial};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
-use crate::time::Instant;
+use crate::telemetry::minor_event;
+use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
 use super::config::BreakerConfig;
@@ -29,9 +30,9 @@ use super::log::{CircuitLog, Facts};
 use super::open_duration::BadResult;
 use super::permit::{Permit, Role};
 use super::policy::Policy;
-use super::report::Reports;
+use super::report::{KINDS, Reports};
 use super::shards::Shards;
-use super::state::{AdmittedAs, BreakerSnapshot, Mode, Rejected, State, Transition};
+use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
 use super::window::{Counts, Sample};
 
 pub(super) struct Circuit {
@@ -42,6 +43,8 @@ pub(super) struct Circuit {
     pub(super) reports: Reports,
     log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
+    /// Follows [`Policy::is_trial`].
+    pub(super) trial: Trial,
 }
 
 /// The failure of a call.
@@ -72,13 +75,20 @@ impl Circuit {
     ) -> Result<Self, ConfigError> {
         config.validate()?;
         let policy = Policy::new(config);
+        let reports = Reports::new(name);
+        let trial = Trial::new();
+        if policy.config.trial {
+            trial.prepare(reports.calls.scope(), &KINDS);
+            trial.turn(policy.is_trial());
+        }
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
             policy: Lock::new(policy),
             rng: Lock::new(Rng::thread()),
             stale: AtomicU64::new(0),
             log: CircuitLog::new(),
-            reports: Reports::new(name),
+            reports,
+            trial,
             stack_deadline: StackDeadline::default(),
         })
     }
@@ -91,10 +101,15 @@ impl Circuit {
             Some(admission) => admission,
             None => self.admit_by_policy(now),
         };
-        if admission.is_err() {
+        if admission.is_err() && !self.trial.is_on() {
             self.shards.count_rejection();
         }
         admission
+    }
+
+    /// Returns the permit of a call that passes only because of a trial.
+    pub(super) fn let_pass(&self, now: Instant) -> Permit {
+        Permit::new(Epoch::FIRST, Role::Unadmitted, self.shards.nanos(now))
     }
 
     /// Returns whether a call would be admitted. Does not read the clock if the circuit is closed.
@@ -159,8 +174,10 @@ impl Circuit {
     /// Records the result of an admitted call, with the details of a failure.
     #[inline]
     pub(super) fn settle_as(&self, permit: &Permit, fault: Option<Fault<'_>>, now: Instant) {
-        if let Role::Probe(probe) = permit.role {
-            return self.settle_probe(permit, probe, fault, now);
+        match permit.role {
+            Role::Call(_) => {}
+            Role::Probe(probe) => return self.settle_probe(permit, probe, fault, now),
+            Role::Unadmitted => return,
         }
         match self.shards.record(permit, fault.is_some(), now) {
             None => self.settle_late(permit, fault.is_none(), now),
@@ -174,6 +191,9 @@ impl Circuit {
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
     pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
+        if permit.role == Role::Unadmitted {
+            return;
+        }
         let age = self.age(permit, now);
         let is_timeout = how.is_timeout(age, self.stack_deadline.total());
         let is_failure = is_timeout || {
@@ -194,8 +214,10 @@ impl Circuit {
 
     /// Ends an admitted call without a result.
     pub(super) fn release(&self, permit: &Permit, now: Instant) {
-        let Role::Probe(probe) = permit.role else {
-            return self.shards.release(permit);
+        let probe = match permit.role {
+            Role::Call(_) => return self.shards.release(permit),
+            Role::Probe(probe) => probe,
+            Role::Unadmitted => return,
         };
         self.reports.probe_ended();
         let draw = self.draw();
@@ -356,18 +378,27 @@ impl Circuit {
     /// must not delay wake-ups.
     fn publish_after(
         &self,
-        policy: MutexGuard<'_, Policy>,
+        mut policy: MutexGuard<'_, Policy>,
         transitions: [Option<Transition>; 2],
         failure: Option<&dyn fmt::Display>,
     ) {
+        let is_trial = policy.is_trial();
+        self.trial.turn(is_trial);
         self.shards.set_phase(policy.phase());
+        let shown = policy.show(transitions);
         let stats = policy.opened_by().unwrap_or_default();
         drop(policy);
-        self.reports.transitions(transitions);
-        for transition in transitions.into_iter().flatten() {
-            let scope = self.reports.calls.scope();
+        self.reports.transitions(shown);
+        let scope = self.reports.calls.scope();
+        for transition in shown.into_iter().flatten() {
             let facts = Facts { stats, failure };
             self.log.record(scope, transition, facts, &self.shards);
+        }
+        if is_trial {
+            for Transition { from, to, .. } in transitions.into_iter().flatten() {
+                let what = "the circuit would change its state without the trial";
+                minor_event(scope, what, format_args!("from {from} to {to}"));
+            }
         }
     }
 
@@ -386,8 +417,12 @@ impl Circuit {
 
 /// For the layer and its handle.
 impl Circuit {
+    /// Returns the state as callers see it.
     pub(super) fn state(&self) -> State {
-        self.shards.phase().mode.state()
+        match self.shards.phase().mode.state() {
+            State::Open | State::HalfOpen if self.trial.is_on() => State::Closed,
+            state => state,
+        }
     }
 
     pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
@@ -415,9 +450,15 @@ impl Circuit {
     }
 
     pub(super) fn reconfigure(&self, config: BreakerConfig) {
+        if config.trial {
+            self.trial.prepare(self.reports.calls.scope(), &KINDS);
+        }
+        let now = time::now();
         let mut policy = self.policy.lock();
         self.shards.set_config(&config);
-        let transition = policy.reconfigure(config);
+        let transition = policy
+            .reconfigure(config)
+            .or_else(|| policy.switch_trial(now));
         self.publish(policy, [None, transition]);
     }
 
@@ -428,13 +469,15 @@ impl Circuit {
         let phase = policy.phase();
         let left = |until: Instant| until.saturating_duration_since(now);
         let time_left = match phase.mode {
+            _ if policy.is_trial() => None,
             Mode::Open(until) => Some(until.map_or(Duration::MAX, left)),
             Mode::ForcedOpen => Some(Duration::MAX),
             Mode::Closed | Mode::Ramp | Mode::HalfOpen | Mode::Disabled => None,
         };
         let stats = policy.opened_by().unwrap_or_else(|| self.shards.stats(now));
         let snapshot = BreakerSnapshot {
-            state: phase.mode.state(),
+            state: policy.shown_state(),
+            trial_state: policy.is_trial().then(|| phase.mode.state()),
             epoch: phase.epoch.0,
             counts: stats.counts,
             consecutive_failures: stats.consecutive_failures,

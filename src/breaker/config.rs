@@ -55,6 +55,11 @@ pub struct BreakerConfig {
     pub(crate) enabled: bool,
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub(super) rule: Option<Rule>,
+    #[cfg_attr(
+        feature = "serde",
+        serde(skip_serializing_if = "crate::settings::is_false")
+    )]
+    pub(super) trial: bool,
 }
 
 /// The evidence that opens a circuit once its [`failure_ratio`](BreakerConfig::failure_ratio) is
@@ -138,6 +143,7 @@ impl Default for BreakerConfig {
             cancelled: Cancelled::default(),
             overdue_factor: 5,
             enabled: true,
+            trial: false,
             rule: None,
         }
     }
@@ -320,6 +326,13 @@ impl BreakerConfig {
     /// Default: `true`.
     pub const fn enabled(mut self, enabled: bool) -> Self {
         self.enabled = enabled;
+        self
+    }
+
+    /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
+    /// reject passes and is counted. Default: `false`.
+    pub const fn trial(mut self, trial: bool) -> Self {
+        self.trial = trial;
         self
     }
 

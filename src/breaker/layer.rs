@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Trial, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Scope};
 use crate::time::{self, Age, Instant};
@@ -242,6 +242,10 @@ impl Steer for BreakerHandle {
         !self.state().admits()
     }
 
+    fn trial(&self) -> Option<&Trial> {
+        Some(&self.shared.trial)
+    }
+
     fn figures(&self, now: Instant) -> Option<Figures> {
         let snapshot = self.snapshot();
         let (state, calls, failures) = (snapshot.state(), snapshot.calls(), snapshot.failures());
@@ -256,10 +260,16 @@ impl Steer for BreakerHandle {
         };
         let since = turned.filter(|_| !state.admits());
         let text = since.map_or_else(|| name.to_owned(), |age| format!("{name} for {age}"));
+        let trial = match snapshot.trial_state() {
+            Some(state) if !state.admits() => "; in trial: it would be open",
+            Some(_) => "; in trial: not enforced",
+            None => "",
+        };
         let figures = Figures::new("circuit", text)
             .note(calls > 0, format!(", {failures} of {calls} calls failed"))
             .note(slow > 0, format!(", {slow} slow"))
             .note(probes > 0, format!("; failed rounds of probes: {probes}"))
+            .note(!trial.is_empty(), trial)
             .value("state", state.label())
             .value("turned_seconds_ago", turned.map(|age| age.0.as_secs()))
             .value("calls", calls)

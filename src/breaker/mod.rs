@@ -204,6 +204,18 @@
 //! For load balancers, [`not_ready_while_open`](BreakerLayer::not_ready_while_open) makes the
 //! services not ready instead, and wakes the waiting tasks when they can continue.
 //!
+//! # A trial
+//! With [`trial`](BreakerConfig::trial), the circuit opens and closes as usual, but rejects no call.
+//! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it
+//! at level debug. `docs/limits.md` shows a rollout.
+//!
+//! - A call that passes only because of the trial is not a probe, and its result is not recorded.
+//! - The handle, its watch, the metrics and the log show a closed circuit, and the service stays
+//!   ready. [`BreakerSnapshot::trial_state`] has the state that the circuit would have.
+//! - If the trial ends while the circuit would be open, the circuit rejects calls at once.
+//! - [`force_open`](BreakerHandle::force_open) and [`open_for`](BreakerHandle::open_for) are orders
+//!   of an operator. They reject calls in a trial too.
+//!
 //! # Rejections
 //! | Kind | Executed | When | `retry_after` |
 //! |---|---|---|---|

@@ -25,6 +25,8 @@ pub(super) enum Role {
     Call(Option<Period>),
     /// A probe. Its result decides whether the circuit closes.
     Probe(ProbeId),
+    /// A call that passes only because of a trial. The circuit does not learn from it.
+    Unadmitted,
 }
 
 impl Permit {

@@ -18,6 +18,7 @@
 //! The invariants of the probes are in `half_open`.
 
 mod transitions;
+mod trial;
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use super::hung_calls::{Cancellation, Departures};
 use super::open_duration::{BadResult, small_part, trip_duration};
 use super::opening::{self, CallStats};
 use super::ramp::Ramp;
-use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, Transition};
+use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, State, Transition};
 
 /// The probes that must outlive the failures to end an outage. One or two may be slow failures.
 const SURVIVORS: usize = 3;
@@ -47,6 +48,8 @@ pub(super) struct Policy {
     pub(super) config: BreakerConfig,
     epoch: Epoch,
     state: CircuitState,
+    /// The state that was last reported. It differs from `state` during a trial.
+    shown: State,
     pub(super) failed_probations: u32,
     pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
@@ -85,6 +88,11 @@ impl Policy {
             CircuitState::Disabled
         };
         Self {
+            shown: if config.enabled {
+                State::Closed
+            } else {
+                State::Disabled
+            },
             config,
             epoch: Epoch::FIRST,
             state,
@@ -333,6 +341,8 @@ impl Policy {
             CircuitState::Closed(_) => true,
             CircuitState::Disabled => !self.config.enabled,
             CircuitState::ForcedOpen => false,
+            // The verdict of a trial must not keep another key from getting a stack.
+            _ if self.is_trial() => true,
             _ if self.last_cause == Some(Cause::Handle) => false,
             CircuitState::Open(until) => until.is_some_and(is_long_past),
             CircuitState::HalfOpen(half_open) => half_open.in_flight() == 0,

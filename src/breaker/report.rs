@@ -13,6 +13,9 @@ use crate::value::Name;
 
 use super::state::{Epoch, State, Transition};
 
+/// The rejections that the layer can make.
+pub(super) const KINDS: [Kind; 2] = [Kind::CircuitOpen, Kind::DeadlineExceeded];
+
 #[derive(Debug)]
 pub(super) struct Reports {
     pub(super) calls: Calls,
@@ -58,7 +61,7 @@ impl Reports {
             changed: Arc::new(Notify::new()),
             #[cfg(test)]
             reported: sync::Lock::default(),
-            calls: Calls::new(scope, &[Kind::CircuitOpen, Kind::DeadlineExceeded]),
+            calls: Calls::new(scope, &KINDS),
         };
         for_state(&reports.states, State::Closed).increment(1.0);
         reports

@@ -57,6 +57,8 @@ enum Prepared {
     Inner,
     /// The circuit was open. The inner service was not polled and must not be called.
     Rejection(Rejected),
+    /// The circuit was open, but in trial. The inner service was polled, as for `Inner`.
+    Trial,
 }
 
 impl<S, K, X, H> Breaker<S, K, X, H> {
@@ -106,7 +108,7 @@ impl<S: Clone, K, X, H> Breaker<S, K, X, H> {
     /// Releases any permit or queue place of the inner service by replacing it with a clone that
     /// was not polled.
     fn release_inner(&mut self) {
-        if matches!(self.prepared, Prepared::Inner) {
+        if matches!(self.prepared, Prepared::Inner | Prepared::Trial) {
             self.inner = self.inner.clone();
         }
         self.prepared = Prepared::Nothing;
@@ -119,11 +121,22 @@ impl<S: Clone, K, X, H> Breaker<S, K, X, H> {
         ResponseFuture::rejected(self.circuit.reports.name(), kind, retry_after)
     }
 
+    /// Returns true if a call passes that the circuit would reject. A trial that began after
+    /// `poll_ready` comes too late, because the inner service was not polled.
+    fn passes_in_trial(&self) -> bool {
+        self.circuit.trial.is_on() && !matches!(self.prepared, Prepared::Rejection(_))
+    }
+
     /// Admits or rejects a call. The error is the `retry_after` of the rejection.
     fn admit(&self) -> Result<Permit, Option<Duration>> {
-        let Prepared::Rejection(prepared) = self.prepared else {
-            let admission = self.circuit.admit(time::now());
-            return admission.map_err(|rejected| rejected.retry_after);
+        let prepared = match self.prepared {
+            Prepared::Rejection(prepared) => prepared,
+            // Without the trial, `poll_ready` would have decided this call.
+            Prepared::Trial if self.circuit.trial.is_on() => return Err(None),
+            Prepared::Nothing | Prepared::Inner | Prepared::Trial => {
+                let admission = self.circuit.admit(time::now());
+                return admission.map_err(|rejected| rejected.retry_after);
+            }
         };
         // The inner service was not polled, so the call is rejected even if the circuit has closed.
         Err(match self.circuit.recheck(prepared, time::now) {
@@ -148,17 +161,7 @@ where
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         loop {
             let until = match self.circuit.check(time::now) {
-                Ok(()) => {
-                    self.prepared = Prepared::Inner;
-                    if let Poll::Ready(ready) = self.inner.poll_ready(cx) {
-                        self.wait.end();
-                        return Poll::Ready(ready);
-                    }
-                    // The inner service wakes the task when it is ready. The circuit may open
-                    // before that.
-                    None
-                }
-                Err(rejected) => {
+                Err(rejected) if !self.circuit.trial.is_on() => {
                     self.release_inner();
                     match self.strategies.when_open {
                         WhenOpen::Reject => {
@@ -168,6 +171,19 @@ where
                         }
                         WhenOpen::Wait => rejected.until,
                     }
+                }
+                admission => {
+                    self.prepared = match admission {
+                        Ok(()) => Prepared::Inner,
+                        Err(_) => Prepared::Trial,
+                    };
+                    if let Poll::Ready(ready) = self.inner.poll_ready(cx) {
+                        self.wait.end();
+                        return Poll::Ready(ready);
+                    }
+                    // The inner service wakes the task when it is ready. The circuit may open
+                    // before that.
+                    None
                 }
             };
             ready!(self.wait.poll(&self.circuit, until, cx));
@@ -179,15 +195,25 @@ where
         let uncounted = Uncounted(Some(&self.circuit.reports.calls));
         let deadline = self.strategies.context.deadline(&request);
         uncounted.end();
-        // Checked before admission, because an expired call would waste a probe.
-        if deadline.is_some_and(|deadline| deadline.has_passed(time::now()))
-            && self.circuit.config().enabled
-        {
-            return self.reject(Kind::DeadlineExceeded, None);
+        if self.circuit.trial.is_on() {
+            self.circuit.trial.count_call();
         }
-        let permit = match self.admit() {
+        // Checked before admission, because an expired call would waste a probe.
+        let is_expired = deadline.is_some_and(|deadline| deadline.has_passed(time::now()))
+            && self.circuit.config().enabled;
+        let admission = if is_expired {
+            Err((Kind::DeadlineExceeded, None))
+        } else {
+            self.admit()
+                .map_err(|retry_after| (Kind::CircuitOpen, retry_after))
+        };
+        let permit = match admission {
             Ok(permit) => permit,
-            Err(retry_after) => return self.reject(Kind::CircuitOpen, retry_after),
+            Err((kind, _)) if self.passes_in_trial() => {
+                self.circuit.trial.count_rejection(kind, None);
+                self.circuit.let_pass(time::now())
+            }
+            Err((kind, retry_after)) => return self.reject(kind, retry_after),
         };
         let mut admitted = AdmittedCall::new(self.circuit.hold(), permit);
         self.prepared = Prepared::Nothing;

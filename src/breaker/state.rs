@@ -102,6 +102,7 @@ impl fmt::Display for Cause {
 #[derive(Clone, Debug)]
 pub struct BreakerSnapshot {
     pub(super) state: State,
+    pub(super) trial_state: Option<State>,
     pub(super) epoch: u64,
     pub(super) counts: Counts,
     pub(super) consecutive_failures: u32,
@@ -117,9 +118,15 @@ pub struct BreakerSnapshot {
 pub type Snapshot = BreakerSnapshot;
 
 impl BreakerSnapshot {
-    /// Returns the state.
+    /// Returns the state. A circuit in [trial](super#a-trial) stays closed, because it admits all calls.
     pub const fn state(&self) -> State {
         self.state
+    }
+
+    /// Returns the state that the circuit would have without its trial, or `None` if it is not in
+    /// trial.
+    pub const fn trial_state(&self) -> Option<State> {
+        self.trial_state
     }
 
     /// Returns the number of transitions so far.

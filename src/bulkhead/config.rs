@@ -13,6 +13,10 @@ use crate::value::Ratio;
 #[must_use]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each one is a setting of its own in files"
+)]
 pub struct BulkheadConfig {
     pub(crate) concurrency: Defaulted<u32>,
     pub(crate) queue: Defaulted<u32>,
@@ -51,6 +55,11 @@ pub struct BulkheadConfig {
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
     pub(crate) enabled: bool,
+    #[cfg_attr(
+        feature = "serde",
+        serde(skip_serializing_if = "crate::settings::is_false")
+    )]
+    pub(crate) trial: bool,
 }
 
 #[cfg(feature = "serde")]
@@ -94,6 +103,7 @@ impl Default for BulkheadConfig {
             max_lag: None,
             key_concurrency: None,
             enabled: true,
+            trial: false,
         }
     }
 }
@@ -186,6 +196,11 @@ impl BulkheadConfig {
         /// the queue. The key is that of a rate limit around the bulkhead. Default: three quarters
         /// of `concurrency` and `queue` together, once a second key has called. Range: at least 1.
         pub const fn key_concurrency(key_concurrency: u32) = Some;
+
+        /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
+        /// reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit without
+        /// a [queue](Self::queue).
+        pub const fn trial(trial: bool);
     }
 
     /// Former name of [`max_wait`](Self::max_wait).
@@ -237,7 +252,22 @@ impl BulkheadConfig {
                 return Err(ConfigError::duration(field, duration, "above zero"));
             }
         }
+        if self.trial && self.queue_length() > 0 {
+            let allowed =
+                "false while calls may wait, because a trial delays no call (set `queue` to 0)";
+            return Err(ConfigError::new("trial", true, allowed));
+        }
+        if self.trial && self.adaptive {
+            let allowed =
+                "false with `adaptive`, because that limit learns only by holding calls back";
+            return Err(ConfigError::new("trial", true, allowed));
+        }
         Ok(())
+    }
+
+    /// Returns true if the layer is in trial. A layer that is off decides nothing.
+    pub(super) const fn is_trial(&self) -> bool {
+        self.enabled && self.trial
     }
 
     /// Returns why a setting has no effect, if one has none. That is not an error, because stored

@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
+use crate::layer::{Figures, StackDeadline, Steer, Trial, Validate, handle};
 use crate::sync::ShardedArc;
 use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event, warning};
 use crate::time::{self, Instant};
@@ -17,6 +17,14 @@ use super::adaptive::Adaptive;
 use super::semaphore::Semaphore;
 use super::shedder::Shedder;
 use super::{Bulkhead, BulkheadConfig, UntilResponse};
+
+/// The rejections that the layer can make.
+const KINDS: [Kind; 4] = [
+    Kind::BulkheadFull,
+    Kind::QueueTimeout,
+    Kind::DeadlineExceeded,
+    Kind::RateLimited,
+];
 
 /// Creates [`Bulkhead`] services.
 ///
@@ -36,6 +44,7 @@ pub(super) struct Shared {
     pub(super) semaphore: Semaphore,
     pub(super) adaptive: Adaptive,
     pub(super) shedder: Shedder,
+    pub(super) trial: Trial,
     calls: Calls,
     pub(super) stack_deadline: StackDeadline,
     pub(super) in_flight: Gauge,
@@ -61,6 +70,8 @@ impl Shared {
             before = config.unused();
             change(config);
             after = config.unused();
+            // Under the lock, so that the limit of a trial is never enforced for a moment.
+            self.trial.turn(config.is_trial());
             self.shedder.configure(config);
         });
         self.adaptive.publish(&self.semaphore);
@@ -94,12 +105,11 @@ impl BulkheadLayer {
         let config = config.into();
         config.validate()?;
         let scope = Scope::new("bulkhead", name.into());
-        let kinds = [
-            Kind::BulkheadFull,
-            Kind::QueueTimeout,
-            Kind::DeadlineExceeded,
-            Kind::RateLimited,
-        ];
+        let trial = Trial::new();
+        if config.is_trial() {
+            trial.prepare(&scope, &KINDS);
+            trial.turn(true);
+        }
         warn_of_unused(&scope, config.unused());
         let shared = Shared {
             shedder: Shedder::new(&config),
@@ -114,7 +124,8 @@ impl BulkheadLayer {
                 "mainstay_bulkhead_wait_seconds",
                 "Time that calls spent in the queue.",
             ),
-            calls: Calls::new(scope, &kinds),
+            trial,
+            calls: Calls::new(scope, &KINDS),
             stack_deadline: StackDeadline::default(),
         };
         shared.adaptive.publish(&shared.semaphore);
@@ -282,6 +293,9 @@ impl Steer for BulkheadHandle {
     }
 
     fn apply(&self, config: BulkheadConfig) {
+        if config.is_trial() {
+            self.shared.trial.prepare(self.scope(), &KINDS);
+        }
         self.shared.reconfigure(|old| *old = config);
     }
 
@@ -292,13 +306,23 @@ impl Steer for BulkheadHandle {
     fn is_degraded(&self) -> bool {
         let state = self.snapshot();
         let is_behind = self.shared.shedder.recent_lag(time::now()).is_some();
-        state.config.enabled && (state.in_flight >= state.limit || is_behind)
+        let is_enforced = state.config.enabled && !state.config.trial;
+        is_enforced && (state.in_flight >= state.limit || is_behind)
+    }
+
+    fn trial(&self) -> Option<&Trial> {
+        Some(&self.shared.trial)
     }
 
     fn figures(&self, now: Instant) -> Option<Figures> {
         let (state, shedder) = (self.snapshot(), &self.shared.shedder);
         let lag = shedder.recent_lag(now).map(|lag| lag.as_secs_f64());
         let (of_key, unused) = (shedder.most_of_one_key(), state.config.unused());
+        let rejecting = if state.config.trial {
+            "would reject"
+        } else {
+            "rejecting"
+        };
         let figures = Figures::new(
             "in flight",
             format!("{} of {}", state.in_flight, state.limit),
@@ -312,12 +336,13 @@ impl Steer for BulkheadHandle {
         .note(
             lag.is_some(),
             format!(
-                "; rejecting: the runtime is {:.2} s behind",
+                "; {rejecting}: the runtime is {:.2} s behind",
                 lag.unwrap_or(0.0)
             ),
         )
         .note(unused.is_some(), format!("; {}", unused.unwrap_or("")))
         .note(!state.config.enabled, "; off: no limit")
+        .note(state.config.is_trial(), "; in trial: not enforced")
         .value("most_of_one_key", of_key)
         .value("lag_seconds", lag)
         .value("in_flight", state.in_flight)

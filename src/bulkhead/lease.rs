@@ -89,6 +89,11 @@ impl Lease {
         self.state.lock().timers.push(timer);
     }
 
+    /// Stops counting the key of a call that gets no permit.
+    pub(super) fn release_key(&self) {
+        self.release_if(|_| true);
+    }
+
     /// Ends the part of the call. Without a response, work may still run with the request.
     pub(super) fn end_call(&self) {
         self.release_if(|state| state.has_response && !state.is_kept);

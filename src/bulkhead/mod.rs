@@ -194,6 +194,18 @@
 //!   ready later is not called.
 //! - If the inner service fails to become ready, the future returns that error.
 //!
+//! # A trial
+//! With [`trial`](BulkheadConfig::trial), the layer decides as usual, but rejects no call. It counts
+//! each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it at level
+//! debug. `docs/limits.md` shows a rollout.
+//!
+//! - A call that passes only because of the trial takes no permit, and does not count for its key.
+//!   It is not among the calls [in flight](BulkheadHandle::in_flight), also after the trial.
+//! - Such calls still load the service. If that makes other calls slower, the trial counts more
+//!   calls than the limit would reject.
+//! - A trial delays no call, so it cannot have a queue. It cannot have an adaptive limit either.
+//!   Calls that wait when a trial begins keep their places and their `max_wait`.
+//!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|

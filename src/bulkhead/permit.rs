@@ -38,6 +38,15 @@ impl Permit {
         permit
     }
 
+    /// Creates the stand-in for a call that passes only because of a trial. Its lease has no
+    /// permit, so nothing is released.
+    pub(super) const fn empty(tally: Tally<Shared, ShardedRef<Shared>>, lease: Arc<Lease>) -> Self {
+        Self {
+            tally,
+            lease: Some(lease),
+        }
+    }
+
     /// Records that the call has its response.
     #[inline]
     pub(super) fn responded(self) -> Self {
@@ -141,7 +150,8 @@ impl Claim for Admitted {
 
     fn has_deadline(&self) -> bool {
         let shared = &self.permit.tally;
-        shared.semaphore.is_enabled() || shared.stack_deadline.is_linked()
+        let is_enforced = shared.semaphore.is_enabled() && !shared.trial.is_on();
+        is_enforced || shared.stack_deadline.is_linked()
     }
 }
 

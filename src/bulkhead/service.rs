@@ -6,11 +6,11 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::classify::{ByError, Classify};
-use crate::context::{Ambient, CallContext, CallerKey, Deadline};
-use crate::error::{Executed, Kind, StackError};
+use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline};
+use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Admission;
-use crate::sync::ShardedArc;
-use crate::telemetry::Tally;
+use crate::sync::{ShardedArc, ShardedRef};
+use crate::telemetry::{End, Metered as _, Tally};
 use crate::time;
 
 use super::layer::Shared;
@@ -47,40 +47,34 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
     {
         let _deadline = self.shared.stack_deadline.enter();
         let mut tally = Tally::by(&*self.shared);
-        let (semaphore, adaptive) = (&self.shared.semaphore, &self.shared.adaptive);
-        let key = CallerKey::take();
+        let semaphore = &self.shared.semaphore;
+        let adaptive = &self.shared.adaptive;
+        let was_trial = self.shared.trial.is_on();
+        if was_trial {
+            self.shared.trial.count_call();
+        }
+        // A verdict may come from the settings before or after a change.
+        let is_trial = || was_trial || self.shared.trial.is_on();
+        let key = self.take_key(was_trial);
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
-        if deadline != Deadline::NEVER && deadline.has_passed(time::now()) && semaphore.is_enabled()
-        {
-            return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
-        }
-        let priority = || self.context.priority(&request).unwrap_or_default();
-        let shedder = &self.shared.shedder;
-        if key.is_some() || shedder.is_active() {
-            let call = Call {
-                deadline,
-                key,
-                priority,
-            };
-            if let Err((shed, retry_hint)) = shedder.check(&call, semaphore, self.shared.scope()) {
-                adaptive.widen_if_stalled(semaphore);
-                let rejection = tally
-                    .reject(shed.kind(), Executed::No)
-                    .message(shed.message());
-                return Admission::rejected(rejection.with_retry_after(retry_hint));
+        if let Err(rejection) = self.check(&request, deadline, key) {
+            if is_trial() {
+                self.shared.trial.count_rejection(rejection.kind(), key);
+                let tally = tally.hand_to(self.shared.hold());
+                return self.pass_without_permit(request, deadline, tally, None);
             }
+            tally.end(End::Rejected(rejection.kind()));
+            return Admission::rejected(rejection);
         }
-        let lease = (key.is_some() || self.attaches).then(|| Lease::new(self.shared.hold(), key));
-        if let Some(lease) = lease.as_ref().filter(|_| self.attaches) {
-            (self.context).attach_value(&mut request, SharedPermit(Arc::clone(lease)));
-        }
+        let lease = (key.is_some() || self.attaches).then(|| self.lease(&mut request, key));
         let arrival = || Arrival {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
         };
         let method = || self.context.route_parts(&request)[2];
-        let may_upload =
-            adaptive.is_on() && shedder.is_server() && !matches!(method(), "GET" | "HEAD");
+        let may_upload = adaptive.is_on()
+            && self.shared.shedder.is_server()
+            && !matches!(method(), "GET" | "HEAD");
         let admitted = move |permit| Admitted::new(permit, deadline, may_upload);
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
@@ -95,12 +89,100 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
                 let turn = async move { place.wait(wait).await.map(admitted) };
                 Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
+            AcquireResult::Full { .. } if is_trial() => {
+                self.shared.trial.count_rejection(Kind::BulkheadFull, key);
+                let tally = tally.hand_to(self.shared.hold());
+                self.pass_without_permit(request, deadline, tally, lease)
+            }
             AcquireResult::Full { retry_hint } => {
                 adaptive.widen_if_stalled(semaphore);
                 let rejection = tally.reject(Kind::BulkheadFull, Executed::No);
                 Admission::rejected(rejection.with_retry_after(retry_hint))
             }
         }
+    }
+
+    /// Decides whether a call may ask for a permit. If so, its key is counted.
+    #[inline]
+    fn check<Req>(
+        &self,
+        request: &Req,
+        deadline: Deadline,
+        key: Option<CallerKey>,
+    ) -> Result<(), Rejection>
+    where
+        X: CallContext<Req>,
+    {
+        let shared = &*self.shared;
+        let semaphore = &shared.semaphore;
+        if deadline != Deadline::NEVER && deadline.has_passed(time::now()) && semaphore.is_enabled()
+        {
+            return Err(shared
+                .calls()
+                .rejection(Kind::DeadlineExceeded, Executed::No));
+        }
+        if key.is_none() && !shared.shedder.is_active() {
+            return Ok(());
+        }
+        let call = Call {
+            deadline,
+            key,
+            priority: || self.context.priority(request).unwrap_or_default(),
+        };
+        shared
+            .shedder
+            .check(&call, semaphore, shared.scope())
+            .map_err(|(shed, retry_hint)| {
+                shared.adaptive.widen_if_stalled(semaphore);
+                shared
+                    .calls()
+                    .rejection(shed.kind(), Executed::No)
+                    .message(shed.message())
+                    .with_retry_after(retry_hint)
+            })
+    }
+
+    /// Returns the key by which the call is counted. A rate limit in trial must not start the
+    /// default limit for each key, which would reject calls.
+    #[inline]
+    fn take_key(&self, is_trial: bool) -> Option<CallerKey> {
+        let caller = Caller::take()?;
+        let applies = !caller.is_trial || is_trial || self.shared.shedder.has_key_concurrency();
+        applies.then_some(caller.key)
+    }
+
+    /// Creates the lease of a call, and attaches it to the request if the layer does that.
+    #[inline]
+    fn lease<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<Lease>
+    where
+        X: CallContext<Req>,
+    {
+        let lease = Lease::new(self.shared.hold(), key);
+        if self.attaches {
+            self.context
+                .attach_value(request, SharedPermit(Arc::clone(&lease)));
+        }
+        lease
+    }
+
+    /// Runs a call that a trial would have rejected. Like a rejected call, it has no permit and
+    /// does not count for its key. Its handler still finds a [`SharedPermit`].
+    #[cold]
+    fn pass_without_permit<Req>(
+        &mut self,
+        mut request: Req,
+        deadline: Deadline,
+        tally: Tally<Shared, ShardedRef<Shared>>,
+        lease: Option<Arc<Lease>>,
+    ) -> Admission<S, Req, Admitted>
+    where
+        S: Service<Req, Error: StackError> + Clone,
+        X: CallContext<Req>,
+    {
+        let lease = lease.unwrap_or_else(|| self.lease(&mut request, None));
+        lease.release_key();
+        let admitted = Admitted::new(Permit::empty(tally, lease), deadline, false);
+        Admission::now(&mut self.inner, request, deadline, admitted)
     }
 }
 

@@ -146,8 +146,15 @@ impl Shedder {
             }
             return Ok(());
         };
-        self.count(shed, scope);
+        if !config.trial {
+            self.count(shed, scope);
+        }
         Err((shed, config.retry_hint))
+    }
+
+    /// Returns true if the user has set a limit for each key.
+    pub(super) fn has_key_concurrency(&self) -> bool {
+        self.config.get().key_concurrency.is_some()
     }
 
     /// Counts the end of a call with this key.

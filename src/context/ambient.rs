@@ -17,7 +17,7 @@ thread_local! {
     static PRIORITY: Cell<Option<Priority>> = const { Cell::new(None) };
     static SUPERSEDED: Cell<Option<Superseded>> = const { Cell::new(None) };
     static EXPIRY: Cell<Option<Expiry>> = const { Cell::new(None) };
-    static CALLER_KEY: Cell<Option<CallerKey>> = const { Cell::new(None) };
+    static CALLER: Cell<Option<Caller>> = const { Cell::new(None) };
     static RESENDS: Cell<u32> = const { Cell::new(0) };
 }
 
@@ -135,22 +135,30 @@ pub(crate) fn resends() -> u32 {
     RESENDS.get()
 }
 
-/// The hash of a call's key. A rate limit sets it while it calls its inner service, so that the
-/// next bulkhead can count the calls of each key.
+/// The hash of a call's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CallerKey(pub(crate) u64);
 
-impl CallerKey {
+/// The key of a call. A rate limit sets it while it calls its inner service, so that the next
+/// bulkhead can count the calls of each key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller {
+    pub(crate) key: CallerKey,
+    /// True if the rate limit is in trial. Its key must then cause no rejection by default.
+    pub(crate) is_trial: bool,
+}
+
+impl Caller {
     /// Returns the key that an outer rate limit has set.
     #[inline]
     pub(crate) fn current() -> Option<Self> {
-        CALLER_KEY.get()
+        CALLER.get()
     }
 
     /// Returns the key and removes it, so that the bulkheads of inner clients do not see it.
     #[inline]
     pub(crate) fn take() -> Option<Self> {
-        CALLER_KEY.take()
+        CALLER.take()
     }
 }
 
@@ -193,10 +201,10 @@ impl CurrentValue for Expiry {
     }
 }
 
-impl CurrentValue for CallerKey {
+impl CurrentValue for Caller {
     #[inline]
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
-        CALLER_KEY.with(then)
+        CALLER.with(then)
     }
 }
 

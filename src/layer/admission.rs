@@ -9,7 +9,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::Outcome;
-use crate::context::{CallerKey, Deadline, Entered, enter_deadline};
+use crate::context::{Caller, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Metered, Tally};
@@ -73,7 +73,7 @@ pub(crate) struct WaitingCall<S, Req, C> {
     request: Req,
     started: Instant,
     deadline: Deadline,
-    caller: Option<CallerKey>,
+    caller: Option<Caller>,
     awaits: Awaits<C>,
 }
 
@@ -148,7 +148,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
             request,
             started,
             deadline,
-            caller: CallerKey::current(),
+            caller: Caller::current(),
             awaits,
         })))
     }

@@ -8,7 +8,7 @@ use crate::sync::Settings;
 use crate::telemetry::{Calls, Scope, event};
 use crate::time::Instant;
 
-use super::{Figures, Tables};
+use super::{Figures, Tables, Trial};
 
 /// Checks the ranges of settings.
 pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
@@ -43,6 +43,11 @@ pub(crate) trait Steer {
 
     /// Returns the layer's row on the status page, or `None` if it has only settings to show.
     fn figures(&self, now: Instant) -> Option<Figures>;
+
+    /// Returns the state of the setting `trial`, if the layer has that setting.
+    fn trial(&self) -> Option<&Trial> {
+        None
+    }
 
     /// Checks the ranges that depend on this layer.
     fn check(&self, _config: &Self::Config) -> Result<(), ConfigError> {

@@ -6,6 +6,7 @@ mod handle;
 mod ready;
 mod stack_deadline;
 mod tables;
+mod trial;
 
 pub(crate) use crate::accessors::accessors;
 pub(crate) use admission::{Admission, Claim, Counted};
@@ -14,3 +15,4 @@ pub(crate) use handle::{Phase, SettingsOnly, Steer, Validate, handle, log_change
 pub(crate) use ready::{CallIfReady, call_if_ready};
 pub(crate) use stack_deadline::{Cutoff, Duties, StackDeadline, TotalTime};
 pub(crate) use tables::{Tables, follow_table};
+pub(crate) use trial::{Trial, TrialCounts};

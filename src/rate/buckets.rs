@@ -127,7 +127,11 @@ impl Buckets {
     pub(super) fn resize(&self, keys: u32, scope: &Scope) {
         if keys == 0 {
             let what = "`keys` is 0, so all keys share one rate limit";
-            warning(scope, what, format_args!("0 does not mean unbounded"));
+            warning(
+                scope,
+                what,
+                format_args!("set `keys` to the number of keys that need a limit of their own"),
+            );
         }
         self.table.lock().capacity = usize::try_from(keys).unwrap_or(usize::MAX);
     }
@@ -143,7 +147,11 @@ impl Mishap {
             (*calls, last.replace(now))
         };
         if !is_recent(last, now) {
-            warning(&self.scope, self.warning, format_args!("calls: {calls}"));
+            warning(
+                &self.scope,
+                self.warning,
+                format_args!("calls of this kind so far: {calls}"),
+            );
         }
     }
 

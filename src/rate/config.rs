@@ -28,6 +28,11 @@ pub struct RateConfig {
     pub(super) enabled: bool,
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default_queue"))]
     pub(super) queue: u32,
+    #[cfg_attr(
+        feature = "serde",
+        serde(skip_serializing_if = "crate::settings::is_false")
+    )]
+    pub(super) trial: bool,
 }
 
 impl Default for RateConfig {
@@ -38,6 +43,7 @@ impl Default for RateConfig {
             keys: 100_000,
             enabled: true,
             queue: QUEUE,
+            trial: false,
         }
     }
 }
@@ -86,6 +92,11 @@ impl RateConfig {
         /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
         /// there. Default: `true`.
         pub const fn enabled(enabled: bool);
+
+        /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
+        /// reject passes and is counted. Default: `false`. Range: `true` needs a
+        /// [`max_wait`](Self::max_wait) of zero.
+        pub const fn trial(trial: bool);
     }
 
     /// Checks the settings, as [`RateLayer::new`](super::RateLayer::new) does.
@@ -112,7 +123,16 @@ impl RateConfig {
             let allowed = "left out, because no call waits while `max_wait` is zero";
             return Err(ConfigError::new("queue", self.queue, allowed));
         }
+        if self.trial && !self.max_wait.is_zero() {
+            let allowed = "false while `max_wait` is above zero, because a trial delays no call";
+            return Err(ConfigError::new("trial", true, allowed));
+        }
         Ok(())
+    }
+
+    /// Returns true if the layer is in trial. A layer that is off decides nothing.
+    pub(super) const fn is_trial(&self) -> bool {
+        self.enabled && self.trial
     }
 }
 

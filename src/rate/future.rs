@@ -48,7 +48,7 @@ where
         let this = self.project();
         let finish = |mut result: Self::Output, admitted: Admitted| {
             match (&admitted.bucket, &mut result) {
-                (Some(bucket), Ok(response)) if this.report.is_on() => {
+                (Some(bucket), Ok(response)) if this.report.is_on() && !admitted.is_trial => {
                     let remaining = admitted.tally.remaining(bucket);
                     this.report.report(&remaining, response);
                 }
@@ -84,6 +84,8 @@ pub(super) struct Admitted {
     pub(super) bucket: Option<Arc<Bucket>>,
     /// The units to return if an inner rate limit rejects the call.
     pub(super) refund: u32,
+    /// True if the layer was in trial when the call arrived. The response then stays as it is.
+    pub(super) is_trial: bool,
 }
 
 impl Admitted {
@@ -111,14 +113,20 @@ impl Admitted {
             }
             Decision::NeverPasses => return Err(self.reject(Kind::CostTooHigh, cost)),
         };
-        if self.tally.has_inner_limit.is_on() {
-            self.bucket.get_or_insert_with(|| Arc::clone(bucket));
-            self.refund = cost;
-        }
+        self.keep_for_refund(bucket, cost);
         Ok(place.map(|place| {
             let at = time::after(now, wait);
             Turn::new(Arc::clone(bucket), Some(payment), place, at)
         }))
+    }
+
+    /// Records a payment, if an inner rate limit may reject the call.
+    #[inline]
+    pub(super) fn keep_for_refund(&mut self, bucket: &Arc<Bucket>, cost: u32) {
+        if self.tally.has_inner_limit.is_on() {
+            self.bucket.get_or_insert_with(|| Arc::clone(bucket));
+            self.refund = cost;
+        }
     }
 
     /// Asks the store of a shared limit, and waits for the turn that the call gets.

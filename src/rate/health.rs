@@ -104,7 +104,13 @@ impl Remote {
     }
 
     /// Records the failure of a request.
-    pub(super) fn failed(&self, scope: &Scope, sent_at: Instant, cause: &dyn Display) {
+    pub(super) fn failed(
+        &self,
+        scope: &Scope,
+        sent_at: Instant,
+        message: &'static str,
+        cause: &dyn Display,
+    ) {
         let now = time::now();
         let waited = now.saturating_duration_since(sent_at);
         let pause = waited
@@ -115,7 +121,6 @@ impl Remote {
             *self.grace.lock() = time::after(sent_at, GRACE);
         }
         self.grace.lock().take_if(|ends| *ends <= now);
-        let message = "the store failed, so this process admits its share of the rate limit";
         self.outages.failed(scope, message, cause);
     }
 }

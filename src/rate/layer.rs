@@ -7,7 +7,7 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{Figures, Steer, Trial, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Toggle};
 use crate::telemetry::{Calls, Gauge, Metered, Scope};
 use crate::time::{self, Instant};
@@ -18,6 +18,9 @@ use super::buckets::Buckets;
 use super::health::Remote;
 use super::policy::Limits;
 use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Sharing, Unkeyed};
+
+/// The rejections that the layer can make.
+const KINDS: [Kind; 3] = [Kind::RateLimited, Kind::CostTooHigh, Kind::DeadlineExceeded];
 
 /// Creates [`RateLimit`] services.
 ///
@@ -43,6 +46,7 @@ pub(super) struct Shared {
     pub(super) has_inner_limit: Toggle,
     /// Only for a limit that several processes share.
     pub(super) remote: Option<Arc<Remote>>,
+    pub(super) trial: Trial,
     calls: Calls,
 }
 
@@ -63,6 +67,13 @@ impl Shared {
     /// Returns the state of the limits of a bucket.
     pub(super) fn remaining(&self, bucket: &Bucket) -> Vec<Remaining> {
         bucket.remaining(&self.settings.get().limits, time::now())
+    }
+
+    fn turn_trial(&self, is_on: bool) {
+        if is_on {
+            self.trial.prepare(self.calls.scope(), &KINDS);
+        }
+        self.trial.turn(is_on);
     }
 }
 
@@ -100,7 +111,7 @@ impl RateLayer {
         let limits = Arc::new(Limits::new(&config));
         let buckets = Buckets::new(time::now(), &limits, &scope);
         buckets.resize(config.keys, &scope);
-        let kinds = [Kind::RateLimited, Kind::CostTooHigh, Kind::DeadlineExceeded];
+
         let shared = Shared {
             buckets,
             places: Lock::new(0),
@@ -110,9 +121,11 @@ impl RateLayer {
                 "Calls that wait for their rate limit.",
             ),
             remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
-            calls: Calls::new(scope, &kinds),
+            trial: Trial::new(),
+            calls: Calls::new(scope, &KINDS),
             settings: Settings::new(Current { config, limits }),
         };
+        shared.turn_trial(shared.settings.get().config.is_trial());
         Ok(Self {
             shared: ShardedArc::new(shared),
             key: Unkeyed,
@@ -259,6 +272,7 @@ impl Steer for RateHandle {
     fn apply(&self, config: RateConfig) {
         let shared = &self.shared;
         shared.buckets.resize(config.keys, self.scope());
+        shared.turn_trial(config.is_trial());
         let now = shared.buckets.nanos(time::now());
         let limits = Arc::new(shared.settings.get().limits.change(&config, now));
         shared.settings.set(Current { config, limits });
@@ -266,12 +280,18 @@ impl Steer for RateHandle {
 
     fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
         let limits = &self.shared.settings.get().limits;
-        self.shared.buckets.are_at_rest(limits, now)
+        // The counts of a trial must not keep another key from getting a stack.
+        self.shared.trial.is_on() || self.shared.buckets.are_at_rest(limits, now)
     }
 
     fn is_degraded(&self) -> bool {
         // A key that has used up its limit affects no other caller.
-        self.config().enabled && self.units_without_key() == Some(0)
+        let config = self.config();
+        config.enabled && !config.trial && self.units_without_key() == Some(0)
+    }
+
+    fn trial(&self) -> Option<&Trial> {
+        Some(&self.shared.trial)
     }
 
     fn figures(&self, now: Instant) -> Option<Figures> {
@@ -294,6 +314,7 @@ impl Steer for RateHandle {
                 format_args!("; table of keys full, calls without room: {without_room}"),
             )
             .note(!config.enabled, "; off: no limit")
+            .note(config.is_trial(), "; in trial: not enforced")
             .value("remaining", left)
             .value("calls_without_key", without_key)
             .value("calls_without_room", without_room);

@@ -141,6 +141,21 @@
 //! - The limit holds for any number of keys: [`keys`](RateConfig::keys) bounds only the memory of the
 //!   process. The store keeps each key until its limits are full again, so limit its memory too.
 //!
+//! # A trial
+//! With [`trial`](RateConfig::trial), the layer decides as usual, but rejects no call. It counts
+//! each call that it would have rejected, and logs it at level debug. `docs/limits.md` shows a
+//! rollout.
+//!
+//! - A call that passes only because of the trial costs nothing, as a rejected call does. So the
+//!   counts are those of an enforcing layer, and each key keeps its used units when the trial ends.
+//! - No call waits, and no response gets a [report](RateLayer::report).
+//! - A shared limit asks its store in a task, while the call runs. If 2,048 requests to the store
+//!   are on their way, the share of the process decides further calls.
+//! - A process in trial charges the store as if it enforced the limit. So some processes can try
+//!   a limit that others enforce. To try other numbers, add a layer with another name.
+//! - The key does not limit the calls of one key in a bulkhead, unless that bulkhead has a
+//!   `key_concurrency`.
+//!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
@@ -161,6 +176,7 @@
 //! | [`max_wait`](RateConfig::max_wait) | zero: reject at once | any; [`Duration::MAX`](std::time::Duration::MAX) means no limit |
 //! | [`queue`](RateConfig::queue) | 10,000 | at least 1; another value needs a `max_wait` |
 //! | [`keys`](RateConfig::keys) | 100,000 | any; with 0, all keys share their limits, and a warning is logged |
+//! | [`trial`](RateConfig::trial) | `false` | `true` needs a `max_wait` of zero |
 //! | [`key`](RateLayer::key) | none: all calls share the limits | |
 //! | [`cost`](RateLayer::cost) | one unit | 0 always passes |
 //! | [`report`](RateLayer::report) | off | |
@@ -171,6 +187,7 @@
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
+//! | `mainstay_trial_rejections_total` | calls that a trial would have rejected, by `kind` |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
 //! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or was late |
 //! | `mainstay_keys_without_room_total` | calls whose key found the table full |
@@ -201,6 +218,7 @@ mod report;
 mod service;
 mod store;
 mod table;
+mod trial;
 
 pub use crate::value::Rate;
 pub use config::RateConfig;

@@ -8,6 +8,7 @@
 //! An admitted call that the store rejects is reported too. A rejected call that the store charges
 //! leaves its units to the next calls.
 
+use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -78,6 +79,12 @@ impl Applicant {
         let place = self.place.take().filter(|_| !wait.is_zero());
         Ok(place
             .map(|place| Turn::new(self.bucket, payment, place, time::after(time::now(), wait))))
+    }
+
+    /// Decides the call without the store.
+    pub(super) fn passes_by_share(&self) -> bool {
+        self.remote.local_calls.increment(1);
+        self.use_share(false).is_ok()
     }
 
     /// Returns the decision of the store, or that of the share as the error.
@@ -152,8 +159,7 @@ impl Applicant {
         // One caller's short deadline is not a failure of the store.
         if response.is_none() && patience >= timeout {
             let cause = format!("the store did not respond within {timeout:?}");
-            self.remote
-                .failed(self.shared.calls().scope(), sent_at, &cause);
+            self.record_failure(sent_at, &cause);
             let local = self.use_share(request.call.is_some());
             let Some(grace) = self.grace_for(&local) else {
                 return Err(self.leave(request, local));
@@ -187,11 +193,21 @@ impl Applicant {
                 Some(wait)
             }
             Err(error) => {
-                self.remote.failed(scope, request.sent_at, &Causes(&*error));
+                self.record_failure(request.sent_at, &Causes(&*error));
                 self.update(|ledger, _| ledger.owe_again(&meters));
                 None
             }
         }
+    }
+
+    fn record_failure(&self, sent_at: Instant, cause: &dyn Display) {
+        let message = if self.shared.trial.is_on() {
+            "the store failed, so the trial counts by this process's share of the rate limit"
+        } else {
+            "the store failed, so this process admits its share of the rate limit"
+        };
+        self.remote
+            .failed(self.shared.calls().scope(), sent_at, message, cause);
     }
 
     /// Lets a late request go on in a task, and returns `local`.

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use tower::Service;
 
-use crate::context::{Ambient, CallContext, CallerKey, Deadline, Entered};
+use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline, Entered};
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
 use crate::sync::ShardedArc;
@@ -15,7 +15,8 @@ use crate::time;
 use super::future::{Admitted, Place};
 use super::layer::Shared;
 use super::remote::Applicant;
-use super::{Cost, FindKey, NoReport, OneUnit, Report, ResponseFuture, Unkeyed};
+use super::trial::TriedCall;
+use super::{Cost, FindKey, NoReport, OneUnit, RateKey, Report, ResponseFuture, Unkeyed};
 
 /// Limits the rate of calls, for each key; created by [`RateLayer`](super::RateLayer).
 ///
@@ -48,6 +49,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
             tally: Tally::by(shared.hold()),
             bucket: None,
             refund: 0,
+            is_trial: false,
         };
         let settings = shared.settings.get();
         if !settings.config.enabled {
@@ -55,14 +57,24 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         }
         let now = time::now();
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
+        if settings.config.trial {
+            let call = TriedCall {
+                key: self.key.key(&request),
+                expects_key: self.key.expects_key(),
+                cost: self.cost.cost(&request),
+                deadline,
+                now,
+            };
+            let _caller = enter_caller(call.key, true);
+            call.decide(&settings, &mut admitted);
+            return Admission::now(&mut self.inner, request, Deadline::NEVER, admitted);
+        }
         if deadline.has_passed(now) {
             let tally = &mut admitted.tally;
             return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
         }
         let key = self.key.key(&request);
-        // The key of the outermost limit names the caller.
-        let caller = CallerKey::current().or(key.map(|key| CallerKey(key.own())));
-        let _caller = caller.map(Entered::new);
+        let _caller = enter_caller(key, false);
         if key.is_none() && self.key.expects_key() {
             shared.buckets.without_key.record(now);
         }
@@ -95,6 +107,21 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
             Err(rejection) => Admission::rejected(rejection),
         }
     }
+}
+
+/// Names the caller for the next bulkhead. The key of the outermost limit applies, but a limit in
+/// trial yields to one that is enforced.
+#[inline]
+fn enter_caller(key: Option<RateKey>, is_trial: bool) -> Option<Entered<Caller>> {
+    let own = key.map(|key| Caller {
+        key: CallerKey(key.own()),
+        is_trial,
+    });
+    let caller = match Caller::current() {
+        Some(outer) if outer.is_trial && !is_trial => own.or(Some(outer)),
+        outer => outer.or(own),
+    };
+    caller.map(Entered::new)
 }
 
 impl<S, Req, K, C, R, X> Service<Req> for RateLimit<S, K, C, R, X>

@@ -22,5 +22,15 @@ pub(crate) const fn is_true(switch: &bool) -> bool {
     *switch
 }
 
+/// Leaves a switch that is off out of files, so that earlier releases can read them.
+#[cfg(feature = "serde")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+pub(crate) const fn is_false(switch: &bool) -> bool {
+    !*switch
+}
+
 #[cfg(all(test, feature = "serde"))]
 mod forms_tests;

@@ -140,7 +140,13 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
                 bulkhead
                     .concurrency
                     .follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
-                bulkhead.queue.follow(|own| own.max(leading.max_waiting));
+                // A trial cannot have a queue. `check_together` reports the contradiction.
+                let waiting = if bulkhead.trial {
+                    0
+                } else {
+                    leading.max_waiting
+                };
+                bulkhead.queue.follow(|own| own.max(waiting));
                 bulkhead
                     .max_wait
                     .follow(|own| if is_job { JOB_WAIT } else { own });
@@ -164,6 +170,11 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
 /// Finds settings that the user has set, and that contradict each other.
 pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> {
     let leading = Leading::of(configs);
+    let would_queue = |config: &PartConfig| matches!(config, PartConfig::Bulkhead(own) if own.trial && !own.queue.is_set());
+    if leading.max_waiting > 0 && configs.iter().any(would_queue) {
+        let allowed = "false while `retry.max_waiting` gives the bulkhead a queue, because a trial delays no call";
+        return Err(ConfigError::new("trial", true, allowed).of("bulkhead"));
+    }
     let limit = leading.set_limit();
     let allowed = if limit > leading.total {
         "at most `deadline.total`, or an attempt could outlast the whole call"

@@ -212,6 +212,7 @@ pub use reqwest::BuildWith;
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ClientStack, HttpStack, SendWith};
 pub use server::{HttpServer, RateLimits, Server, ServerBuilder};
+pub(crate) use slot::Slot;
 
 /// Starts a stack.
 #[derive(Clone, Copy, Debug)]

@@ -22,7 +22,7 @@ use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle, RequestBodyConfig, RequestBodyHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
-use crate::layer::{self, Figures, Phase, Steer};
+use crate::layer::{self, Figures, Phase, Steer, Trial};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
@@ -147,6 +147,12 @@ macro_rules! parts {
             pub(crate) fn figures(&self, now: Instant) -> Option<Figures> {
                 match self {
                     $(Self::$kind(handle) => handle.figures(now),)*
+                }
+            }
+
+            pub(crate) fn trial(&self) -> Option<&Trial> {
+                match self {
+                    $(Self::$kind(handle) => handle.trial(),)*
                 }
             }
 

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde_json::Value;
 
-use crate::layer::Figures;
+use crate::layer::{Figures, TrialCounts};
 
 use super::chart::Charts;
 use super::overview::{Keys, StackView};
@@ -23,6 +23,7 @@ impl Display for StackView {
             f,
             "<h3><span>{name} <small>{role}</small></span> {headline}</h3>"
         )?;
+        self.trials(f)?;
         let has_switch = self.parts.iter().any(|part| part.table == "switch");
         match &self.recent {
             Some(traffic) if has_switch && traffic.calls == 0 && traffic.chart.is_empty() => {
@@ -46,6 +47,33 @@ impl Display for StackView {
 }
 
 impl StackView {
+    /// Writes a box for each part that is in trial.
+    fn trials(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for part in &self.parts {
+            let Some(TrialCounts {
+                calls,
+                would_reject,
+            }) = part.trial
+            else {
+                continue;
+            };
+            write!(
+                f,
+                r#"<p class="trial"><b>Trial</b> of <i>{}</i>: "#,
+                part.table
+            )?;
+            if calls == 0 {
+                f.write_str("no calls in the last minute.")?;
+            } else {
+                let share = Share(would_reject, calls);
+                write!(f, "would have rejected {share} in the last minute ")?;
+                write!(f, "({would_reject} of {calls} calls).")?;
+            }
+            f.write_str(" It lets all calls pass.</p>")?;
+        }
+        Ok(())
+    }
+
     /// Writes a row for the reasons of failures, and one for each part.
     fn rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("<dl>")?;
@@ -184,7 +212,9 @@ fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>
             f.write_str("<br>")?;
         }
         key.line(f)?;
-        f.write_str("</p></li>")?;
+        f.write_str("</p>")?;
+        key.trials(f)?;
+        f.write_str("</li>")?;
     }
     f.write_str("</ul>")
 }

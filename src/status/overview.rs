@@ -1,11 +1,14 @@
 //! The state of all checks and stacks at one moment.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::{iter, ptr};
 
 use serde::Serialize;
 
-use crate::stack::{Part, SourceState};
+use crate::layer::TrialCounts;
+use crate::stack::{Part, Slot, SourceState};
 use crate::time::{Age, Instant};
 
 use super::check::Watched;
@@ -205,16 +208,35 @@ impl Moment<'_> {
             Part::Retry(_) | Part::Breaker(_) => Some("client"),
             _ => None,
         });
-        let view = |part| PartView::new(part, self.survey.now);
+        let view = |(slot, part): (Slot, _)| {
+            PartView::new(
+                slot.to_string(),
+                part,
+                self.trial(stack, slot),
+                self.survey.now,
+            )
+        };
         StackView {
             name: Text::new(&stack.name),
             degraded: state != State::Healthy,
             state,
             role,
             recent: record.map(|record| Traffic::new(record, self.survey, self.date)),
-            parts: parts.iter().map(view).collect(),
+            parts: stack.stack.tables().map(view).collect(),
             keys: (!stack.keys.is_empty()).then(|| self.keys(&stack.keys)),
         }
+    }
+
+    /// Adds up the trials of one part in a stack and in its keys. Keys can share a layer.
+    fn trial(&self, stack: &Listed, slot: Slot) -> Option<TrialCounts> {
+        let mut seen = HashSet::new();
+        iter::once(stack)
+            .chain(&stack.keys)
+            .filter_map(|listed| listed.stack.tables().find(|(each, _)| *each == slot))
+            .filter_map(|(_, part)| part.trial())
+            .filter(|trial| trial.is_on() && seen.insert(ptr::from_ref(*trial)))
+            .filter_map(|trial| trial.last_minute(self.survey.now))
+            .reduce(TrialCounts::plus)
     }
 
     fn keys(&self, keys: &[Listed]) -> Keys {
@@ -231,9 +253,12 @@ impl Moment<'_> {
 
 impl StackView {
     fn with_settings(mut self, stack: &Listed) -> Self {
-        let parts = self.parts.into_iter().zip(stack.stack.tables());
-        let parts = parts.map(|(view, (table, part))| view.with_settings(table.to_string(), part));
-        self.parts = parts.collect();
+        self.parts = self
+            .parts
+            .into_iter()
+            .zip(stack.stack.parts())
+            .map(|(view, part)| view.with_settings(part))
+            .collect();
         self
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Value, to_value};
 
-use crate::layer::Figures;
+use crate::layer::{Figures, TrialCounts};
 use crate::stack::Part;
 use crate::time::Instant;
 use crate::value::present_name;
@@ -17,6 +17,9 @@ pub(super) struct PartView {
     pub(super) degraded: bool,
     #[serde(flatten)]
     pub(super) figures: Option<Figures>,
+    /// Only during a trial. For a `PerKeyLayer`, these are the counts of all its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) trial: Option<TrialCounts>,
     /// As they stand in settings files. Null for the stacks of single keys.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub(super) settings: Value,
@@ -29,18 +32,23 @@ impl Serialize for Figures {
 }
 
 impl PartView {
-    pub(super) fn new(part: &Part, now: Instant) -> Self {
+    pub(super) fn new(
+        table: String,
+        part: &Part,
+        trial: Option<TrialCounts>,
+        now: Instant,
+    ) -> Self {
         Self {
             kind: part.kind(),
-            table: String::new(),
+            table,
+            trial,
             degraded: part.is_degraded(),
             figures: part.figures(now),
             settings: Value::Null,
         }
     }
 
-    pub(super) fn with_settings(mut self, table: String, part: &Part) -> Self {
-        self.table = table;
+    pub(super) fn with_settings(mut self, part: &Part) -> Self {
         // A table with one key: the kind of the layer.
         let mut settings = to_value(part.config()).unwrap_or_default();
         let settings = settings.get_mut(self.kind).map(Value::take);

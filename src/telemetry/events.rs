@@ -3,10 +3,12 @@
 #[cfg(not(feature = "tracing"))]
 pub(crate) use disabled::{
     CallSpan, decided, event, fell_back, further_attempt, minor_event, record, rejected, warning,
+    would_have_rejected,
 };
 #[cfg(feature = "tracing")]
 pub(crate) use enabled::{
     CallSpan, decided, event, fell_back, further_attempt, minor_event, record, rejected, warning,
+    would_have_rejected,
 };
 
 #[cfg(feature = "tracing")]
@@ -17,7 +19,7 @@ mod enabled {
     use tracing::Instrument as _;
     use tracing::instrument::Instrumented;
 
-    use crate::context::TraceContext;
+    use crate::context::{CallerKey, TraceContext};
     use crate::error::Kind;
     use crate::telemetry::{Paths, Scope, without_url_secrets};
 
@@ -122,6 +124,21 @@ mod enabled {
         );
     }
 
+    /// Logs at debug level that a layer in trial let a call pass that it would have rejected. The
+    /// key is the hash that `RateKey` prints.
+    pub(crate) fn would_have_rejected(scope: &Scope, kind: Kind, key: Option<CallerKey>) {
+        let trace = TraceContext::current().map(|context| context.trace_id());
+        tracing::debug!(
+            target: "mainstay",
+            layer = scope.layer,
+            name = &*scope.name,
+            kind = kind.label(),
+            key = key.map(|CallerKey(hash)| format!("{hash:016x}")),
+            trace_id = trace.map(tracing::field::display),
+            "a trial would have rejected this call"
+        );
+    }
+
     /// Records ids on the current span, each in the field of its name if the span has one.
     pub(crate) fn record<const N: usize>(ids: [(&'static str, &dyn fmt::Display); N]) {
         let span = tracing::Span::current();
@@ -178,7 +195,7 @@ mod disabled {
     use std::fmt;
     use std::time::Duration;
 
-    use crate::context::TraceContext;
+    use crate::context::{CallerKey, TraceContext};
     use crate::error::Kind;
     use crate::telemetry::Scope;
 
@@ -202,6 +219,8 @@ mod disabled {
     pub(crate) fn fell_back(_scope: &Scope, _why: &'static str, _cause: impl FnOnce() -> String) {}
 
     pub(crate) fn rejected(_scope: &Scope, _kind: Kind) {}
+
+    pub(crate) fn would_have_rejected(_scope: &Scope, _kind: Kind, _key: Option<CallerKey>) {}
 
     pub(crate) fn record<const N: usize>(_ids: [(&'static str, &dyn fmt::Display); N]) {}
 

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `mainstay_calls_total` | counter | `outcome`: `ok`, `error`, `rejected`, `cancelled` |
 //! | `mainstay_rejections_total` | counter | `kind`: [`Kind::label`](crate::Kind::label) |
+//! | `mainstay_trial_rejections_total` | counter | `kind`; calls that a layer with `trial = true` let pass and would have rejected |
 //! | `mainstay_call_duration_seconds` | histogram | none; only for the outermost layer of a stack, and for names that are [`timed`](crate::Name::timed) |
 //! | `mainstay_keys_without_room_total` | counter | none; only for layers that keep state for each key |
 //!
@@ -41,6 +42,8 @@
 //!   `name` and `detail`. The probes of an open circuit are at level debug;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
 //!   not to retry, with `why`;
+//! - at level debug each call that a trial would have rejected, with the fields of a rejection and
+//!   the hash of its `key`;
 //! - at level debug each retry and hedge, with `attempt`, `cause` and `wait`, and each fallback,
 //!   with `why` and `cause`. Healthy calls are not logged.
 //!
@@ -73,6 +76,7 @@ pub(crate) use calls::{Calls, End, Metered, Tally};
 pub(crate) use cause::{Cause, earlier_failure};
 pub(crate) use events::{
     CallSpan, decided, event, fell_back, further_attempt, minor_event, record, warning,
+    would_have_rejected,
 };
 pub(crate) use outage::{Causes, OutageLog};
 pub(crate) use recent::{Bucket, Reason, Recent};

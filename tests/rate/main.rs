@@ -11,6 +11,7 @@ mod slow_store;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;
+mod trial;
 mod waits;
 
 use mainstay::Rejection;

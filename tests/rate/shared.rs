@@ -30,7 +30,7 @@ struct State {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Health {
+pub(crate) enum Health {
     #[default]
     Works,
     Fails,
@@ -40,16 +40,16 @@ enum Health {
 }
 
 impl MapStore {
-    fn set(&self, health: Health) {
+    pub(crate) fn set(&self, health: Health) {
         self.0.lock().unwrap().health = health;
     }
 
-    fn requests(&self) -> u32 {
+    pub(crate) fn requests(&self) -> u32 {
         std::mem::take(&mut self.0.lock().unwrap().requests)
     }
 
     /// Creates the layer of one of three processes.
-    fn layer(&self, config: impl Into<RateConfig>) -> OrderLayer {
+    pub(crate) fn layer(&self, config: impl Into<RateConfig>) -> OrderLayer {
         let layer = RateLayer::shared("desk", config, Sharing::new(self.clone(), 3)).unwrap();
         layer.key(by_tenant as OrderKey).cost(cost as OrderCost)
     }

@@ -92,6 +92,7 @@ quota.max_wait                  long_wait_is_rejected_at_once_and_costs_nothing 
 quota.queue                     long_wait_is_rejected_at_once_and_costs_nothing             5
 quota.max_report_age            report_is_forgotten_at_the_age_that_is_set                  "1m"
 breaker.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls            false
+breaker.trial                   breaker_in_trial_counts_what_its_twin_rejects               true
 breaker.window                  count_window_keeps_only_latest_calls                        {count={calls=5}}
 breaker.min_calls               count_window_keeps_only_latest_calls                        5
 breaker.failure_ratio           set_ratio_opens_in_steady_traffic_of_slow_successes         "50%"
@@ -111,6 +112,7 @@ breaker.ramp_floor              ramp_starts_at_the_floor_that_is_set            
 breaker.cancelled               cancelled_probe_fails_if_cancelled_is_failure               "failure"
 breaker.overdue_factor          overdue_factor_zero_ignores_cancelled_calls                 0
 bulkhead.enabled                layer_that_is_off_neither_ends_nor_repeats_calls            false
+bulkhead.trial                  bulkhead_in_trial_counts_what_its_twin_rejects              true
 bulkhead.concurrency            call_above_the_limit_is_rejected_immediately                50
 bulkhead.adaptive               only_overloads_lower_the_limit_and_it_recovers              true
 bulkhead.min_concurrency        new_settings_keep_the_limit_and_the_gauge_follows_it        20
@@ -140,6 +142,7 @@ deadline_server.expired         admitted_expired_request_is_treated_as_without_a
 deadline_server.refusals_max    rejections_stay_within_the_share_of_arrivals                "50%"
 deadline_server.trust_priority  server_reads_the_priority_only_if_it_trusts_callers         true
 rate.enabled                    layer_that_is_off_neither_ends_nor_repeats_calls            false
+rate.trial                      trial_counts_exactly_what_its_twin_rejects                  true
 rate.limits                     rejected_call_passes_after_exactly_its_wait                 [{count=5,period="1s"}]
 rate.max_wait                   waits_keep_the_rate                                         "5s"
 rate.queue                      full_queue_rejects_only_calls_that_would_wait               5, max_wait = "1s"

@@ -26,3 +26,5 @@ mod places;
 mod registry;
 mod resend;
 mod subsets;
+mod trial;
+mod trial_twins;

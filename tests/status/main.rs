@@ -10,3 +10,4 @@ mod recent;
 mod server;
 mod shutdown;
 mod stream;
+mod trial;

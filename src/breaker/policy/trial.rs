@@ -1,0 +1,83 @@
+//! The state that callers see while the circuit is in trial.
+//!
+//! The state machine runs as usual. But all calls pass, so metrics, logs and watches show a closed
+//! circuit.
+
+use std::mem;
+
+use crate::breaker::state::{Cause, Opened, State, Transition};
+use crate::time::Instant;
+
+use super::{CircuitState, Policy};
+
+impl Policy {
+    /// Returns true if calls pass that the circuit would reject. An operator who opens the circuit
+    /// by the handle means it, so that suspends the trial.
+    pub(in crate::breaker) fn is_trial(&self) -> bool {
+        let is_held_open = match self.state {
+            CircuitState::ForcedOpen => true,
+            CircuitState::Open(_) => self.last_cause == Some(Cause::Handle),
+            CircuitState::Closed(_) | CircuitState::HalfOpen(_) | CircuitState::Disabled => false,
+        };
+        self.config.trial && self.config.enabled && !is_held_open
+    }
+
+    /// Returns the state as callers see it.
+    pub(in crate::breaker) fn shown_state(&self) -> State {
+        match self.phase().mode.state() {
+            State::Open | State::HalfOpen if self.is_trial() => State::Closed,
+            state => state,
+        }
+    }
+
+    /// Begins a new epoch if a trial has begun or ended while the circuit rejects calls. Watches
+    /// and the log follow only new epochs. The open duration stays, and probes in flight still count.
+    pub(in crate::breaker) fn switch_trial(&mut self, now: Instant) -> Option<Transition> {
+        if self.shown == self.shown_state() {
+            return None;
+        }
+        let until = match self.state {
+            CircuitState::Open(until) => until,
+            CircuitState::HalfOpen(_) => Some(now),
+            CircuitState::Closed(_) | CircuitState::ForcedOpen | CircuitState::Disabled => {
+                return None;
+            }
+        };
+        let opened = Opened {
+            // The handle's open duration is over, so its cause must not suspend a trial again.
+            cause: self
+                .last_cause
+                .filter(|cause| *cause != Cause::Handle)
+                .unwrap_or(Cause::Probation),
+            duration: until.map(|until| until.saturating_duration_since(now)),
+        };
+        Some(self.enter(CircuitState::Open(until), Some(opened)))
+    }
+
+    /// Converts the latest transitions to those that callers see.
+    pub(in crate::breaker) fn show(
+        &mut self,
+        transitions: [Option<Transition>; 2],
+    ) -> [Option<Transition>; 2] {
+        let [first, second] = transitions;
+        let (Some(first), Some(last)) = (first.or(second), second.or(first)) else {
+            return transitions;
+        };
+        let to = self.shown_state();
+        let from = mem::replace(&mut self.shown, to);
+        if self.is_trial() && from == to {
+            return [None, None];
+        }
+        if !self.is_trial() && from == first.from {
+            return transitions;
+        }
+        let shown = Transition {
+            from,
+            to,
+            epoch: last.epoch,
+            opened: last.opened.filter(|_| !to.admits()),
+            is_lapse: false,
+        };
+        [None, Some(shown)]
+    }
+}

@@ -1,0 +1,193 @@
+//! The trial of a layer: the layer decides as usual, and counts the calls that it would reject.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use crate::context::CallerKey;
+use crate::error::Kind;
+use crate::sync::{Lock, Toggle};
+use crate::telemetry::{Counter, Scope, would_have_rejected};
+use crate::time::{self, Instant};
+
+/// The last minute has twelve slots of five seconds, as the other figures of the status page have.
+const SLOT: Duration = Duration::from_secs(5);
+const SLOTS: usize = 12;
+
+/// Whether a layer is in trial, and the counts of that trial.
+#[derive(Debug)]
+pub(crate) struct Trial {
+    is_on: Toggle,
+    /// Empty until the first trial, because a stack for each key has many layers.
+    record: OnceLock<Box<Record>>,
+}
+
+#[derive(Debug)]
+struct Record {
+    scope: Scope,
+    counters: Vec<(Kind, Counter)>,
+    began: Instant,
+    window: Lock<Window>,
+}
+
+/// The calls of a trial in the last minute.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+pub(crate) struct TrialCounts {
+    pub(crate) calls: u32,
+    pub(crate) would_reject: u32,
+}
+
+impl Trial {
+    pub(crate) fn new() -> Self {
+        Self {
+            is_on: Toggle::new(false),
+            record: OnceLock::new(),
+        }
+    }
+
+    /// Registers a counter for each kind of rejection. Call it before the trial is turned on, and
+    /// without a lock, because the recorder is user code.
+    pub(crate) fn prepare(&self, scope: &Scope, kinds: &[Kind]) {
+        let counter = |kind: &Kind| {
+            let counter = scope.counter_by(
+                "mainstay_trial_rejections_total",
+                "Calls that a layer in trial let pass and would have rejected, by kind.",
+                &[("kind", kind.label())],
+            );
+            (*kind, counter)
+        };
+        self.record.get_or_init(|| {
+            Box::new(Record {
+                scope: scope.clone(),
+                counters: kinds.iter().map(counter).collect(),
+                began: time::now(),
+                window: Lock::default(),
+            })
+        });
+    }
+
+    pub(crate) fn turn(&self, is_on: bool) {
+        self.is_on.turn(is_on);
+    }
+
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.is_on()
+    }
+
+    /// Counts a call that arrives during the trial.
+    #[cold]
+    pub(crate) fn count_call(&self) {
+        self.add(TrialCounts {
+            calls: 1,
+            would_reject: 0,
+        });
+    }
+
+    /// Counts and logs that a call passes only because of the trial.
+    #[cold]
+    pub(crate) fn count_rejection(&self, kind: Kind, key: Option<CallerKey>) {
+        self.add(TrialCounts {
+            calls: 0,
+            would_reject: 1,
+        });
+        let Some(record) = self.record.get() else {
+            return;
+        };
+        if let Some((_, counter)) = record.counters.iter().find(|(each, _)| *each == kind) {
+            counter.increment(1);
+        }
+        would_have_rejected(&record.scope, kind, key);
+    }
+
+    /// Returns the counts of the last minute, or `None` if the layer is not in trial.
+    pub(crate) fn last_minute(&self, now: Instant) -> Option<TrialCounts> {
+        let record = self.record.get().filter(|_| self.is_on())?;
+        Some(record.window.lock().sum(record.slot(now)))
+    }
+
+    fn add(&self, counts: TrialCounts) {
+        if let Some(record) = self.record.get() {
+            let slot = record.slot(time::now());
+            record.window.lock().add(slot, counts);
+        }
+    }
+}
+
+impl Record {
+    fn slot(&self, now: Instant) -> u64 {
+        let seconds = now.saturating_duration_since(self.began).as_secs();
+        seconds.checked_div(SLOT.as_secs()).unwrap_or(0)
+    }
+}
+
+impl TrialCounts {
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self {
+            calls: self.calls.saturating_add(other.calls),
+            would_reject: self.would_reject.saturating_add(other.would_reject),
+        }
+    }
+}
+
+/// The counts of the latest slots.
+#[derive(Debug, Default)]
+struct Window {
+    /// The number of the first of `slots`.
+    newest: u64,
+    /// The newest first.
+    slots: [TrialCounts; SLOTS],
+}
+
+impl Window {
+    fn add(&mut self, slot: u64, counts: TrialCounts) {
+        self.advance(slot);
+        let [newest, ..] = &mut self.slots;
+        *newest = newest.plus(counts);
+    }
+
+    fn sum(&mut self, slot: u64) -> TrialCounts {
+        self.advance(slot);
+        let mut sum = self
+            .slots
+            .into_iter()
+            .fold(TrialCounts::default(), TrialCounts::plus);
+        // A store can decide a call in a later slot than that of its arrival.
+        sum.calls = sum.calls.max(sum.would_reject);
+        sum
+    }
+
+    /// Forgets the slots that are too old. A thread that is late counts in the newest slot.
+    fn advance(&mut self, slot: u64) {
+        for _ in (self.newest..slot).take(SLOTS) {
+            self.slots.rotate_right(1);
+            let [newest, ..] = &mut self.slots;
+            *newest = TrialCounts::default();
+        }
+        self.newest = self.newest.max(slot);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REJECTED: TrialCounts = TrialCounts {
+        calls: 1,
+        would_reject: 1,
+    };
+
+    #[test]
+    fn call_counts_for_twelve_slots() {
+        let mut window = Window::default();
+        window.add(0, REJECTED);
+        window.add(3, REJECTED);
+        window.add(2, REJECTED);
+        assert_eq!(window.sum(11).would_reject, 3);
+        assert_eq!(window.sum(12).would_reject, 2);
+        assert_eq!(window.sum(14).would_reject, 2);
+        assert_eq!(window.sum(15), TrialCounts::default());
+        window.add(15, REJECTED);
+        assert_eq!(window.sum(u64::MAX), TrialCounts::default());
+    }
+}

@@ -1,0 +1,93 @@
+//! Decides a call in a trial. The call passes at once, and pays only if its limits allow it.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+
+use crate::context::{CallerKey, Deadline, InScope, TraceContext};
+use crate::error::Kind;
+use crate::telemetry::CallSpan;
+use crate::time::Instant;
+
+use super::RateKey;
+use super::future::Admitted;
+use super::layer::Current;
+use super::policy::Decision;
+use super::remote::Applicant;
+
+/// A call that arrives during a trial.
+pub(super) struct TriedCall {
+    pub(super) key: Option<RateKey>,
+    pub(super) expects_key: bool,
+    pub(super) cost: u32,
+    pub(super) deadline: Deadline,
+    pub(super) now: Instant,
+}
+
+impl TriedCall {
+    /// Changes the limits as an enforcing layer would, and counts a rejection instead of making it.
+    #[cold]
+    pub(super) fn decide(self, settings: &Current, admitted: &mut Admitted) {
+        admitted.is_trial = true;
+        let shared = admitted.tally.shared().clone();
+        let caller = self.key.map(|key| CallerKey(key.own()));
+        shared.trial.count_call();
+        if self.deadline.has_passed(self.now) {
+            return shared.trial.count_rejection(Kind::DeadlineExceeded, caller);
+        }
+        if self.key.is_none() && self.expects_key {
+            shared.buckets.without_key.record(self.now);
+        }
+        let limits = &settings.limits;
+        let (bucket, owner) = shared.buckets.get(self.key, limits, self.now);
+        let remote = shared.remote.as_ref();
+        if let Some(remote) = remote.filter(|_| limits.needs_state(self.cost)) {
+            let applicant = Applicant {
+                shared: shared.clone(),
+                remote: Arc::clone(remote),
+                limits: Arc::clone(limits),
+                owner,
+                bucket: bucket.into_owned(),
+                cost: self.cost,
+                deadline: self.deadline,
+                place: None,
+            };
+            return ask_in_background(applicant, caller);
+        }
+        // A trial has no `max_wait`, so no call needs a place to wait.
+        let arrival = bucket.nanos(self.now);
+        let (decision, _) = bucket.admit(limits, self.cost, arrival, u64::MAX, || false);
+        match decision {
+            Decision::At(_) => admitted.keep_for_refund(&bucket, self.cost),
+            Decision::Exceeded(_) => shared.trial.count_rejection(Kind::RateLimited, caller),
+            Decision::NeverPasses => shared.trial.count_rejection(Kind::CostTooHigh, caller),
+        }
+    }
+}
+
+/// Asks the store in a task, so that the call does not wait. If too many requests are on their way,
+/// the share of this process decides, as it does for a store that fails.
+fn ask_in_background(applicant: Applicant, caller: Option<CallerKey>) {
+    let shared = applicant.shared.clone();
+    let permit = applicant.remote.permit_late_request(false);
+    let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
+        if !applicant.passes_by_share() {
+            shared.trial.count_rejection(Kind::RateLimited, caller);
+        }
+        return;
+    };
+    let ask = async move {
+        if applicant.apply().await.is_err() {
+            shared.trial.count_rejection(Kind::RateLimited, caller);
+        }
+        drop(permit);
+    };
+    // The event names the call by its span and its trace.
+    let trace = TraceContext::current();
+    runtime.spawn(CallSpan::take().over(async move {
+        match trace {
+            Some(trace) => InScope::new(trace, ask).await,
+            None => ask.await,
+        }
+    }));
+}
