@@ -1,4 +1,4 @@
-# The step that runs the examples. Part of .ci/run.
+# The step that runs the examples and the rigs. Part of .ci/run.
 
 step_examples() {
     need curl curl ca-certificates
@@ -9,19 +9,18 @@ step_examples() {
     curl_server
     curl_gateway
     curl_trace
-    example chain
+    rig chain
     example replicas
     example shop
-    example tonic_service
     timeout 60 "$target/debug/mainstay-grpc-example"
     example leader_lock
     example leader_folder
     example leader_peers
     example three_processes
-    example leader_worker --json
+    rig failover --json
     first_in_line example storm --json --svg "$scratch/storm.svg" | tee "$scratch/storm.txt"
     tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
-    example soak --seconds 5 --json
+    rig soak --seconds 5 --json
     example payments --json | tee "$scratch/with.txt"
     example payments --json --without | tee "$scratch/without.txt"
     tail -qn 1 "$scratch/with.txt" "$scratch/without.txt" | python3 .ci/payments.py
@@ -34,21 +33,30 @@ first_in_line() (
     "$@"
 )
 
-# example <name> <argument>...: fails if the example fails, or if one of its threads panics.
 example() {
+    program "examples/$1" "${@:2}"
+}
+
+# rig <name> <argument>...: runs a program of tests/rigs.
+rig() {
+    program "$@"
+}
+
+# program <path in target/debug> <argument>...: fails if the program fails, or if one of its threads panics.
+program() {
     local status=0
     echo "--- $1"
-    timeout 120 "$target/debug/examples/$1" "${@:2}" 2>"$scratch/errors.txt" || status=$?
+    timeout 120 "$target/debug/$1" "${@:2}" 2>"$scratch/errors.txt" || status=$?
     cat "$scratch/errors.txt" >&2
     ! grep -q 'panicked at' "$scratch/errors.txt" && return "$status"
 }
 
-# serve <example> <argument>...: starts the example, and waits until it prints its address. Sets $address.
+# serve <path in target/debug> <argument>...: starts the program, and waits until it prints its address. Sets $address.
 serve() {
-    local said=$scratch/$1.txt
+    local said=$scratch/${1##*/}.txt
     echo "--- $1"
     address=
-    "$target/debug/examples/$1" "${@:2}" >"$said" 2>&1 &
+    "$target/debug/$1" "${@:2}" >"$said" 2>&1 &
     server=$!
     trap 'kill "$server" 2>/dev/null' EXIT
     for _ in $(seq 100); do
@@ -70,7 +78,7 @@ stop_server() {
 }
 
 curl_server() {
-    serve axum_server 0
+    serve examples/axum_server 0
     curl --silent --show-error --fail --max-time 10 "http://$address/"
     # If a handler takes too long, the response is a problem document.
     curl --silent --show-error --include --max-time 10 "http://$address/slow" | tee "$scratch/slow.txt"
@@ -85,7 +93,7 @@ curl_server() {
 curl_gateway() {
     local private in_flight
     printf '[reports.timeout]\nlimit = "3s"\n[reports.retry]\nattempts = 1\n' >"$scratch/stacks.toml"
-    serve gateway --port 0 --private-port 0 --drain 2 --settings "$scratch/stacks.toml"
+    serve examples/gateway --port 0 --private-port 0 --drain 2 --settings "$scratch/stacks.toml"
     private=$(sed -n 's/^status and metrics on //p' "$scratch/gateway.txt")
     curl_status "http://$address/reports/1" >"$scratch/in_flight.txt" &
     in_flight=$!

@@ -33,11 +33,12 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
-    r"examples/(?!grpc/Cargo\.)|tests/|docs/(coordination\.md|settings\.toml|stacks\.)"
+    r"examples/(?!\w+/Cargo\.)|tests/|docs/(coordination\.md|settings\.toml|stacks\.)"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `house` reads the sources, and `compile_fail` the messages of the compiler.
 NOT_API = re.compile(r"tests/(house|compile_fail)\b")
+PRIVATE_FILE = re.compile(r'(#\[path = "(?:\.\./)+)src/')
 # The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
 SAMPLES = re.compile(
     r"(.*/)?tests/(.*/)?(samples/.*|first_release\.\w+|release-\w+\.\w+|sample-1\.sql|(\w+_)?v1\.txt)$|stores/\w+/sql/"
@@ -103,10 +104,33 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
         if (ROOT / name).exists():
             (copy / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, copy / name)
-    # A released test can be a file where the present one is a folder.
-    shutil.rmtree(copy / "tests")
+    remove_targets(copy)
     subprocess.run(["tar", "x"], cwd=copy, input=git("archive", commit, *taken), check=True)
+    detach_private_files(commit, copy, taken)
     return copy, taken
+
+
+def remove_targets(copy: Path) -> None:
+    """Removes the crate's present tests and examples. A released one can be a file where the present one is a folder.
+
+    The members of the workspace stay, because cargo reads their manifests. They include `tests/tonic_kit`.
+    """
+    for path in [*(copy / "tests").iterdir(), *(copy / "examples").iterdir()]:
+        if path.is_file():
+            path.unlink()
+        elif not (path / "Cargo.toml").exists() and path.name != "tonic_kit":
+            shutil.rmtree(path)
+
+
+def detach_private_files(commit: str, copy: Path, taken: list[str]) -> None:
+    """Gives a released test its own commit's `src`, if it includes a file from there. Such a file is not API."""
+    for name in taken:
+        if name.startswith("tests/") and name.endswith(".rs"):
+            text = (copy / name).read_text(encoding="utf-8")
+            if PRIVATE_FILE.search(text):
+                (copy / name).write_text(PRIVATE_FILE.sub(r"\1released/src/", text), encoding="utf-8")
+                archive = git("archive", "--prefix=released/", commit, "src")
+                subprocess.run(["tar", "x"], cwd=copy, input=archive, check=True)
 
 
 def mend(copy: Path) -> None:
@@ -216,7 +240,7 @@ def check(commit: str) -> None:
     flags = targets(taken, r"(?:(?:stores|crates)/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
     bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
-    cargo(commit, copy, "check", "--workspace", "--all-features", *bins, *flags)
+    cargo(commit, copy, "check", "--workspace", "--exclude", "mainstay-rigs", "--all-features", *bins, *flags)
     print(f"{len(flags)} test binaries and examples of {commit} compile")
 
 

@@ -10,7 +10,7 @@ mod deployment;
 mod proxy;
 mod rpc;
 #[expect(dead_code, reason = "no call here has a stream of replies")]
-#[path = "../../examples/tonic_kit/mod.rs"]
+#[path = "../../tests/tonic_kit/mod.rs"]
 mod tonic_kit;
 mod web;
 mod work;

@@ -45,7 +45,7 @@
 //! # }
 //! ```
 //!
-//! `examples/quota.rs` has several clients on one account.
+//! `examples/quota` has several clients on one account.
 //!
 //! # Limits
 //! A call passes if the limits of the settings and those that the service reports both allow it.

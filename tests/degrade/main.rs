@@ -11,6 +11,6 @@ mod second;
 pub mod support;
 mod switch;
 mod tables;
-#[path = "../../examples/tonic_kit/mod.rs"]
+#[path = "../tonic_kit/mod.rs"]
 #[expect(dead_code, reason = "these tests make only unary calls")]
 mod tonic_kit;

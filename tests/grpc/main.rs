@@ -10,7 +10,7 @@ mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
-#[path = "../../examples/tonic_kit/mod.rs"]
+#[path = "../tonic_kit/mod.rs"]
 mod tonic_kit;
 mod tonic_stack;
 mod whole_calls;

@@ -19,7 +19,7 @@ mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
 #[expect(dead_code, reason = "the channel does not fail here")]
-#[path = "../../examples/tonic_kit/mod.rs"]
+#[path = "../tonic_kit/mod.rs"]
 mod tonic_kit;
 mod tonic_stack;
 mod upgrade;

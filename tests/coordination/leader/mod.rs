@@ -13,6 +13,6 @@ mod readiness;
 mod rpc;
 mod stacks;
 #[expect(dead_code, reason = "a server alone needs no more")]
-#[path = "../../../examples/tonic_kit/mod.rs"]
+#[path = "../../tonic_kit/mod.rs"]
 mod tonic_kit;
 mod web;

@@ -2,10 +2,10 @@
 //! responses.
 //!
 //! ```text
-//! cargo run --release --example soak                       # ten seconds
-//! cargo run --release --example soak -- --seconds 600      # a longer run
-//! cargo run --release --example soak -- --seed 7           # other faults
-//! cargo run --release --example soak -- --json             # the last line is one JSON object
+//! cargo run --release -p mainstay-rigs --bin soak                     # ten seconds
+//! cargo run --release -p mainstay-rigs --bin soak -- --seconds 600    # a longer run
+//! cargo run --release -p mainstay-rigs --bin soak -- --seed 7         # other faults
+//! cargo run --release -p mainstay-rigs --bin soak -- --json           # ends with one JSON object
 //! ```
 //!
 //! ```text
@@ -32,25 +32,17 @@
 //! - At the end: there are no more tasks and file descriptors than before the load, and no permit,
 //!   probe, execution or key is left.
 //!
-//! The example fails if a check fails. The fault of an exchange depends on the seed, the connection
+//! The rig fails if a check fails. The fault of an exchange depends on the seed, the connection
 //! and the number of the exchange on it. The same seed therefore repeats the faults, but the
 //! scheduler decides which request each fault affects.
 
-#[path = "soak/caller.rs"]
 mod caller;
-#[path = "soak/client.rs"]
 mod client;
-#[path = "soak/counters.rs"]
 mod counters;
-#[path = "soak/faults.rs"]
 mod faults;
-#[path = "soak/ledger.rs"]
 mod ledger;
-#[path = "soak/monitor.rs"]
 mod monitor;
-#[path = "soak/proxy.rs"]
 mod proxy;
-#[path = "soak/server.rs"]
 mod server;
 
 use std::sync::Arc;

@@ -7,7 +7,6 @@
 //! The clients want far more than the account allows, and do not know its limits. They run with and
 //! without a quota layer. Time is simulated, so ten minutes take a moment.
 
-#[path = "quota/account.rs"]
 mod account;
 
 use mainstay::quota::QuotaConfig;

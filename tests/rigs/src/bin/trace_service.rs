@@ -5,7 +5,7 @@
 //! POSTs each `arguments` to its `url`, and responds after all calls have completed.
 //!
 //! ```text
-//! cargo run --example trace_service -- 5000   # serves on 127.0.0.1:5000; 0 is any free port
+//! cargo run -p mainstay-rigs --bin trace_service -- 5000    # a port of 127.0.0.1, or 0
 //!
 //! git clone https://github.com/w3c/trace-context && cd trace-context/test
 //! pip install aiohttp

@@ -19,15 +19,10 @@
 //! cargo run --release --example storm -- --svg docs/storm.svg  # the picture of the README
 //! ```
 
-#[path = "storm/clients.rs"]
 mod clients;
-#[path = "storm/picture.rs"]
 mod picture;
-#[path = "storm/record.rs"]
 mod record;
-#[path = "storm/report.rs"]
 mod report;
-#[path = "storm/upstream.rs"]
 mod upstream;
 
 use std::sync::Arc;

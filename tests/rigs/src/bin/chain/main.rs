@@ -5,29 +5,25 @@
 //! service prints its trace, its caller's span, the attempt number and the remaining time.
 //!
 //! ```text
-//! cargo run --release --example chain
+//! cargo run --release -p mainstay-rigs --bin chain
 //! ```
 //!
-//! The example fails in these cases:
+//! The rig fails in these cases:
 //!
 //! - A service is not in the caller's trace.
 //! - A service has more time than its caller.
 //! - A service still runs after the caller has gone, for longer than the margin and the slack for a
 //!   busy machine.
 
-#[path = "chain/edge.rs"]
 mod edge;
-#[path = "chain/hop.rs"]
 mod hop;
-#[path = "chain/leaf.rs"]
 mod leaf;
-#[path = "chain/middle.rs"]
 mod middle;
 #[expect(
     dead_code,
     reason = "nothing streams here, and the crate provides the adapters for a tonic channel"
 )]
-#[path = "tonic_kit/mod.rs"]
+#[path = "../../../../tonic_kit/mod.rs"]
 mod tonic_kit;
 
 use std::time::Duration;

@@ -2,8 +2,8 @@
 //! times and wait for 500 ms. Run it on a quiet machine with a core more than it has workers.
 //!
 //! ```text
-//! cargo run --example overload                # one worker, 10 s for each row
-//! cargo run --example overload -- 4 30        # four workers, 30 s
+//! cargo run -p mainstay-rigs --bin overload                # one worker, 10 s for each row
+//! cargo run -p mainstay-rigs --bin overload -- 4 30        # four workers, 30 s
 //! ```
 
 use std::time::Duration;

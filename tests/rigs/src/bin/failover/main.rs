@@ -1,10 +1,10 @@
-//! Three worker processes, of which one leads and writes to a file. The example pauses, isolates
+//! Three worker processes, of which one leads and writes to a file. The rig pauses, isolates
 //! and kills the leader in turn.
 //!
 //! ```text
-//! cargo run --release --example leader_worker               # about 40 s
-//! cargo run --release --example leader_worker -- --json     # the last line is one JSON object
-//! cargo run --release --example leader_worker -- --rounds 9 # default: three rounds
+//! cargo run -p mainstay-rigs --bin failover                  # about 40 s
+//! cargo run -p mainstay-rigs --bin failover -- --json        # the last line is one JSON object
+//! cargo run -p mainstay-rigs --bin failover -- --rounds 9    # default: three rounds
 //! ```
 //!
 //! Each worker has an acceptor, which the others reach over HTTP on loopback. The election needs a
@@ -19,21 +19,16 @@
 //! Each time, another worker leads after about the duration of a lease. A write that the paused
 //! leader had started arrives when it continues, and is rejected.
 //!
-//! The example fails in these cases:
+//! The rig fails in these cases:
 //!
 //! - A line of an earlier term follows a line of a later term.
 //! - No stale write was attempted.
 //! - No worker leads in time.
 
-#[path = "leader_worker/leader.rs"]
 mod leader;
-#[path = "leader_worker/resource.rs"]
 mod resource;
-#[path = "leader_worker/wire.rs"]
 mod wire;
-#[path = "leader_worker/worker.rs"]
 mod worker;
-#[path = "leader_worker/workers.rs"]
 mod workers;
 
 use std::net::TcpListener;

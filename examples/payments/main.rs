@@ -46,19 +46,12 @@
 //! A [`MemoryStore`](mainstay::idempotency::MemoryStore) normally ends with its process. Then the
 //! first retry after a restart would charge again, which is why production needs a durable store.
 
-#[path = "payments/client.rs"]
 mod client;
-#[path = "payments/faults.rs"]
 mod faults;
-#[path = "payments/ledger.rs"]
 mod ledger;
-#[path = "payments/load.rs"]
 mod load;
-#[path = "payments/lost.rs"]
 mod lost;
-#[path = "payments/report.rs"]
 mod report;
-#[path = "payments/server.rs"]
 mod server;
 
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig};

@@ -7,11 +7,8 @@
 //! cargo run --example replicas -- --haproxy 600    # POSTs and active checks, beside HAProxy
 //! ```
 
-#[path = "replicas/haproxy.rs"]
 mod haproxy;
-#[path = "replicas/nginx.rs"]
 mod nginx;
-#[path = "replicas/replica.rs"]
 mod replica;
 
 use std::sync::{Arc, Mutex};
