@@ -24,9 +24,10 @@ use tower::BoxError;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let port = std::env::args()
-        .nth(1)
-        .map_or(Ok(3000), |port| port.parse::<u16>())?;
+    let port: u16 = match std::env::args().nth(1) {
+        Some(port) => port.parse()?,
+        None => 3000,
+    };
     // Rejections are logged at level debug, with the id of the request's trace.
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::DEBUG)
@@ -35,7 +36,10 @@ async fn main() -> Result<(), BoxError> {
     // The outermost layer comes first. `route` turns rejections into `application/problem+json`.
     let stack = route((
         TraceServerLayer::new("api"),
+        // A caller may ask for less time in a header, but not for more.
         DeadlineServerLayer::http("api", Duration::from_secs(30))?,
+        // Two is easy to reach with curl. Choose the number that the resource behind the handlers
+        // can serve, such as the size of a pool of connections.
         BulkheadLayer::http("api", BulkheadConfig::default().concurrency(2))?,
         TimeoutLayer::http("api", Duration::from_secs(1))?,
     ));

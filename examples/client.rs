@@ -21,10 +21,13 @@ async fn main() -> Result<(), BoxError> {
         // Below the limit of an attempt, so that there is time to try the next address of a name.
         .connect_timeout(Duration::from_millis(300))
         .build()?;
-    let greeter = Stack::client("greeter").timeout(Duration::from_millis(500));
-    let greeter = greeter.build()?;
+    // Build one stack for each service, and keep it: it holds the retry budget and the circuit.
+    let greeter = Stack::client("greeter")
+        .timeout(Duration::from_millis(500)) // for each attempt
+        .build()?;
 
     for call in 1..=5 {
+        // `send_with` takes the place of reqwest's `send`. A GET is retried after a 500.
         match client.get(&url).send_with(&greeter).await {
             Ok(response) => {
                 let status = response.status();

@@ -42,15 +42,20 @@ async fn main() -> Result<(), BoxError> {
     let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
     let retry = RetryLayer::http("files", RetryConfig::default())?;
     let breaker = BreakerLayer::http("files", BreakerConfig::default())?;
-    let (retries, circuit) = (retry.handle(), breaker.handle());
+    // A handle reads the figures of its layer after the layer has moved into the service.
+    let retries = retry.handle();
+    let circuit = breaker.handle();
+    let transport = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);
     let client = ServiceBuilder::new()
         .layer(retry)
         .layer(breaker)
+        // Inside the retry and the breaker, so that both see an aborted body. It holds the whole
+        // body in memory: set the cap to the largest file that you expect.
         .layer(CollectBodyLayer::new("files").cap(1024 * 1024))
         .layer(BodyTimeoutLayer::new("files", idle)?) // makes a stalled body an error too
         .layer(TimeoutLayer::http("files", limit)?)
         .layer(error::layer())
-        .service(Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector));
+        .service(transport);
 
     let start = Instant::now();
     for _ in 0..60 {

@@ -84,10 +84,13 @@ async fn main() -> Result<(), BoxError> {
         .route("/metrics", get(async move || metrics.render()));
 
     // All stacks exist now. A mistake in the file ends the program here. Later it is only reported.
-    let _watch = arguments
-        .settings
-        .map(|file| registry.load(&file).map(|()| registry.watch(file)))
-        .transpose()?;
+    let _watch = match arguments.settings {
+        Some(file) => {
+            registry.load(&file)?;
+            Some(registry.watch(file))
+        }
+        None => None,
+    };
 
     let shutdown = Shutdown::new(ShutdownConfig::default().notice(arguments.drain))?;
     let inside = TcpListener::bind(("127.0.0.1", arguments.private_port)).await?;
@@ -95,12 +98,16 @@ async fn main() -> Result<(), BoxError> {
     let outside = TcpListener::bind(("127.0.0.1", arguments.port)).await?;
     println!("listening on http://{}", outside.local_addr()?);
     let public = public.into_make_service_with_connect_info::<SocketAddr>();
-    let (public, private) = (axum::serve(outside, public), axum::serve(inside, private));
-    let shutdown = shutdown
+    let public = axum::serve(outside, public);
+    let private = axum::serve(inside, private);
+    shutdown
         .health(&health)
         .server("gateway", |stop| public.with_graceful_shutdown(stop))
-        .worker("status", |stop| private.with_graceful_shutdown(stop));
-    Ok(shutdown.run().await?)
+        // A worker stops after the servers, so the probes respond while the gateway drains.
+        .worker("status", |stop| private.with_graceful_shutdown(stop))
+        .run()
+        .await?;
+    Ok(())
 }
 
 /// Forwards requests to one service, through a stack of its own.
@@ -153,8 +160,12 @@ fn set_forwarded_for(request: &mut Request) {
     let headers = request.headers_mut();
     let is_claim =
         |name: &str| name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip");
-    let claims = headers.keys().filter(|name| is_claim(name.as_str()));
-    for name in claims.cloned().collect::<Vec<_>>() {
+    let claims: Vec<HeaderName> = headers
+        .keys()
+        .filter(|name| is_claim(name.as_str()))
+        .cloned()
+        .collect();
+    for name in claims {
         headers.remove(name);
     }
     if let Some(address) = address {
@@ -199,8 +210,11 @@ struct Arguments {
 
 impl Arguments {
     fn read() -> Result<Self, BoxError> {
-        let (mut port, mut private_port, mut drain) = (3000, 9000, Duration::from_secs(5));
-        let (mut settings, mut services) = (None, Vec::new());
+        let mut port = 3000;
+        let mut private_port = 9000;
+        let mut drain = Duration::from_secs(5);
+        let mut settings = None;
+        let mut services = Vec::new();
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
@@ -230,9 +244,11 @@ impl Arguments {
 /// Starts a service that responds and one that hangs.
 async fn test_services() -> Result<Vec<(String, Authority)>, BoxError> {
     let user = async |uri: Uri, headers: HeaderMap| {
-        let caller = headers.get("x-forwarded-for");
-        let caller = caller.and_then(|address| address.to_str().ok());
-        format!("user {uri} for {}\n", caller.unwrap_or("an unknown caller"))
+        let caller = headers
+            .get("x-forwarded-for")
+            .and_then(|address| address.to_str().ok())
+            .unwrap_or("an unknown caller");
+        format!("user {uri} for {caller}\n")
     };
     let users = Router::new().route("/{id}", get(user));
     let reports = Router::new().route("/{id}", get(std::future::pending::<()>));

@@ -27,8 +27,13 @@ async fn worker(folder: &Path) -> Result<(), BoxError> {
     let election = LeaderElection::in_folder("invoices", folder)?;
     let mut ticks = BufReader::new(stdin()).lines();
     while let Some(tick) = ticks.next_line().await? {
-        let sent = election.lead_once(HOLD, |_term| send_invoices(folder, &tick));
-        sent.await?.transpose()?;
+        let outcome = election
+            .lead_once(HOLD, |_term| send_invoices(folder, &tick))
+            .await?;
+        // `None` means that another process has got this tick.
+        if let Some(sent) = outcome {
+            sent?;
+        }
     }
     Ok(())
 }
@@ -47,6 +52,7 @@ async fn send_invoices(folder: &Path, tick: &str) -> Result<(), BoxError> {
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    // The example starts copies of itself, and gives each the folder.
     if let Some(folder) = std::env::args_os().nth(1) {
         return worker(Path::new(&folder)).await;
     }
@@ -57,11 +63,11 @@ async fn main() -> Result<(), BoxError> {
     outcome
 }
 
+/// Starts the workers, sends the ticks, and checks the ledger.
 async fn run(folder: &Path) -> Result<(), BoxError> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(folder).stdin(Stdio::piped());
-    let workers: Result<Vec<_>, _> = (0..3).map(|_| command.spawn()).collect();
-    let mut workers = workers?;
+    let mut workers = [command.spawn()?, command.spawn()?, command.spawn()?];
     for tick in 1..=TICKS {
         for worker in &mut workers {
             let mut pipe = worker.stdin.as_ref().ok_or("no pipe to the worker")?;

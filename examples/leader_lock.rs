@@ -16,6 +16,7 @@ use tower::BoxError;
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let election = LeaderElection::in_process("report")?;
+    // The gate stands before the resource. It rejects a token once it has seen a higher one.
     let gate = FencingGate::in_memory(None);
 
     let write = |term: Term| {
@@ -29,9 +30,11 @@ async fn main() -> Result<(), BoxError> {
     };
     // Both tasks request the lock. The second one starts when the first one has finished.
     let (one, other) = tokio::try_join!(election.lead(write), election.lead(write))?;
-    let (first, last) = (one?, other?);
+    let first = one?;
+    let last = other?;
     assert!(first < last, "each task has its own term");
 
+    // A leader that was paused may still write when its term is over.
     let late = gate.enter(first).await.unwrap_err();
     println!("a late write of term {first}: {late}");
     assert_eq!(late.high(), Some(last));

@@ -30,14 +30,14 @@ type Http = Client<HttpConnector, Full<Bytes>>;
 async fn node(me: &str, nodes: &[String], folder: &str) -> Result<(), BoxError> {
     let http = Client::builder(TokioExecutor::new()).build_http();
     let send = move |url, request| send_request(http.clone(), url, request);
+    // The acceptor is the vote of this node. The folder keeps its tokens across restarts.
     let (election, acceptor) = LeaderElection::among("invoices", nodes, me, folder, send)?;
 
     // The other nodes send their lease requests here. Do not let any other client reach this route.
-    let lease = async move |Json(request): Json<LeaseRequest>| {
-        let response = acceptor.oneshot(request).await;
-        response
-            .map(Json)
-            .map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
+    let lease = async move |Json(request): Json<LeaseRequest>| match acceptor.oneshot(request).await
+    {
+        Ok(response) => Ok(Json(response)),
+        Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
     };
     let app = Router::new().route("/lease", post(lease));
     let address = me.trim_start_matches("http://").trim_end_matches("/lease");
@@ -45,10 +45,12 @@ async fn node(me: &str, nodes: &[String], folder: &str) -> Result<(), BoxError> 
     let peers = axum::serve(listener, app);
 
     // Without the shutdown, there is no leader until the lease expires.
-    let shutdown = Shutdown::new(ShutdownConfig::default())?
+    Shutdown::new(ShutdownConfig::default())?
         .worker("peers", |stop| peers.with_graceful_shutdown(stop))
-        .leader(&election, send_invoices);
-    Ok(shutdown.run().await?)
+        .leader(&election, send_invoices)
+        .run()
+        .await?;
+    Ok(())
 }
 
 /// Sends a lease request to the node at `url`. With reqwest, this is
@@ -59,11 +61,12 @@ async fn send_request(
     request: LeaseRequest,
 ) -> Result<LeaseResponse, BoxError> {
     let body = Full::from(serde_json::to_vec(&request)?);
-    let request = http::Request::post(url).header("content-type", "application/json");
-    let response = http.request(request.body(body)?).await?;
-    Ok(serde_json::from_slice(
-        &response.into_body().collect().await?.to_bytes(),
-    )?)
+    let request = http::Request::post(url)
+        .header("content-type", "application/json")
+        .body(body)?;
+    let response = http.request(request).await?;
+    let json = response.into_body().collect().await?.to_bytes();
+    Ok(serde_json::from_slice(&json)?)
 }
 
 /// Runs until the process ends.
@@ -71,6 +74,8 @@ async fn send_invoices(term: Term) {
     println!("leads in term {}", term.token());
     std::future::pending::<()>().await;
 }
+
+// The rest of this file starts and stops the three processes. A service needs none of it.
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -121,18 +126,20 @@ impl Drop for Nodes {
     }
 }
 
+/// Returns three free ports. They are below the range from which the system assigns ports, so no
+/// other socket gets one by chance while its node is down.
+fn free_ports() -> Vec<u16> {
+    let offset = (std::process::id() % 20_000) as u16;
+    (10_000 + offset..32_000)
+        .filter(|port| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .take(3)
+        .collect()
+}
+
 async fn run(folder: &Path) -> Result<(), BoxError> {
-    // Binds all ports at the same time, so that they are different.
-    let free: Result<Vec<_>, _> = (0..3)
-        .map(|_| std::net::TcpListener::bind("127.0.0.1:0"))
-        .collect();
-    let ports: Result<Vec<_>, _> = free?
+    let urls = free_ports()
         .iter()
-        .map(std::net::TcpListener::local_addr)
-        .collect();
-    let urls = ports?
-        .iter()
-        .map(|port| format!("http://{port}/lease"))
+        .map(|port| format!("http://127.0.0.1:{port}/lease"))
         .collect();
     let (leads, mut leader) = mpsc::unbounded_channel();
     let mut nodes = Nodes {
@@ -144,11 +151,9 @@ async fn run(folder: &Path) -> Result<(), BoxError> {
         let child = nodes.start(place, folder)?;
         nodes.children.push(child);
     }
-    let mut next = async || {
-        let next = timeout(Duration::from_secs(20), leader.recv()).await;
-        next.ok()
-            .flatten()
-            .ok_or("no node became the leader within 20 s")
+    let mut next = async || match timeout(Duration::from_secs(20), leader.recv()).await {
+        Ok(Some(elected)) => Ok(elected),
+        _ => Err("no node became the leader within 20 s"),
     };
 
     let (first, _) = next().await?;

@@ -25,7 +25,7 @@ use mainstay::cache::{CacheConfig, CacheLayer, CacheStatus};
 use mainstay::chaos::{ChaosConfig, ChaosHandle, ChaosLayer};
 use mainstay::stack::{HttpStack, SendWith as _, Stack};
 use mainstay::switch::Switch;
-use mainstay::{Ratio, fallback};
+use mainstay::{ConfigError, Ratio, fallback};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
@@ -43,42 +43,73 @@ struct Backend {
 
 struct Shop {
     client: reqwest::Client,
-    backends: [Backend; 3],
+    catalog: Backend,
+    stock: Backend,
+    offers: Backend,
 }
 
-/// Returns the clients of catalog, stock and offers.
-fn stacks(offers: &Switch) -> Result<[Box<dyn HttpStack>; 3], BoxError> {
+/// An old price is better than no page, so the cache serves the last good response.
+fn catalog_stack() -> Result<Box<dyn HttpStack>, ConfigError> {
     let last_good = CacheConfig::default()
-        .ttl(Duration::from_millis(50))
+        .ttl(Duration::from_millis(50)) // this short only so that the example ends soon
         .early_refresh(false)
         .stale_if_error(Duration::from_secs(3600))
+        // If the catalog hangs, the old response is served after this time.
         .soft_timeout(Duration::from_millis(100));
-    let catalog = Stack::client("catalog").cache(CacheLayer::http("catalog", last_good)?);
-    let stock = Stack::client("stock").fallback(fallback::value(Response::new("Ask for stock")));
-    let offers = Stack::client("offers")
-        .switch(offers.layer())
-        .fallback(fallback::value(Response::new("-")));
-    Ok([
-        Box::new(catalog.deadline(DEADLINE).build()?),
-        Box::new(stock.deadline(DEADLINE).build()?),
-        Box::new(offers.deadline(DEADLINE).build()?),
-    ])
+    let stack = Stack::client("catalog")
+        .cache(CacheLayer::http("catalog", last_good)?)
+        .deadline(DEADLINE)
+        .build()?;
+    Ok(Box::new(stack))
+}
+
+/// An old count would mislead the customer, so a fixed text replaces it.
+fn stock_stack() -> Result<Box<dyn HttpStack>, ConfigError> {
+    let stack = Stack::client("stock")
+        .fallback(fallback::value(Response::new("Ask for stock")))
+        .deadline(DEADLINE)
+        .build()?;
+    Ok(Box::new(stack))
+}
+
+/// The page works without offers. While the switch is off, the service gets no calls.
+fn offers_stack(switch: &Switch) -> Result<Box<dyn HttpStack>, ConfigError> {
+    let stack = Stack::client("offers")
+        .switch(switch.layer())
+        .fallback(fallback::value(Response::new("-")))
+        .deadline(DEADLINE)
+        .build()?;
+    Ok(Box::new(stack))
 }
 
 /// The handler has no code for outages.
 async fn page(State(shop): State<Arc<Shop>>) -> Result<String, http::StatusCode> {
-    let part = async |backend: &Backend| {
-        let request = shop.client.get(&backend.url);
-        let response = request.send_with(&backend.stack).await?;
+    let parts = tokio::try_join!(
+        shop.fetch(&shop.catalog),
+        shop.fetch(&shop.stock),
+        shop.fetch(&shop.offers),
+    );
+    match parts {
+        Ok((catalog, stock, offers)) => Ok(format!("{catalog} | {stock} | {offers}")),
+        Err(_) => Err(http::StatusCode::BAD_GATEWAY),
+    }
+}
+
+impl Shop {
+    /// Returns one part of the page. An expired response from the cache is marked as old.
+    async fn fetch(&self, backend: &Backend) -> Result<String, BoxError> {
+        let response = self
+            .client
+            .get(&backend.url)
+            .send_with(&backend.stack)
+            .await?;
         let is_stale = response.extensions().get() == Some(&CacheStatus::Stale);
         let text = response.error_for_status()?.text().await?;
-        Ok::<_, BoxError>(if is_stale { text + " (old)" } else { text })
-    };
-    let [catalog, stock, offers] = &shop.backends;
-    let parts = tokio::try_join!(part(catalog), part(stock), part(offers));
-    let (catalog, stock, offers) = parts.map_err(|_| http::StatusCode::BAD_GATEWAY)?;
-    Ok(format!("{catalog} | {stock} | {offers}"))
+        Ok(if is_stale { text + " (old)" } else { text })
+    }
 }
+
+// The rest of this file starts the services, breaks them, and loads the page.
 
 /// Starts a server, and returns its URL.
 async fn serve(app: Router) -> Result<String, BoxError> {
@@ -137,14 +168,15 @@ impl Browser {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let switch = Switch::new("offers", true);
-    let [catalog, stock, offers] = stacks(&switch)?;
-    let (catalog, catalog_faults) = backend("Green tea, 4.50", catalog).await?;
-    let (stock, stock_faults) = backend("12 in stock", stock).await?;
-    let (offers, offers_faults) = backend("Also try: oolong", offers).await?;
+    let (catalog, catalog_faults) = backend("Green tea, 4.50", catalog_stack()?).await?;
+    let (stock, stock_faults) = backend("12 in stock", stock_stack()?).await?;
+    let (offers, offers_faults) = backend("Also try: oolong", offers_stack(&switch)?).await?;
     let client = reqwest::Client::builder().no_proxy().build()?;
     let shop = Arc::new(Shop {
         client: client.clone(),
-        backends: [catalog, stock, offers],
+        catalog,
+        stock,
+        offers,
     });
     let url = serve(Router::new().route("/", get(page)).with_state(shop)).await?;
     let browser = Browser { client, url };

@@ -31,18 +31,27 @@ type Outage = Arc<AtomicBool>;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let port = std::env::args()
-        .nth(1)
-        .map_or(Ok(3000), |port| port.parse::<u16>())?;
-    let (registry, outage) = (Registry::new(), Outage::default());
+    let port: u16 = match std::env::args().nth(1) {
+        Some(port) => port.parse()?,
+        None => 3000,
+    };
+    let outage = Outage::default();
 
-    let payments = Stack::client("payments").timeout(Duration::from_millis(800));
-    let payments = payments.registry(&registry).build()?;
-    let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
-    let partners = partners.registry(&registry);
-    let orders = Stack::server("orders").rate(RateLayer::http("orders", Rate::per_second(500))?);
-    let orders = orders.registry(&registry).build()?;
+    // The status page shows each stack that is in the registry.
+    let registry = Registry::new();
+    let payments = Stack::client("payments")
+        .timeout(Duration::from_millis(800))
+        .registry(&registry)
+        .build()?;
+    // Each host gets a stack of its own, so one partner's outage does not affect the others.
+    let partners =
+        PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?.registry(&registry);
+    let orders = Stack::server("orders")
+        .rate(RateLayer::http("orders", Rate::per_second(500))?)
+        .registry(&registry)
+        .build()?;
 
+    // A failing essential check makes the server not ready. An informative one is only shown.
     let health = Health::new(&registry)
         .service("shop 1.4")
         .instance("shop-1")
@@ -52,6 +61,7 @@ async fn main() -> Result<(), BoxError> {
         )
         .check("mail", Check::informative(async || Ok::<_, BoxError>(())));
 
+    // Simulated traffic. The partner `c.example` always fails.
     let fails = Arc::clone(&outage);
     let service = service_fn(move |_| answer(fails.load(Ordering::Relaxed)));
     tokio::spawn(call_often(payments.service(service), ["payments"]));
@@ -79,18 +89,22 @@ async fn main() -> Result<(), BoxError> {
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("listening on http://{}/status", listener.local_addr()?);
     let server = axum::serve(listener, app);
-    let shutdown = Shutdown::new(ShutdownConfig::default())?
+    Shutdown::new(ShutdownConfig::default())?
         .health(&health)
-        .server("http", |stop| server.with_graceful_shutdown(stop));
-    Ok(shutdown.run().await?)
+        .server("http", |stop| server.with_graceful_shutdown(stop))
+        .run()
+        .await?;
+    Ok(())
 }
 
 fn with_body(request: Request<()>) -> Request<String> {
     request.map(|()| String::new())
 }
 
+/// Stands in for a service that takes 10 to 40 ms.
 async fn answer(fails: bool) -> Result<Response<String>, Infallible> {
-    sleep(Rng::thread().duration(Duration::from_millis(10)..=Duration::from_millis(40))).await;
+    let latency = Rng::thread().duration(Duration::from_millis(10)..=Duration::from_millis(40));
+    sleep(latency).await;
     let mut response = Response::new(String::new());
     if fails {
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;

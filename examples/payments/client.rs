@@ -63,7 +63,8 @@ impl Client {
             let server = servers[attempts.fetch_add(1, Relaxed) % servers.len()];
             let uri = format!("http://{server}{}", request.uri().path());
             *request.uri_mut() = uri.parse().expect("an address and a valid path");
-            let (response, counters) = (hyper.request(request), counted.clone());
+            let response = hyper.request(request);
+            let counters = counted.clone();
             async move {
                 counters.count("client: requests sent");
                 let (head, body) = response.await?.into_parts();

@@ -83,15 +83,19 @@ impl Faults {
 
     pub(crate) fn of_client(&self, payment: Payment) -> Behaviour {
         let rng = self.rng(payment.id, 0);
-        let some = |odds: [u64; 2], max| {
-            let drawn = rng.bits() % 100;
-            let times = odds.iter().filter(|odds| drawn < **odds).count();
-            let range = Duration::from_millis(1)..=Duration::from_millis(max);
-            (0..times).map(|_| rng.duration(range.clone())).collect()
-        };
         Behaviour {
-            cancel_after: some([25, 8], 60),
-            duplicates: some([30, 10], 300),
+            cancel_after: some_times(&rng, [25, 8], Duration::from_millis(60)),
+            duplicates: some_times(&rng, [30, 10], Duration::from_millis(300)),
         }
     }
+}
+
+/// Draws up to two times of at most `max`. `percents` has the chances of a first and a second one.
+fn some_times(rng: &Rng, percents: [u64; 2], max: Duration) -> Vec<Duration> {
+    let drawn = rng.bits() % 100;
+    percents
+        .iter()
+        .filter(|percent| drawn < **percent)
+        .map(|_| rng.duration(Duration::from_millis(1)..=max))
+        .collect()
 }

@@ -85,7 +85,9 @@ fn process(mut file: File, commands: &Receiver<Command>) -> io::Result<()> {
     let mut first: HashMap<u64, Charge> = HashMap::new();
     let mut receipt = 0;
     while let Ok(command) = commands.recv() {
-        let (mut lines, mut responses) = (Vec::new(), Vec::<Box<dyn FnOnce()>>::new());
+        let mut lines = Vec::new();
+        // The responses wait until the lines are on disk.
+        let mut responses: Vec<Box<dyn FnOnce()>> = Vec::new();
         for command in std::iter::once(command).chain(commands.try_iter()) {
             // A response that cannot be sent has no receiver any more.
             match command {
@@ -116,20 +118,25 @@ fn process(mut file: File, commands: &Receiver<Command>) -> io::Result<()> {
 impl LedgerFile {
     /// Waits for the ledger's thread, then reads and deletes the file.
     pub(crate) fn close(self) -> io::Result<Vec<Charge>> {
-        let kept = self.thread.join();
-        kept.map_err(|_| io::Error::other("the ledger panicked"))??;
+        match self.thread.join() {
+            Ok(written) => written?,
+            Err(_) => return Err(io::Error::other("the ledger panicked")),
+        }
         let text = fs::read_to_string(&self.path)?;
         fs::remove_file(&self.path)?;
-        let charges = text.lines().map(charge);
-        charges
+        text.lines()
+            .map(charge)
             .collect::<Option<_>>()
             .ok_or_else(|| io::Error::other("the ledger has an invalid line"))
     }
 }
 
+/// Reads a line of the form `receipt id cents`.
 fn charge(line: &str) -> Option<Charge> {
-    let mut numbers = line.split(' ').map(|number| number.parse().ok());
-    let (receipt, id, cents) = (numbers.next()??, numbers.next()??, numbers.next()??);
+    let mut words = line.split(' ');
+    let receipt = words.next()?.parse().ok()?;
+    let id = words.next()?.parse().ok()?;
+    let cents = words.next()?.parse().ok()?;
     let payment = Payment { id, cents };
     Some(Charge { receipt, payment })
 }

@@ -23,10 +23,15 @@ use super::report::Audit;
 const CLIENTS: usize = 16;
 
 pub(crate) async fn compare(seed: u32) -> Result<(), BoxError> {
-    let faults = ChaosConfig::default().enabled(true).seed(seed);
-    let faults = faults.lose_response(Ratio::percent(10)?);
-    let lossy =
-        || ChaosLayer::new("bank", faults.clone()).map(|it| Stack::client("bank").chaos(it));
+    let faults = ChaosConfig::default()
+        .enabled(true)
+        .seed(seed)
+        .lose_response(Ratio::percent(10)?);
+    // Each client gets a chaos layer of its own, so all three meet the same faults.
+    let lossy = || {
+        let chaos = ChaosLayer::new("bank", faults.clone())?;
+        Ok::<_, BoxError>(Stack::client("bank").chaos(chaos))
+    };
 
     let keys = lossy()?.idempotency_keys().build()?;
     let (audit, _) = run("with keys: a lost POST is retried", &keys).await?;
@@ -42,7 +47,8 @@ pub(crate) async fn compare(seed: u32) -> Result<(), BoxError> {
     // `ByClone` treats every request as safe, as many retry libraries do.
     let careless = lossy()?.map_retry(|retry| retry.replay(ByClone)).build()?;
     let (audit, _) = run("without keys, and retried regardless", &careless).await?;
-    Ok(audit.check(true)?)
+    audit.check(true)?;
+    Ok(())
 }
 
 /// Makes all payments at a new bank. Also returns the number of calls with an unknown outcome.
@@ -70,7 +76,8 @@ async fn run(title: &str, stack: &dyn HttpStack) -> Result<(Audit, usize), BoxEr
             Err(error) => return Err(BoxError::from(error)),
         };
         let receipt: Bytes = response.error_for_status()?.bytes().await?;
-        Ok(((payment(id), serde_json::from_slice(&receipt)?), is_unknown))
+        let paid = (payment(id), serde_json::from_slice(&receipt)?);
+        Ok((paid, is_unknown))
     };
     let paying = stream::iter(0..PAYMENTS).map(pay).buffer_unordered(CLIENTS);
     let (receipts, unknown): (Vec<_>, Vec<bool>) = paying.try_collect().await?;
@@ -88,9 +95,11 @@ const fn payment(id: u64) -> Payment {
 }
 
 async fn charge(State(ledger): State<Ledger>, Path(id): Path<u64>) -> Json<Option<u64>> {
-    Json(ledger.charge(payment(id)).await.map(|it| it.receipt))
+    let charge = ledger.charge(payment(id)).await;
+    Json(charge.map(|charge| charge.receipt))
 }
 
 async fn find(State(ledger): State<Ledger>, Path(id): Path<u64>) -> Json<Option<u64>> {
-    Json(ledger.find(id).await.flatten().map(|it| it.receipt))
+    let charge = ledger.find(id).await.flatten();
+    Json(charge.map(|charge| charge.receipt))
 }

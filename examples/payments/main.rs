@@ -103,7 +103,8 @@ async fn main() -> Result<(), BoxError> {
     if arguments.lose {
         return lost::compare(arguments.seed.try_into()?).await;
     }
-    let (faults, counters) = (Faults::seeded(arguments.seed), Counters::default());
+    let faults = Faults::seeded(arguments.seed);
+    let counters = Counters::default();
     let (ledger, ledger_file) = Ledger::open()?;
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
     let store = (!arguments.without).then_some(store);
@@ -116,13 +117,13 @@ async fn main() -> Result<(), BoxError> {
         "{PAYMENTS} payments, seed {}, {with} the layer",
         arguments.seed
     );
-    let receipts = load(&client, async || {
+    let restart = async || {
         server.kill().await?;
         counters.count("server: killed");
         sleep(DOWN).await;
         server.start()
-    });
-    let receipts = receipts.await?;
+    };
+    let receipts = load(&client, restart).await?;
     server.stop().await?;
 
     let audit = Audit::of(&ledger_file.close()?, &receipts);

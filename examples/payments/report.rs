@@ -99,12 +99,16 @@ impl Audit {
     /// Checks the result. With the layer, charges and payments must be equal. Without it, the same
     /// load must cause double charges.
     pub(crate) fn check(&self, without: bool) -> Result<(), &'static str> {
-        let is_equal = self.charged == self.intended && self.charged_cents == self.intended_cents;
-        match (without, self.double, self.lost) {
-            (true, 0, _) => Err("no payment was charged twice, so the load proves nothing"),
-            (true, ..) => Ok(()),
-            (false, 0, 0) if is_equal => Ok(()),
-            (false, ..) => Err("the charges differ from the payments"),
+        if without {
+            if self.double == 0 {
+                return Err("no payment was charged twice, so the load proves nothing");
+            }
+            return Ok(());
         }
+        let is_equal = self.charged == self.intended && self.charged_cents == self.intended_cents;
+        if self.double > 0 || self.lost > 0 || !is_equal {
+            return Err("the charges differ from the payments");
+        }
+        Ok(())
     }
 }

@@ -130,8 +130,11 @@ async fn charge_with_fault(state: &AppState, payment: Payment) -> HandlerResult 
         state.counters.count("server: handler stopped, lease lost");
         return Err(StatusCode::INTERNAL_SERVER_ERROR);
     }
-    let charge = state.ledger.charge(payment).await;
-    let charge = charge.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
+    let charge = state
+        .ledger
+        .charge(payment)
+        .await
+        .ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
     match fault {
         Fault::SlowAfter(time) => sleep(time).await,
         Fault::FailsAfter => return Err(StatusCode::INTERNAL_SERVER_ERROR),
@@ -156,11 +159,11 @@ fn panic() {
 
 /// Returns the charge of a payment, or 404.
 async fn find(State(state): State<AppState>, Path(payment): Path<u64>) -> HandlerResult {
-    let found = state.ledger.find(payment).await;
-    let found = found.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-    found.map_or(Err(StatusCode::NOT_FOUND), |charge| {
-        Ok(receipt(StatusCode::OK, charge))
-    })
+    match state.ledger.find(payment).await {
+        Some(Some(charge)) => Ok(receipt(StatusCode::OK, charge)),
+        Some(None) => Err(StatusCode::NOT_FOUND),
+        None => Err(StatusCode::INTERNAL_SERVER_ERROR),
+    }
 }
 
 /// The service at a fixed address, which survives restarts.
@@ -221,8 +224,10 @@ impl<T: Store + Clone> Server<T> {
                 .layer(error::layer());
             router = router.layer(stack);
         }
-        let mut threads = Builder::new_multi_thread();
-        let runtime = threads.worker_threads(2).enable_all().build()?;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()?;
         let listener = self.listener.try_clone()?;
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener)?;

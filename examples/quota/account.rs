@@ -40,16 +40,23 @@ pub(crate) async fn run(clients: u32, config: QuotaConfig, seed: u64) -> Result<
     let mut workers = JoinSet::new();
     for _ in 0..clients {
         let quota = QuotaLayer::http("model", config.clone())?
+            // Before a call, the layer reserves the most tokens that the call can use.
             .estimate(|request: &Request<Prompt>| {
                 Tokens::new(request.body().tokens, request.body().max_output)
             })
+            // After the call, it returns the unused ones.
             .usage(|response: &Response<Option<Tokens>>| *response.body());
-        let stack = Stack::client("model").quota(quota).without_body_timeout();
         let remote = api.clone();
         let transport = service_fn(move |request| remote.clone().complete(request));
-        let client = stack.own_error().build()?.boxed(transport);
+        let client = Stack::client("model")
+            .quota(quota)
+            .without_body_timeout()
+            .own_error()
+            .build()?
+            .boxed(transport);
         for _ in 0..WORKERS / clients {
-            let (client, rng) = (client.clone(), api.rng.clone());
+            let client = client.clone();
+            let rng = api.rng.clone();
             workers.spawn(async move {
                 loop {
                     let prompt = Prompt {
@@ -57,8 +64,12 @@ pub(crate) async fn run(clients: u32, config: QuotaConfig, seed: u64) -> Result<
                         max_output: 1000,
                     };
                     let error = client.clone().oneshot(Request::new(prompt)).await.err();
-                    let rejection = error.as_ref().and_then(StackError::rejection);
-                    sleep(rejection.and_then(Rejection::retry_after).unwrap_or(SECOND)).await;
+                    // A call that the layer rejects has the time at which there is quota again.
+                    let pause = error
+                        .as_ref()
+                        .and_then(StackError::rejection)
+                        .and_then(Rejection::retry_after);
+                    sleep(pause.unwrap_or(SECOND)).await;
                 }
             });
         }
@@ -138,7 +149,8 @@ impl Account {
             ("requests", REQUESTS, self.requests),
             ("tokens", TOKENS, self.tokens),
         ] {
-            let (left, reset) = (left.floor(), 60.0 * (1.0 - left / limit));
+            let reset = 60.0 * (1.0 - left / limit);
+            let left = left.floor();
             head = head
                 .header(format!("x-ratelimit-limit-{name}"), limit.to_string())
                 .header(format!("x-ratelimit-remaining-{name}"), left.to_string())

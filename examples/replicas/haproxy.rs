@@ -7,25 +7,30 @@ use std::time::Duration;
 
 use mainstay::balance::{ActiveCheck, BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::stack::{HttpStack, SendWith, Stack};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 use tower::BoxError;
 
 use crate::TIMEOUT;
-use crate::replica::Replica;
+use crate::replica::{Replica, free_port};
 
 /// Breaks one replica for this many seconds, and then restarts all, one by one. Fails if the
 /// balancer loses more POSTs than `HAProxy` in either phase.
 pub(crate) async fn compare(seconds: u64) -> Result<(), BoxError> {
-    let mut replicas = [Replica::start(0)?, Replica::start(0)?, Replica::start(0)?];
+    let mut replicas = Replica::start_all()?;
     let client = reqwest::Client::builder().no_proxy().build()?;
-    let urls = replicas.iter().map(|replica| Endpoint::url(replica.url()));
-    let urls = urls.collect::<Result<Vec<_>, _>>()?;
+    let urls = replicas
+        .iter()
+        .map(|replica| Endpoint::url(replica.url()))
+        .collect::<Result<Vec<_>, _>>()?;
     let balancer = BalanceLayer::http("orders", urls, BalanceConfig::default())?
         .active_check(ActiveCheck::reqwest(client.clone(), "/health/ready")?)?;
-    let stack = Stack::client("orders").timeout(TIMEOUT).balance(balancer);
-    let stack: Arc<dyn HttpStack> = Arc::new(stack.build()?);
+    let stack = Stack::client("orders")
+        .timeout(TIMEOUT)
+        .balance(balancer)
+        .build()?;
+    let stack: Arc<dyn HttpStack> = Arc::new(stack);
     let proxy = Haproxy::start(&replicas).await?;
     wait(5).await;
 
@@ -40,9 +45,10 @@ pub(crate) async fn compare(seconds: u64) -> Result<(), BoxError> {
             result = disturb(&mut replicas, broken_for) => result?,
             () = send(&client, &stack, proxy.port, &mut calls) => {}
         }
-        let lost = calls.join_all().await;
-        let [ours, theirs] = [0, 1].map(|lane| lost.iter().filter(|it| it[lane]).count());
-        println!("{phase:<18}{:>6}{ours:>10}{theirs:>9}", lost.len());
+        let pairs = calls.join_all().await;
+        let ours = pairs.iter().filter(|lost| lost.by_balancer).count();
+        let theirs = pairs.iter().filter(|lost| lost.by_haproxy).count();
+        println!("{phase:<18}{:>6}{ours:>10}{theirs:>9}", pairs.len());
         is_worse |= ours > theirs;
     }
     if is_worse {
@@ -74,23 +80,33 @@ async fn disturb(replicas: &mut [Replica; 3], broken_for: Option<u64>) -> Result
     Ok(())
 }
 
-/// Sends 20 POSTs a second each way, until this future is dropped. Each task returns which of its
-/// two POSTs were lost.
+/// The result of two POSTs that were sent at the same time.
+struct Lost {
+    by_balancer: bool,
+    by_haproxy: bool,
+}
+
+/// Sends 20 POSTs a second each way, until this future is dropped.
 async fn send(
     client: &reqwest::Client,
     stack: &Arc<dyn HttpStack>,
     port: u16,
-    calls: &mut JoinSet<[bool; 2]>,
+    calls: &mut JoinSet<Lost>,
 ) {
     let mut ticks = interval(Duration::from_millis(50));
     loop {
         ticks.tick().await;
         let ours = client.post("http://orders/orders").body("tea");
-        let theirs = client.post(format!("http://127.0.0.1:{port}/orders"));
+        let theirs = client
+            .post(format!("http://127.0.0.1:{port}/orders"))
+            .body("tea");
         let stack = Arc::clone(stack);
         calls.spawn(async move {
-            let (ours, theirs) = tokio::join!(ours.send_with(&stack), theirs.body("tea").send());
-            [ours.ok(), theirs.ok()].map(|it| it.is_none_or(|it| !it.status().is_success()))
+            let (ours, theirs) = tokio::join!(ours.send_with(&stack), theirs.send());
+            Lost {
+                by_balancer: !ours.is_ok_and(|response| response.status().is_success()),
+                by_haproxy: !theirs.is_ok_and(|response| response.status().is_success()),
+            }
         });
     }
 }
@@ -103,13 +119,12 @@ struct Haproxy {
 
 impl Haproxy {
     async fn start(replicas: &[Replica]) -> Result<Self, BoxError> {
-        let port = TcpListener::bind("127.0.0.1:0").await?.local_addr()?.port();
-        let mut command = Command::new("haproxy");
-        command
+        let port = free_port()?;
+        let process = Command::new("haproxy")
             .args(["-q", "-db", "-f", "/dev/stdin"])
-            .stdin(Stdio::piped());
-        let process = command.spawn();
-        let process = process.map_err(|error| format!("cannot run haproxy: {error}"))?;
+            .stdin(Stdio::piped())
+            .spawn()
+            .map_err(|error| format!("cannot run haproxy: {error}"))?;
         let mut proxy = Self { process, port };
         let mut input = proxy.process.stdin.take().ok_or("no input")?;
         input.write_all(config(port, replicas).as_bytes())?;
@@ -126,8 +141,11 @@ impl Haproxy {
 
 /// `HAProxy` also watches the responses, as the balancer does: five errors take a replica out.
 fn config(port: u16, replicas: &[Replica]) -> String {
-    let server = |it: &Replica| format!("server r{0} 127.0.0.1:{0}", it.port);
-    let servers = replicas.iter().map(server).collect::<Vec<_>>().join("\n");
+    let servers = replicas
+        .iter()
+        .map(|replica| format!("server r{0} 127.0.0.1:{0}", replica.port))
+        .collect::<Vec<_>>()
+        .join("\n");
     let limit = TIMEOUT.as_millis();
     format!(
         "global

@@ -29,7 +29,26 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// A slow replica takes this long. A call that takes this long counts as slow.
 const SLOW: Duration = Duration::from_millis(500);
 
-const PHASES: [&str; 4] = ["kill", "pause", "slow", "rolling restart"];
+#[derive(Clone, Copy)]
+enum Phase {
+    Kill,
+    Pause,
+    Slow,
+    RollingRestart,
+}
+
+impl Phase {
+    const ALL: [Self; 4] = [Self::Kill, Self::Pause, Self::Slow, Self::RollingRestart];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Pause => "pause",
+            Self::Slow => "slow",
+            Self::RollingRestart => "rolling restart",
+        }
+    }
+}
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
@@ -41,10 +60,12 @@ async fn main() -> Result<(), BoxError> {
         [flag, port] if flag == "--replica" => return replica::serve(port.parse()?).await,
         _ => return Err("usage: replicas [--nginx | --haproxy SECONDS]".into()),
     };
-    let mut replicas = [Replica::start(0)?, Replica::start(0)?, Replica::start(0)?];
+    let mut replicas = Replica::start_all()?;
 
-    let urls = replicas.iter().map(|replica| Endpoint::url(replica.url()));
-    let urls = urls.collect::<Result<Vec<_>, _>>()?;
+    let urls = replicas
+        .iter()
+        .map(|replica| Endpoint::url(replica.url()))
+        .collect::<Result<Vec<_>, _>>()?;
     // The default of 10 s would outlast each phase.
     let config = BalanceConfig::default().slow_start(Duration::from_secs(1));
     let balancer = BalanceLayer::http("stock", urls, config)?;
@@ -54,26 +75,29 @@ async fn main() -> Result<(), BoxError> {
         .balance(balancer)
         .build()?;
 
+    // The balancer replaces the host `stock` by the address of a replica.
     let mut lanes = vec![Lane::new(
         "mainstay",
         "http://stock",
         Some(Arc::new(stack)),
     )?];
     let mut proxies = Vec::new();
-    for (name, method) in nginx::METHODS.into_iter().filter(|_| has_nginx) {
-        let proxy = Nginx::start(&replicas, method).await?;
-        lanes.push(Lane::new(name, &proxy.url(), None)?);
-        proxies.push(proxy);
+    if has_nginx {
+        for (name, method) in nginx::METHODS {
+            let proxy = Nginx::start(&replicas, method).await?;
+            lanes.push(Lane::new(name, &proxy.url(), None)?);
+            proxies.push(proxy);
+        }
     }
 
-    for (phase, name) in PHASES.iter().enumerate() {
+    for phase in Phase::ALL {
         let mut calls = JoinSet::new();
         tokio::select! {
             result = disturb(phase, &mut replicas) => result?,
             () = send(&lanes, phase, &mut calls) => {}
         }
         calls.join_all().await;
-        println!("after the phase {name:?}:");
+        println!("after the phase {:?}:", phase.name());
         for endpoint in endpoints.snapshot() {
             println!("  {endpoint}");
         }
@@ -82,26 +106,26 @@ async fn main() -> Result<(), BoxError> {
 }
 
 /// Applies the fault of one phase, and ends it.
-async fn disturb(phase: usize, replicas: &mut [Replica; 3]) -> Result<(), BoxError> {
+async fn disturb(phase: Phase, replicas: &mut [Replica; 3]) -> Result<(), BoxError> {
     let wait = |millis| sleep(Duration::from_millis(millis));
     wait(300).await;
     match phase {
-        0 => {
+        Phase::Kill => {
             replicas[0].kill();
             wait(900).await;
             replicas[0].restart().await?;
         }
-        1 => {
+        Phase::Pause => {
             replicas[1].signal("STOP")?;
             wait(2200).await;
             replicas[1].signal("CONT")?;
         }
-        2 => {
+        Phase::Slow => {
             replicas[2].set_delay(SLOW).await?;
             wait(1500).await;
             replicas[2].set_delay(Duration::ZERO).await?;
         }
-        _ => {
+        Phase::RollingRestart => {
             for replica in replicas {
                 replica.kill();
                 wait(300).await;
@@ -115,7 +139,7 @@ async fn disturb(phase: usize, replicas: &mut [Replica; 3]) -> Result<(), BoxErr
 }
 
 /// Starts a call in each lane every 5 ms, until this future is dropped.
-async fn send(lanes: &[Arc<Lane>], phase: usize, calls: &mut JoinSet<()>) {
+async fn send(lanes: &[Arc<Lane>], phase: Phase, calls: &mut JoinSet<()>) {
     let mut ticks = interval(Duration::from_millis(5));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -166,18 +190,25 @@ impl Lane {
         Ok(response.error_for_status()?.text().await?)
     }
 
-    async fn call(self: Arc<Self>, phase: usize) {
+    async fn call(self: Arc<Self>, phase: Phase) {
         let start = Instant::now();
         let result = self.get().await;
-        let counts = &mut self.counts.lock().unwrap()[phase];
+        let counts = &mut self.counts.lock().unwrap()[phase as usize];
         counts.calls += 1;
         counts.failed += u32::from(result.is_err());
         counts.slow += u32::from(start.elapsed() >= SLOW);
     }
 
-    fn sum(&self, phases: &[usize], count: fn(Counts) -> u32) -> u32 {
-        let counts = self.counts.lock().unwrap();
-        phases.iter().map(|phase| count(counts[*phase])).sum()
+    fn counts(&self, phase: Phase) -> Counts {
+        self.counts.lock().unwrap()[phase as usize]
+    }
+
+    /// Returns the number of slow calls in the phases in which a replica was away.
+    fn slow_in_outages(&self) -> u32 {
+        [Phase::Kill, Phase::Pause, Phase::RollingRestart]
+            .into_iter()
+            .map(|phase| self.counts(phase).slow)
+            .sum()
     }
 }
 
@@ -187,24 +218,29 @@ fn report(lanes: &[Arc<Lane>]) -> Result<(), BoxError> {
         "\n{:<18}{:<18}{:>6}{:>8}{:>6}",
         "phase", "balancer", "calls", "failed", "slow"
     );
-    for (at, phase) in PHASES.iter().enumerate() {
+    for phase in Phase::ALL {
         for lane in lanes {
             let Counts {
                 calls,
                 failed,
                 slow,
-            } = lane.counts.lock().unwrap()[at];
-            println!("{phase:<18}{:<18}{calls:>6}{failed:>8}{slow:>6}", lane.name);
+            } = lane.counts(phase);
+            println!(
+                "{:<18}{:<18}{calls:>6}{failed:>8}{slow:>6}",
+                phase.name(),
+                lane.name
+            );
         }
     }
-    if lanes[0].sum(&[0, 1, 2, 3], |counts| counts.failed) > 0 {
+    let ours = &lanes[0];
+    if Phase::ALL
+        .iter()
+        .any(|phase| ours.counts(*phase).failed > 0)
+    {
         return Err("a call has failed".into());
     }
-    let slow = |lane: &Arc<Lane>| lane.sum(&[0, 1, 3], |counts| counts.slow);
-    if lanes
-        .get(1)
-        .is_some_and(|nginx| slow(&lanes[0]) > slow(nginx))
-    {
+    let nginx = lanes.get(1);
+    if nginx.is_some_and(|nginx| ours.slow_in_outages() > nginx.slow_in_outages()) {
         return Err("more calls were slow than behind nginx".into());
     }
     Ok(())

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tower::BoxError;
 
 use crate::TIMEOUT;
-use crate::replica::Replica;
+use crate::replica::{Replica, free_port};
 
 /// The names of the lanes, and their lines in `upstream`. The first is the default of nginx.
 pub(crate) const METHODS: [(&str, &str); 2] = [("nginx", ""), ("nginx least_conn", "least_conn;")];
@@ -24,16 +24,14 @@ pub(crate) struct Nginx {
 
 impl Nginx {
     pub(crate) async fn start(replicas: &[Replica], method: &str) -> Result<Self, BoxError> {
-        let port = TcpListener::bind("127.0.0.1:0").await?.local_addr()?.port();
+        let port = free_port()?;
         let folder = std::env::temp_dir().join(format!("replicas-{}-{port}", std::process::id()));
         fs::create_dir(&folder)?;
         fs::write(folder.join("nginx.conf"), config(port, replicas, method))?;
-        let mut command = Command::new("nginx");
-        command
+        let process = Command::new("nginx")
             .arg("-p")
             .arg(&folder)
-            .args(["-c", "nginx.conf", "-e", "error.log"]);
-        let process = command
+            .args(["-c", "nginx.conf", "-e", "error.log"])
             .spawn()
             .map_err(|error| format!("cannot run nginx: {error}"))?;
         let nginx = Self {
@@ -58,11 +56,18 @@ impl Nginx {
 /// One failure takes a replica out for 1 s. With the default of 10 s, a rolling restart would take
 /// out all of them.
 fn config(port: u16, replicas: &[Replica], method: &str) -> String {
-    let server =
-        |it: &Replica| format!("server 127.0.0.1:{} max_fails=1 fail_timeout=1s;", it.port);
-    let servers: String = replicas.iter().map(server).collect();
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let temporary = temporary
+    let servers = replicas
+        .iter()
+        .map(|replica| {
+            format!(
+                "server 127.0.0.1:{} max_fails=1 fail_timeout=1s;",
+                replica.port
+            )
+        })
+        .collect::<Vec<_>>()
+        .join(" ");
+    // Only root may write to the default folders.
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("{kind}_temp_path {kind};"))
         .concat();
     let limit = TIMEOUT.as_millis();

@@ -17,7 +17,17 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tower::BoxError;
 
-/// Serves on this port, or on a free one for 0, and prints the port.
+/// Returns a free port. It is below the range from which the system assigns ports, so no other
+/// socket gets it by chance while its server starts or is down.
+pub(crate) fn free_port() -> Result<u16, BoxError> {
+    let offset = (std::process::id() % 20_000) as u16;
+    let port = (10_000 + offset..32_000)
+        .find(|port| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .ok_or("there is no free port")?;
+    Ok(port)
+}
+
+/// Serves on this port, and prints the port when it listens.
 pub(crate) async fn serve(port: u16) -> Result<(), BoxError> {
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("{}", listener.local_addr()?.port());
@@ -33,11 +43,12 @@ pub(crate) async fn serve(port: u16) -> Result<(), BoxError> {
         "in stock"
     };
     let set_delay = async move |Path(millis): Path<u64>| delay.store(millis, Ordering::Relaxed);
-    let app = Router::new().route("/items/{id}", get(item));
-    let app = app
+    let app = Router::new()
+        .route("/items/{id}", get(item))
         .route("/delay/{millis}", put(set_delay))
         .merge(orders()?);
-    Ok(axum::serve(listener, app).await?)
+    axum::serve(listener, app).await?;
+    Ok(())
 }
 
 /// Takes orders while its database works, and reports that in its readiness.
@@ -71,11 +82,16 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    /// Starts three replicas.
+    pub(crate) fn start_all() -> Result<[Self; 3], BoxError> {
+        let start = || Self::start(free_port()?);
+        Ok([start()?, start()?, start()?])
+    }
+
     /// Starts the process, and blocks until it listens.
-    pub(crate) fn start(port: u16) -> Result<Self, BoxError> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--replica", &port.to_string()]);
-        let mut process = command
+    fn start(port: u16) -> Result<Self, BoxError> {
+        let mut process = Command::new(std::env::current_exe()?)
+            .args(["--replica", &port.to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
@@ -104,10 +120,10 @@ impl Replica {
     pub(crate) fn signal(&self, signal: &str) -> Result<(), BoxError> {
         let kill = format!("kill -{signal} {}", self.process.id());
         let status = Command::new("sh").args(["-c", &kill]).status()?;
-        status
-            .success()
-            .then_some(())
-            .ok_or(format!("`{kill}` failed").into())
+        if !status.success() {
+            return Err(format!("`{kill}` failed").into());
+        }
+        Ok(())
     }
 
     pub(crate) async fn set_delay(&self, delay: Duration) -> Result<(), BoxError> {

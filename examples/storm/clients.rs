@@ -58,8 +58,10 @@ impl Caller {
         // A window of one second limits retries to 20 % of the load in each second.
         let budget = WindowedConfig::default()
             .ratio(Ratio::percent(20)?)
-            .floor(1);
-        let budget = WindowedBudget::new(budget.window(Duration::from_secs(1)))?;
+            .floor(1)
+            .window(Duration::from_secs(1));
+        let budget = WindowedBudget::new(budget)?;
+        // The phases last only seconds, so the breaker must forget and probe as quickly.
         let breaker = BreakerConfig::default()
             .window(Window::Time {
                 length: Duration::from_secs(2),

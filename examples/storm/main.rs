@@ -58,11 +58,7 @@ struct Contender {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let json = std::env::args().any(|argument| argument == "--json");
-    let mut svg = std::env::args().skip_while(|argument| argument != "--svg");
-    let svg = svg
-        .next()
-        .map(|_| svg.next().ok_or("--svg needs the name of a file"));
-    let svg = svg.transpose()?;
+    let svg = svg_file()?;
     let seconds: usize = PHASES.iter().map(|(_, _, seconds)| seconds).sum();
 
     let (naive_upstream, naive_uri) = Upstream::start().await?;
@@ -116,15 +112,27 @@ async fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
+/// Returns the argument after `--svg`.
+fn svg_file() -> Result<Option<String>, BoxError> {
+    let mut arguments = std::env::args().skip_while(|argument| argument != "--svg");
+    if arguments.next().is_none() {
+        return Ok(None);
+    }
+    let file = arguments.next().ok_or("--svg needs the name of a file")?;
+    Ok(Some(file))
+}
+
 /// Starts calls at a constant rate, independent of earlier calls.
 fn offer(contender: &Contender, started: Instant, seconds: usize) {
-    let (caller, record) = (contender.caller.clone(), Arc::clone(&contender.record));
+    let caller = contender.caller.clone();
+    let record = Arc::clone(&contender.record);
     tokio::spawn(async move {
         let mut ticks = interval_at(started, Duration::from_secs(1) / OFFERED);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
         for _ in 0..OFFERED as usize * seconds {
             ticks.tick().await;
-            let (mut caller, record) = (caller.clone(), Arc::clone(&record));
+            let mut caller = caller.clone();
+            let record = Arc::clone(&record);
             let begun = Instant::now();
             record.offered(begun);
             tokio::spawn(async move {
@@ -139,10 +147,8 @@ fn offer(contender: &Contender, started: Instant, seconds: usize) {
 
 /// Records the upstream's request count at the end of each step.
 fn count_received(contender: &Contender, started: Instant, seconds: usize) {
-    let (upstream, record) = (
-        Arc::clone(&contender.upstream),
-        Arc::clone(&contender.record),
-    );
+    let upstream = Arc::clone(&contender.upstream);
+    let record = Arc::clone(&contender.record);
     tokio::spawn(async move {
         let mut before = upstream.received();
         let mut end = started;

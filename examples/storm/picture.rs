@@ -42,7 +42,8 @@ const PANELS: [Panel; 2] = [
 
 pub(crate) fn draw(svg: &mut String, records: [&Record; 2]) -> Result {
     let seconds: usize = PHASES.iter().map(|(_, _, seconds)| seconds).sum();
-    let (right, width) = (LEFT + seconds * SECOND, LEFT + seconds * SECOND + 15);
+    let right = LEFT + seconds * SECOND;
+    let width = right + 15;
     writeln!(
         svg,
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="355" font-family="sans-serif" font-size="13">
@@ -66,7 +67,9 @@ pub(crate) fn draw(svg: &mut String, records: [&Record; 2]) -> Result {
     }
     for panel in PANELS {
         let y = |value: f64| panel.top + HEIGHT * (1.0 - (value / panel.most).min(1.0));
-        let (title, above, label) = (panel.title, panel.top - 8.0, LEFT - 6);
+        let title = panel.title;
+        let above = panel.top - 8.0;
+        let label = LEFT - 6;
         writeln!(
             svg,
             r#"<text x="{LEFT}" y="{above}" font-weight="bold">{title}</text>"#

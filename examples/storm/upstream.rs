@@ -81,6 +81,8 @@ async fn respond(State(upstream): State<Arc<Upstream>>) -> Result<&'static str, 
         upstream.backlog.fetch_sub(1, Relaxed);
         return Err(StatusCode::SERVICE_UNAVAILABLE);
     }
+    // The work is a task of its own, so it continues after its client has given up. This wasted
+    // work keeps the overload alive.
     let worker = Arc::clone(&upstream);
     let accepted = tokio::spawn(async move {
         worker.work().await;

@@ -16,7 +16,9 @@ pub(crate) const SET_ASIDE: &str = "set_aside";
 const ACK_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
-pub(crate) struct Broker(Context);
+pub(crate) struct Broker {
+    context: Context,
+}
 
 impl Broker {
     pub(crate) async fn connect(url: &str) -> Result<Self, BoxError> {
@@ -29,7 +31,7 @@ impl Broker {
             };
             context.get_or_create_stream(config).await?;
         }
-        Ok(Self(context))
+        Ok(Self { context })
     }
 
     /// Returns the payments. All processes share one durable consumer, which has no limit on
@@ -40,10 +42,14 @@ impl Broker {
             ack_wait: ACK_WAIT,
             ..pull::Config::default()
         };
-        let stream = self.0.get_stream(PAYMENTS).await?;
+        let stream = self.context.get_stream(PAYMENTS).await?;
         let consumer = stream.get_or_create_consumer("ledger", config).await?;
-        let messages = consumer.stream().max_messages_per_batch(prefetch);
-        Ok(messages.messages().await?)
+        let messages = consumer
+            .stream()
+            .max_messages_per_batch(prefetch)
+            .messages()
+            .await?;
+        Ok(messages)
     }
 
     /// Returns when the broker has stored the message.
@@ -57,8 +63,12 @@ impl Broker {
         for (name, value) in headers {
             map.append(name, value);
         }
-        let stored = self.0.publish_with_headers(subject, map, payload.into());
-        stored.await?.await?;
+        let acknowledgement = self
+            .context
+            .publish_with_headers(subject, map, payload.into())
+            .await?;
+        // The message is only sent so far. The broker acknowledges it once it is stored.
+        acknowledgement.await?;
         Ok(())
     }
 }

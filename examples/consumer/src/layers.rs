@@ -40,6 +40,7 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
     let capacity = BulkheadConfig::default().concurrency(CONCURRENCY);
     let service = ServiceBuilder::new()
         .layer(TraceServerLayer::new("payments"))
+        // Outside the retry, so that all attempts for a message run under one claim of its key.
         .layer(once.single_tenant())
         .layer(RetryLayer::new("ledger", RetryConfig::default())?.classify(classify))
         .layer(BulkheadLayer::new("ledger", capacity)?)
@@ -50,6 +51,7 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
     Ok(BoxCloneSyncService::new(service))
 }
 
+/// An invalid payment is the producer's mistake: it is not retried, and does not open the circuit.
 fn classify(result: Result<&Receipt, &Error<LedgerError>>) -> Outcome {
     match result {
         Ok(_) => Outcome::Success,

@@ -82,8 +82,8 @@ impl Ledger {
     /// Commits the entry and the stored receipt together. So it is safe to run this again after any
     /// failure: of all attempts with one key, in all processes, only one can commit.
     pub(crate) async fn book(self, payment: Payment) -> Result<Receipt, LedgerError> {
-        let execution = Execution::current();
-        let execution = execution.ok_or_else(|| LedgerError::database("the call has no key"))?;
+        let execution =
+            Execution::current().ok_or_else(|| LedgerError::database("the call has no key"))?;
         let mut client = self.pool.get().await.map_err(LedgerError::database)?;
         let transaction = client.transaction().await.map_err(LedgerError::database)?;
 

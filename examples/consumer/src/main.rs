@@ -47,15 +47,19 @@ async fn consume() -> Result<(), BoxError> {
         broker: connect_broker().await?,
         payments: layers::around(ledger, &registry)?,
     };
-    let shutdown = Shutdown::new(ShutdownConfig::default())?
+    // The consumer stops first, and settles its running payments. The cleanup stops after it.
+    Shutdown::new(ShutdownConfig::default())?
         .registry(&registry)
         .server("payments", |stop| consumer.run(stop))
-        .worker("cleanup", |stop| stop.cancels(cleanup));
-    Ok(shutdown.run().await?)
+        .worker("cleanup", |stop| stop.cancels(cleanup))
+        .run()
+        .await?;
+    Ok(())
 }
 
 async fn connect_broker() -> Result<Broker, BoxError> {
     let url = env::var("NATS_URL").unwrap_or_else(|_| "127.0.0.1:4222".to_owned());
-    let connected = Broker::connect(&url).await;
-    connected.map_err(|error| format!("cannot use NATS with JetStream at NATS_URL: {error}").into())
+    Broker::connect(&url)
+        .await
+        .map_err(|error| format!("cannot use NATS with JetStream at NATS_URL: {error}").into())
 }

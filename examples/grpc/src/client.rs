@@ -24,15 +24,16 @@ pub fn connect(address: SocketAddr, token: &str) -> Result<Stock, BoxError> {
         request
     });
 
+    // Every gRPC call is a POST, so the stack needs the names of the methods that it may retry.
     let reads = IdempotentMethods::new(["/shop.v1.Stock/Count", "/shop.v1.Stock/Watch"])?;
     let stack = Stack::tonic_client("stock", reads)
+        // This write gets an idempotency key, which makes its retries safe too.
         .keyed_writes(["/shop.v1.Stock/Reserve"])
         .timeout(Duration::from_secs(5)) // for each attempt
         .trace()
         .around_call(authorize)
         .build()?;
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    let channel = endpoint
+    let channel = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(Duration::from_secs(1))
         .connect_lazy();
     Ok(StockClient::new(stack.boxed(channel)))

@@ -42,13 +42,13 @@ pub async fn run() -> Result<(), BoxError> {
     let mut request = Request::new(tea());
     request.set_timeout(Duration::from_secs(2));
     let mut amounts = stock.watch(request).await?.into_inner();
-    amounts.message().await?;
+    amounts.message().await?; // the present count
     let end = amounts.message().await.err().map(|status| status.code());
     println!("Watch:   {end:?} at the timeout of its request");
     expect(end, Some(Code::DeadlineExceeded))?;
 
     let mut amounts = stock.watch(tea()).await?.into_inner();
-    amounts.message().await?;
+    amounts.message().await?; // the present count
     drop(stop);
     expect(amounts.message().await?, None)?;
     running.await??;
@@ -84,7 +84,8 @@ async fn reserve_with_lost_reply(server: SocketAddr) -> Result<(), BoxError> {
 /// Cuts the first connection when the server begins a reply. The second connection works.
 async fn lose_first_reply(network: TcpListener, server: SocketAddr) -> io::Result<()> {
     const HEADERS: u8 = 1;
-    let (mut from_client, mut to_client) = network.accept().await?.0.into_split();
+    let (client, _) = network.accept().await?;
+    let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = TcpStream::connect(server).await?.into_split();
     let requests =
         tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
@@ -102,8 +103,9 @@ async fn lose_first_reply(network: TcpListener, server: SocketAddr) -> io::Resul
     requests.abort();
     drop((from_server, to_client));
 
-    let mut client = network.accept().await?.0;
-    tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await?;
+    let (mut client, _) = network.accept().await?;
+    let mut server = TcpStream::connect(server).await?;
+    tokio::io::copy_bidirectional(&mut client, &mut server).await?;
     Ok(())
 }
 

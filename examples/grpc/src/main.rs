@@ -35,7 +35,8 @@ async fn serve() -> Result<(), BoxError> {
     let listen = variable("LISTEN", "127.0.0.1:50051").parse()?;
     let (shutdown, address) = server::start(shutdown, listen)?;
     println!("listening on {address}");
-    Ok(shutdown.run().await?)
+    shutdown.run().await?;
+    Ok(())
 }
 
 fn variable(name: &str, default: &str) -> String {

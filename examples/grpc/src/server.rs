@@ -21,14 +21,20 @@ use crate::stock::Shelf;
 const SETTINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks.toml");
 
 #[derive(Clone)]
-struct Tenant(&'static str);
+struct Tenant {
+    id: &'static str,
+}
 
 /// Adds the server to `shutdown`, and returns the address that it listens on.
 pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, SocketAddr), BoxError> {
     // Replicas need a shared store, such as that of `mainstay-postgres`.
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
     let once = IdempotencyLayer::grpc("stock", IdempotencyConfig::at_most_once(), store)?
-        .scope(|request: &http::Request<Body>| request.extensions().get().map(|Tenant(id)| *id));
+        // Each tenant has keys of its own, so no tenant can get another's stored response.
+        .scope(|request: &http::Request<Body>| {
+            let tenant = request.extensions().get::<Tenant>()?;
+            Some(tenant.id)
+        });
 
     let registry = Registry::new();
     let stack = Stack::grpc_server("stock")
@@ -44,7 +50,7 @@ pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, Socket
     let address = incoming.local_addr()?;
     let probes = health.grpc(&[SERVICE_NAME]);
     let shutdown = shutdown.health(&health).server("grpc", |stop| async move {
-        let _watch = watch;
+        let _watch = watch; // the file is watched until this is dropped
         // `Server::builder().layer(stack)` would also wrap the health service.
         let stock = stack.named_layer(StockServer::new(Shelf::new(stop.clone())));
         Server::builder()
@@ -60,8 +66,8 @@ pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, Socket
 fn authenticate(mut request: Request<()>) -> Result<Request<()>, Status> {
     let token = request.metadata().get("authorization");
     let tenant = match token.map(|token| token.as_bytes()) {
-        Some(b"Bearer acme-token") => Tenant("acme"),
-        Some(b"Bearer globex-token") => Tenant("globex"),
+        Some(b"Bearer acme-token") => Tenant { id: "acme" },
+        Some(b"Bearer globex-token") => Tenant { id: "globex" },
         _ => return Err(Status::unauthenticated("the token is missing or unknown")),
     };
     request.extensions_mut().insert(tenant);

@@ -52,6 +52,7 @@ impl Stock for Shelf {
 
     async fn reserve(&self, request: Request<Order>) -> Result<Response<Reservation>, Status> {
         let order = request.into_inner();
+        // One step checks and lowers the count, so two orders cannot get the same items.
         let mut left = None;
         self.find(&order.item)?.send_if_modified(|count| {
             left = count.checked_sub(order.count);
@@ -59,8 +60,7 @@ impl Stock for Shelf {
             left.is_some()
         });
         let left = left.ok_or_else(|| Status::failed_precondition("too few items are left"))?;
-        let trace = TraceContext::current();
-        let trace_id = trace.map(|trace| trace.trace_id().to_string());
+        let trace_id = TraceContext::current().map(|trace| trace.trace_id().to_string());
         Ok(Response::new(Reservation {
             left,
             trace_id: trace_id.unwrap_or_default(),

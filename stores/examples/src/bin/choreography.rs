@@ -10,6 +10,7 @@
 #[path = "choreography/books.rs"]
 mod books;
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,124 +21,222 @@ use mainstay::idempotency::{
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
 use mainstay_postgres::{Database, PostgresStore};
-use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _, service_fn};
 
-/// An event, the service that reacts, its action, and its event after a success and a decline.
-const REACTIONS: [[&str; 5]; 5] = [
-    ["ordered", "warehouse", "reserve", "reserved", "cancelled"],
-    ["reserved", "bank", "charge", "paid", "unpaid"],
-    ["paid", "warehouse", "ship", "shipped", "undeliverable"],
-    ["undeliverable", "bank", "refund", "unpaid", "unpaid"],
-    ["unpaid", "warehouse", "release", "cancelled", "cancelled"],
+use books::Action;
+
+/// The reaction of one service to one event.
+struct Reaction {
+    event: &'static str,
+    service: &'static str,
+    action: Action,
+    /// The next event, if the action succeeds.
+    succeeded: &'static str,
+    /// The next event, if the action is declined.
+    declined: &'static str,
+}
+
+/// The whole checkout. No service reacts to `shipped` or `cancelled`, so these end an order.
+static REACTIONS: [Reaction; 5] = [
+    Reaction {
+        event: "ordered",
+        service: "warehouse",
+        action: Action::Reserve,
+        succeeded: "reserved",
+        declined: "cancelled",
+    },
+    Reaction {
+        event: "reserved",
+        service: "bank",
+        action: Action::Charge,
+        succeeded: "paid",
+        declined: "unpaid",
+    },
+    Reaction {
+        event: "paid",
+        service: "warehouse",
+        action: Action::Ship,
+        succeeded: "shipped",
+        declined: "undeliverable",
+    },
+    // The last two undo the earlier steps, in reverse order.
+    Reaction {
+        event: "undeliverable",
+        service: "bank",
+        action: Action::Refund,
+        succeeded: "unpaid",
+        declined: "unpaid",
+    },
+    Reaction {
+        event: "unpaid",
+        service: "warehouse",
+        action: Action::Release,
+        succeeded: "cancelled",
+        declined: "cancelled",
+    },
 ];
 
 type Consumer = BoxCloneSyncService<Delivery, (), BoxError>;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let usage = "usage: choreography postgres://user@host/database";
-    let (url, schema) = (std::env::args().nth(1).ok_or(usage)?, books::new_schema());
+    let url = std::env::args()
+        .nth(1)
+        .ok_or("usage: choreography postgres://user@host/database")?;
+    let schema = books::new_schema();
     let (pool, database) = books::connect(&url, &schema)?;
     database.migrate().await?;
     books::create(&pool).await?;
 
-    let [shop, warehouse, bank] = ["shop", "warehouse", "bank"].map(|name| {
-        let outbox = Outbox::named(&database, name);
-        (name, outbox.expect("a valid name"))
-    });
-    let consumers = [
-        (warehouse.0, consumer(&warehouse, &pool, &database)?),
-        (bank.0, consumer(&bank, &pool, &database)?),
-    ];
-    let (ends, mut ended) = unbounded_channel();
-    let broker = service_fn(move |event: Delivery| {
-        let receiver = reaction(&event).map(|[_, service, ..]| service);
-        let consumer = consumers.iter().find(|(name, _)| Some(*name) == receiver);
-        let (consumer, ends) = (consumer.cloned(), ends.clone());
-        async move {
-            let Some((_, consumer)) = consumer else {
-                return Ok(ends.send(order(&event)?)?);
-            };
-            consumer.clone().oneshot(event.clone()).await?;
-            consumer.oneshot(event).await?;
-            if mainstay::Rng::thread().bits() % 10 == 0 {
-                return Err(BoxError::from("the acknowledgement was lost"));
-            }
-            Ok(())
-        }
-    });
-    let all_ended = async move {
-        let mut open: Vec<i32> = (1..=books::ORDERS).collect();
-        while !open.is_empty() {
-            let order = ended.recv().await;
-            open.retain(|open| Some(*open) != order);
-        }
+    let shop = Service::new("shop", &pool, &database)?;
+    let warehouse = Service::new("warehouse", &pool, &database)?;
+    let bank = Service::new("bank", &pool, &database)?;
+    let (ends, ended) = unbounded_channel();
+    let broker = Broker {
+        consumers: HashMap::from([
+            (warehouse.name, warehouse.consumer()?),
+            (bank.name, bank.consumer()?),
+        ]),
+        ends,
     };
-    let mut shutdown = Shutdown::on(all_ended, ShutdownConfig::default())?;
-    for (name, outbox) in [&shop, &warehouse, &bank] {
+
+    // Each service has a relay, which sends the committed events of its outbox to the broker.
+    let mut shutdown = Shutdown::on(all_orders_ended(ended), ShutdownConfig::default())?;
+    for service in [&shop, &warehouse, &bank] {
+        let broker = broker.clone();
+        let publish = service_fn(move |event| broker.clone().deliver(event));
         let config = RelayConfig::default().base_delay(Duration::from_millis(50));
-        let relay = Relay::new(*name, outbox.clone(), broker.clone(), config)?;
-        shutdown = shutdown.worker(*name, |stop| relay.run(stop));
+        let relay = Relay::new(service.name, service.outbox.clone(), publish, config)?;
+        shutdown = shutdown.worker(service.name, |stop| relay.run(stop));
     }
 
     for order in 1..=books::ORDERS {
-        let mut client = pool.get().await?;
-        let transaction = client.transaction().await?;
-        books::apply(&transaction, "order", order).await?;
-        let event = Message::new("ordered", order.to_string());
-        shop.1.stage(&transaction, event).await?;
-        transaction.commit().await?;
+        shop.place(order).await?;
     }
     shutdown.run().await?;
     books::audit(&pool, &schema).await
 }
 
-/// Returns a service that reacts once to each event, however often it arrives.
-fn consumer(
-    (name, outbox): &(&'static str, Outbox),
-    pool: &Pool,
-    database: &Database,
-) -> Result<Consumer, BoxError> {
-    let keys = PostgresStore::new(database);
-    let ids = ByMessageId::new(|event: &Delivery| Some(event.id().to_owned()));
-    // A reaction that failed was rolled back, so it may run again.
-    let config = IdempotencyConfig::at_least_once();
-    let once = IdempotencyLayer::new(*name, config, ids, DoneOnly::new(), keys.clone())?;
-    let (pool, outbox) = (pool.clone(), outbox.clone());
-    let service = ServiceBuilder::new()
-        .layer(once.single_tenant())
-        .layer(mainstay::error::layer())
-        .service_fn(move |event| react(event, pool.clone(), outbox.clone(), keys.clone()));
-    Ok(Consumer::new(service.map_err(mainstay::Error::merge)))
-}
-
-async fn react(
-    event: Delivery,
+/// The shop, the warehouse or the bank.
+#[derive(Clone)]
+struct Service {
+    name: &'static str,
     pool: Pool,
     outbox: Outbox,
+    /// The ids of the events that the service has reacted to.
     keys: PostgresStore,
-) -> Result<(), BoxError> {
-    let [_, _, action, succeeded, declined] = reaction(&event).ok_or("an unknown event")?;
-    let (order, mut client) = (order(&event)?, pool.get().await?);
-    let transaction = client.transaction().await?;
-    let has_succeeded = books::apply(&transaction, action, order).await?;
-    let next = if has_succeeded { succeeded } else { declined };
-    let next = Message::new(next, order.to_string());
-    outbox.stage(&transaction, next).await?;
-    let execution = Execution::current().ok_or("an event without an id")?;
-    let done = Stored::Record(Bytes::new());
-    keys.finish_in(&transaction, execution.claim(), done)
-        .await?;
-    Ok(transaction.commit().await?)
 }
 
-fn reaction(event: &Delivery) -> Option<[&'static str; 5]> {
+impl Service {
+    fn new(name: &'static str, pool: &Pool, database: &Database) -> Result<Self, BoxError> {
+        Ok(Self {
+            name,
+            pool: pool.clone(),
+            outbox: Outbox::named(database, name)?,
+            keys: PostgresStore::new(database),
+        })
+    }
+
+    /// Commits an order together with its first event.
+    async fn place(&self, order: i32) -> Result<(), BoxError> {
+        let mut client = self.pool.get().await?;
+        let transaction = client.transaction().await?;
+        books::apply(&transaction, Action::Order, order).await?;
+        let event = Message::new("ordered", order.to_string());
+        self.outbox.stage(&transaction, event).await?;
+        transaction.commit().await?;
+        Ok(())
+    }
+
+    /// Returns a consumer that reacts once to each event, however often the event arrives.
+    fn consumer(&self) -> Result<Consumer, BoxError> {
+        let ids = ByMessageId::new(|event: &Delivery| Some(event.id().to_owned()));
+        // A reaction that failed was rolled back, so it may run again.
+        let config = IdempotencyConfig::at_least_once();
+        let keys = self.keys.clone();
+        let once = IdempotencyLayer::new(self.name, config, ids, DoneOnly::new(), keys)?;
+        let service = self.clone();
+        let consumer = ServiceBuilder::new()
+            .layer(once.single_tenant())
+            .layer(mainstay::error::layer())
+            .service_fn(move |event| service.clone().react(event))
+            .map_err(mainstay::Error::merge);
+        Ok(Consumer::new(consumer))
+    }
+
+    /// Commits the effect, the next event and the id of this event in one transaction.
+    async fn react(self, event: Delivery) -> Result<(), BoxError> {
+        let reaction = reaction_to(&event).ok_or("an unknown event")?;
+        let order = order_of(&event)?;
+        let mut client = self.pool.get().await?;
+        let transaction = client.transaction().await?;
+
+        let has_succeeded = books::apply(&transaction, reaction.action, order).await?;
+        let topic = if has_succeeded {
+            reaction.succeeded
+        } else {
+            reaction.declined
+        };
+        let next = Message::new(topic, order.to_string());
+        self.outbox.stage(&transaction, next).await?;
+
+        // If the id were stored after the commit, a crash in between would repeat the effect.
+        let execution = Execution::current().ok_or("an event without an id")?;
+        let done = Stored::Record(Bytes::new());
+        self.keys
+            .finish_in(&transaction, execution.claim(), done)
+            .await?;
+        transaction.commit().await?;
+        Ok(())
+    }
+}
+
+/// Stands in for a message broker, and has its faults: duplicates and lost acknowledgements.
+#[derive(Clone)]
+struct Broker {
+    /// By the name of the service.
+    consumers: HashMap<&'static str, Consumer>,
+    /// Gets the number of each order that has ended.
+    ends: UnboundedSender<i32>,
+}
+
+impl Broker {
+    async fn deliver(self, event: Delivery) -> Result<(), BoxError> {
+        let Some(reaction) = reaction_to(&event) else {
+            self.ends.send(order_of(&event)?)?;
+            return Ok(());
+        };
+        let consumer = &self.consumers[reaction.service];
+        consumer.clone().oneshot(event.clone()).await?;
+        consumer.clone().oneshot(event).await?;
+        // After an error, the relay sends the event again.
+        if mainstay::Rng::thread().bits() % 10 == 0 {
+            return Err("the acknowledgement was lost".into());
+        }
+        Ok(())
+    }
+}
+
+async fn all_orders_ended(mut ended: UnboundedReceiver<i32>) {
+    // A set, because the last event of an order may arrive twice too.
+    let mut open: HashSet<i32> = (1..=books::ORDERS).collect();
+    while let Some(order) = ended.recv().await {
+        open.remove(&order);
+        if open.is_empty() {
+            return;
+        }
+    }
+}
+
+fn reaction_to(event: &Delivery) -> Option<&'static Reaction> {
     let topic = event.message().topic();
-    REACTIONS.into_iter().find(|[name, ..]| *name == topic)
+    REACTIONS.iter().find(|reaction| reaction.event == topic)
 }
 
-fn order(event: &Delivery) -> Result<i32, BoxError> {
-    Ok(std::str::from_utf8(event.message().payload())?.parse()?)
+/// The payload of each event is the number of its order.
+fn order_of(event: &Delivery) -> Result<i32, BoxError> {
+    let text = std::str::from_utf8(event.message().payload())?;
+    Ok(text.parse()?)
 }

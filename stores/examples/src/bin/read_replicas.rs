@@ -33,7 +33,8 @@ use tokio::net::TcpListener;
 use tower::BoxError;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS profiles (id int PRIMARY KEY, name text NOT NULL)";
-const SAVE: &str = "INSERT INTO profiles VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET name = $2";
+const SAVE: &str = "INSERT INTO profiles (id, name) VALUES ($1, $2)
+    ON CONFLICT (id) DO UPDATE SET name = $2";
 const LOAD: &str = "SELECT (SELECT name FROM profiles WHERE id = $1), pg_is_in_recovery()";
 
 /// The position is a part of the cookie's name. So a slow response in one tab cannot replace the
@@ -43,18 +44,15 @@ const RELOADS: usize = 50;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let pools = std::env::args().skip(1).map(|url| {
-        let manager = Manager::new(url.parse()?, tokio_postgres::NoTls);
-        Ok(Pool::builder(manager).max_size(8).build()?)
-    });
-    let mut pools = pools.collect::<Result<Vec<_>, BoxError>>()?.into_iter();
-    let primary = pools
+    let mut urls = std::env::args().skip(1);
+    let primary = urls
         .next()
         .ok_or("give the URLs of a primary and of its replicas")?;
-    let db = Replicas::new(primary, pools, ReplicasConfig::default())?;
+    let replicas = urls.map(|url| pool(&url)).collect::<Result<Vec<_>, _>>()?;
+    let db = Replicas::new(pool(&primary)?, replicas, ReplicasConfig::default())?;
     let mut seen = Position::default();
-    let created = db.write(&mut seen, async |client| client.batch_execute(TABLE).await);
-    created.await?;
+    db.write(&mut seen, async |client| client.batch_execute(TABLE).await)
+        .await?;
 
     let app = Router::new().route("/profiles/{id}", get(load).put(save));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -68,6 +66,12 @@ async fn main() -> Result<(), BoxError> {
     }
 }
 
+fn pool(url: &str) -> Result<Pool, BoxError> {
+    let manager = Manager::new(url.parse()?, tokio_postgres::NoTls);
+    Ok(Pool::builder(manager).max_size(8).build()?)
+}
+
+/// Writes to the primary, which moves `seen` past the write.
 async fn save(
     State(db): State<Replicas>,
     Path(id): Path<i32>,
@@ -75,19 +79,24 @@ async fn save(
     name: String,
 ) -> Response {
     let mut seen = position(&headers);
-    let saved = db.write(&mut seen, async |client| {
-        client.execute(SAVE, &[&id, &name]).await
-    });
-    let saved = saved.await.map(|_| StatusCode::NO_CONTENT);
+    let saved = db
+        .write(&mut seen, async |client| {
+            client.execute(SAVE, &[&id, &name]).await
+        })
+        .await
+        .map(|_| StatusCode::NO_CONTENT);
     respond(&headers, seen, saved)
 }
 
+/// Reads from a replica that has reached `seen`, or else from the primary.
 async fn load(State(db): State<Replicas>, Path(id): Path<i32>, headers: HeaderMap) -> Response {
     let mut seen = position(&headers);
-    let row = db.read(&mut seen, async |client| {
-        client.query_one(LOAD, &[&id]).await
-    });
-    let loaded = row.await.map(|row| {
+    let row = db
+        .read(&mut seen, async |client| {
+            client.query_one(LOAD, &[&id]).await
+        })
+        .await;
+    let loaded = row.map(|row| {
         let server = if row.get(1) { "replica" } else { "primary" };
         let name = row.get::<_, Option<String>>(0);
         ([("served-by", server)], name.ok_or(StatusCode::NOT_FOUND))
@@ -97,15 +106,21 @@ async fn load(State(db): State<Replicas>, Path(id): Path<i32>, headers: HeaderMa
 
 /// Returns the texts of the positions in the cookies of a request.
 fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let lines = headers.get_all(COOKIE).into_iter();
-    let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let pairs = pairs.filter_map(|pair| std::str::from_utf8(pair).ok());
-    pairs.filter_map(|pair| pair.split_once('=')?.0.trim().strip_prefix(PREFIX))
+    headers
+        .get_all(COOKIE)
+        .into_iter()
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|pair| std::str::from_utf8(pair).ok())
+        .filter_map(|pair| pair.split_once('='))
+        .filter_map(|(name, _value)| name.trim().strip_prefix(PREFIX))
 }
 
+/// Returns the newest position that the user has seen.
 fn position(headers: &HeaderMap) -> Position {
-    let positions = cookies(headers).map(|text| text.parse().unwrap_or(Position::PRIMARY));
-    positions.fold(Position::default(), Position::merge)
+    cookies(headers)
+        // A cookie that cannot be read may stand for any write, so the primary serves the request.
+        .map(|text| text.parse().unwrap_or(Position::PRIMARY))
+        .fold(Position::default(), Position::merge)
 }
 
 /// Replaces the cookies of the request by one for `seen`, also after an error.
@@ -115,11 +130,18 @@ fn respond(
     result: Result<impl IntoResponse, Error>,
 ) -> Response {
     let seen = seen.to_string();
-    let old = cookies(request).filter(|text| *text != seen);
-    let ages = old.map(|text| (text, 0)).chain([(&*seen, 86_400)]);
-    let cookie = |(text, age)| format!("{PREFIX}{text}=1; Max-Age={age}; Path=/; HttpOnly");
-    let cookies = AppendHeaders(ages.map(|age| (SET_COOKIE, cookie(age))));
-    (cookies, result.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)).into_response()
+    let cookie = |text: &str, seconds: u32| {
+        let value = format!("{PREFIX}{text}=1; Max-Age={seconds}; Path=/; HttpOnly");
+        (SET_COOKIE, value)
+    };
+    // An age of zero removes a cookie.
+    let mut headers: Vec<_> = cookies(request)
+        .filter(|text| *text != seen)
+        .map(|text| cookie(text, 0))
+        .collect();
+    headers.push(cookie(&seen, 86_400));
+    let result = result.map_err(|_| StatusCode::SERVICE_UNAVAILABLE);
+    (AppendHeaders(headers), result).into_response()
 }
 
 /// Saves and reloads, and returns the number of reloads that missed the write.
@@ -128,8 +150,11 @@ async fn browse(url: &str, keeps_cookies: bool) -> Result<usize, BoxError> {
     let mut jar = BTreeSet::<String>::new();
     let mut send = async |method, body: String| {
         let cookies = jar.iter().cloned().collect::<Vec<_>>().join("; ");
-        let request = Request::builder().method(method).uri(url);
-        let request = request.header(COOKIE, cookies).body(body.into())?;
+        let request = Request::builder()
+            .method(method)
+            .uri(url)
+            .header(COOKIE, cookies)
+            .body(body.into())?;
         let response = client.request(request).await?;
         let lines = response.headers().get_all(SET_COOKIE).into_iter();
         for line in lines.filter(|_| keeps_cookies) {
@@ -142,7 +167,8 @@ async fn browse(url: &str, keeps_cookies: bool) -> Result<usize, BoxError> {
         }
         Ok::<_, BoxError>(response)
     };
-    let (mut missed, mut by_replicas) = (0, 0);
+    let mut missed = 0;
+    let mut by_replicas = 0;
     for reload in 0..RELOADS {
         let name = format!("name {reload} {keeps_cookies}");
         if !send(Method::PUT, name.clone()).await?.status().is_success() {

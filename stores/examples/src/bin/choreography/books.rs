@@ -13,6 +13,17 @@ CREATE TABLE orders (id integer PRIMARY KEY);
 CREATE TABLE stock AS SELECT id, 0 AS reserved, 0 AS shipped FROM generate_series(1, 40) id;
 CREATE TABLE accounts AS SELECT id, 0 AS charged, id % 5 > 0 AS has_money FROM stock";
 
+/// A change of one service's table.
+#[derive(Clone, Copy)]
+pub(crate) enum Action {
+    Order,
+    Reserve,
+    Release,
+    Charge,
+    Refund,
+    Ship,
+}
+
 /// Connects to the server, with all tables in `schema`.
 pub(crate) fn connect(url: &str, schema: &str) -> Result<(Pool, Database), BoxError> {
     let mut config: Config = url.parse()?;
@@ -29,25 +40,27 @@ pub(crate) fn new_schema() -> String {
 }
 
 pub(crate) async fn create(pool: &Pool) -> Result<(), BoxError> {
-    Ok(pool.get().await?.batch_execute(TABLES).await?)
+    let client = pool.get().await?;
+    client.batch_execute(TABLES).await?;
+    Ok(())
 }
 
 /// Applies an action. Returns false if it is declined. A second call would apply it again.
 pub(crate) async fn apply(
     transaction: &Transaction<'_>,
-    action: &str,
+    action: Action,
     order: i32,
 ) -> Result<bool, BoxError> {
     let sql = match action {
-        "order" => "INSERT INTO orders VALUES ($1)",
-        "reserve" => "UPDATE stock SET reserved = reserved + 1 WHERE id = $1",
-        "release" => "UPDATE stock SET reserved = reserved - 1 WHERE id = $1",
-        "charge" => "UPDATE accounts SET charged = charged + 1 WHERE id = $1 AND has_money",
-        "refund" => "UPDATE accounts SET charged = charged - 1 WHERE id = $1",
-        "ship" => "UPDATE stock SET shipped = shipped + 1 WHERE id = $1 AND id % 7 > 0",
-        _ => return Err(format!("there is no action {action:?}").into()),
+        Action::Order => "INSERT INTO orders (id) VALUES ($1)",
+        Action::Reserve => "UPDATE stock SET reserved = reserved + 1 WHERE id = $1",
+        Action::Release => "UPDATE stock SET reserved = reserved - 1 WHERE id = $1",
+        Action::Charge => "UPDATE accounts SET charged = charged + 1 WHERE id = $1 AND has_money",
+        Action::Refund => "UPDATE accounts SET charged = charged - 1 WHERE id = $1",
+        Action::Ship => "UPDATE stock SET shipped = shipped + 1 WHERE id = $1 AND id % 7 > 0",
     };
-    Ok(transaction.execute(sql, &[&order]).await? == 1)
+    let changed_rows = transaction.execute(sql, &[&order]).await?;
+    Ok(changed_rows == 1)
 }
 
 /// Checks that each order has all three effects once, or none. Then removes the schema.
@@ -57,11 +70,14 @@ pub(crate) async fn audit(pool: &Pool, schema: &str) -> Result<(), BoxError> {
             count(*) FILTER (WHERE (reserved, charged, shipped) = (0, 0, 0))
         FROM orders JOIN stock USING (id) JOIN accounts USING (id)";
     let row = client.query_one(effects, &[]).await?;
-    let (whole, undone): (i64, i64) = (row.get(0), row.get(1));
+    let whole: i64 = row.get(0);
+    let undone: i64 = row.get(1);
     println!("{ORDERS} orders: {whole} have each effect once, and {undone} have none");
-    if (whole, undone) != (28, 12) {
+    // Eight customers have no money, and four further orders have no address.
+    if whole != 28 || undone != 12 {
         return Err(format!("expected 28 and 12; see the schema {schema}").into());
     }
     let remove = format!("DROP SCHEMA {schema} CASCADE");
-    Ok(client.batch_execute(&remove).await?)
+    client.batch_execute(&remove).await?;
+    Ok(())
 }

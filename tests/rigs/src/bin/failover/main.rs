@@ -72,15 +72,20 @@ enum Fault {
     Killed,
 }
 
+/// Returns a port for each worker. They are below the range from which the system assigns ports,
+/// so no other socket gets one by chance while its worker is down.
+fn free_ports() -> Vec<u16> {
+    let offset = (std::process::id() % 20_000) as u16;
+    (10_000 + offset..32_000)
+        .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .take(WORKERS as usize)
+        .collect()
+}
+
 async fn lead(rounds: u32, is_json: bool) -> Result<(), BoxError> {
     let folder = Folder::new()?;
     let (resource, port) = Resource::serve(&folder.0).await?;
-    // Binds all ports at the same time, so that they are different.
-    let free: Result<Vec<_>, _> = (0..WORKERS)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect();
-    let ports: Result<Vec<_>, _> = free?.iter().map(TcpListener::local_addr).collect();
-    let ports: Vec<u16> = ports?.iter().map(std::net::SocketAddr::port).collect();
+    let ports = free_ports();
     let arguments = (0..WORKERS).map(|id| {
         let folder = folder.0.display().to_string();
         let first = [
