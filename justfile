@@ -27,8 +27,6 @@ instructions *text:
 figures name="all":
     cargo run --release --locked --manifest-path benches/figures/Cargo.toml -- {{ name }}
 
-# Fuzzes one target of `fuzz/` for so many seconds; needs nightly Rust and cargo-fuzz.
+# Fuzzes one target of `fuzz/` for so many seconds.
 fuzz target seconds="60":
-    mkdir -p fuzz/corpus/{{ target }}
-    cargo +nightly fuzz run {{ target }} fuzz/corpus/{{ target }} fuzz/seeds/{{ target }} -- \
-        -max_total_time={{ seconds }} -max_len=40000 -len_control=0
+    MAINSTAY_FUZZ={{ target }} MAINSTAY_FUZZ_SECONDS={{ seconds }} .ci/run fuzz

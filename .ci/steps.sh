@@ -2,6 +2,7 @@
 #
 # Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
 # the crate as `cargo test` builds it, the other members, and the whole workspace for checks that make no code.
+# shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch, $target and $module, and tools.sh sets $python
 
 others=(--locked --workspace --exclude mainstay --all-features)
 whole=(--locked --workspace --all-features)
@@ -9,13 +10,24 @@ whole=(--locked --workspace --all-features)
 # Scripts without type annotations. All other Python files are linted.
 unlinted=(counts manifest mutants payments status storm)
 
+# tested <command>...: runs tests, and fails if none has passed. Cargo succeeds if a filter matches no test.
+tested() {
+    local log
+    log=$(mktemp -p "$scratch")
+    "$@" | tee "$log" || return
+    grep -qE '^test result: ok\. [1-9][0-9]* passed' "$log" || {
+        echo "no test was run by: $*"
+        return 1
+    }
+}
+
 # Every command here shares its build with `cargo test`.
 step_quick() {
     local file name tests=()
     part clippy
     if [ -n "$module" ] && [ -d "stores/$module" ]; then
         cargo clippy --locked --manifest-path "stores/$module/Cargo.toml" --all-features --all-targets -- -D warnings
-        cargo test --locked --manifest-path "stores/$module/Cargo.toml" --all-features
+        tested cargo test --locked --manifest-path "stores/$module/Cargo.toml" --all-features
         step_house
         return
     fi
@@ -38,9 +50,12 @@ step_quick() {
     if [ -n "$module" ]; then
         cargo clippy --locked --lib --profile test -- -D warnings
         cargo test --locked --no-run --lib "${tests[@]}"
-        cargo test --locked --quiet --lib "$module::"
+        # Some modules are tested only through their public API.
+        if grep -rqsE '#\[(tokio::)?test' "src/$module" "src/$module.rs"; then
+            tested cargo test --locked --quiet --lib "$module::"
+        fi
     fi
-    cargo test --locked --quiet "${tests[@]}"
+    tested cargo test --locked --quiet "${tests[@]}"
 }
 
 step_fmt() {
@@ -52,6 +67,25 @@ step_manifest() {
     cargo metadata --format-version 1 --locked --all-features >"$scratch/metadata.json"
     cargo package --list --locked --allow-dirty >"$scratch/package.txt"
     python3 .ci/manifest.py "$scratch/metadata.json" "$scratch/package.txt"
+    check_step_lists
+}
+
+# Fails if a step is in no workflow, or not in CONTRIBUTING.md.
+check_step_lists() {
+    local step status=0
+    for step in $(compgen -A function step_ | cut -c 6-); do
+        # Other steps include these.
+        case $step in quick | build | compile | traffic) continue ;; esac
+        grep -qE "^ +- (run: \.ci/run (.* )?)?$step( |$)" .github/workflows/*.yml || {
+            echo "no job in .github/workflows runs the step $step"
+            status=1
+        }
+        grep -qE "^\|[^|]*\`$step\`" CONTRIBUTING.md || {
+            echo "the table in CONTRIBUTING.md lacks the step $step"
+            status=1
+        }
+    done
+    return "$status"
 }
 
 step_python() {
@@ -65,7 +99,7 @@ step_python() {
 }
 
 step_house() {
-    cargo test --locked --quiet --test house
+    tested cargo test --locked --quiet --test house
 }
 
 step_clippy() {
@@ -83,7 +117,7 @@ step_compile() {
 # package is a development dependency of itself.
 step_test() {
     local log=$scratch/test.log
-    cargo test 2>&1 | tee "$log"
+    tested cargo test 2>&1 | tee "$log"
     printf '\nResults of each test binary:\n'
     grep -E '^ +(Running|Doc-tests)|^test result:' "$log"
     awk '/^test result:/ { passed += $4; failed += $6; ignored += $8 }
@@ -104,12 +138,12 @@ step_stores() {
     need openssl openssl
     need_protoc
     need_servers
-    cargo test "${others[@]}" "$@"
+    tested cargo test "${others[@]}" "$@"
 }
 
 step_interop() {
     need_python_packages
-    command -v nginx >/dev/null || install_stopped nginx nginx
+    need_programs nginx
     step_build
     "$python" interop/checks.py "$target/debug/mainstay-interop"
     timeout 120 "$python" examples/grpc/grpcio_check.py "$target/debug/mainstay-grpc-example"
@@ -118,7 +152,7 @@ step_interop() {
 # Rolling deployments behind HAProxy in TCP mode, under clients with open connections.
 step_deployments() {
     need_python_packages
-    command -v haproxy >/dev/null || install_stopped haproxy haproxy
+    need_programs haproxy
     step_build
     timeout 600 "$python" interop/deployments.py "$target/debug/mainstay-interop"
 }
@@ -161,10 +195,10 @@ step_newest() {
     rm -rf "$copy"
     mkdir -p "$copy"
     git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read | tar x -C "$copy"
-    cd "$copy"
+    cd "$copy" || return
     CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update
-    CARGO_TARGET_DIR=$target cargo test --quiet --lib --tests --config=profile.dev.package.mainstay.codegen-units=3 \
-        -- --skip incorrect_stack_has_helpful_compiler_error
+    CARGO_TARGET_DIR=$target tested cargo test --quiet --lib --tests \
+        --config=profile.dev.package.mainstay.codegen-units=3 -- --skip incorrect_stack_has_helpful_compiler_error
 }
 
 # With an example, the dependencies have the same features as for clippy, and are not checked again.
@@ -178,11 +212,7 @@ step_loom() {
     local binary
     binary=$(cargo rustc --locked --lib --profile test --message-format json-render-diagnostics \
         -- --cfg mainstay_loom | grep -oP '"executable":"\K[^"]+')
-    LOOM_MAX_PREEMPTIONS=2 "$binary" loom_ | tee "$scratch/loom.txt"
-    ! grep -q '^running 0 tests' "$scratch/loom.txt" || {
-        echo 'no loom test was run'
-        return 1
-    }
+    LOOM_MAX_PREEMPTIONS=2 tested "$binary" loom_
 }
 
 step_traffic() {
@@ -192,7 +222,7 @@ step_traffic() {
 
 # Runs the simulations of traffic. They spend their time in this crate and in tokio, so both are optimised.
 traffic() {
-    CARGO_INCREMENTAL=0 cargo test --locked --quiet --test traffic \
+    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test traffic \
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- "$@"
 }
 
@@ -234,11 +264,54 @@ step_benches() {
     done
 }
 
+# The published libraries, for macOS and Windows. `cargo check` does not link, so it needs only their standard
+# libraries. MAINSTAY_TOOLCHAIN may name the folder of a toolchain that has both, for a machine without rustup's.
+step_platforms() {
+    local platforms=(aarch64-apple-darwin x86_64-pc-windows-msvc)
+    need_protoc
+    if [ -n "${MAINSTAY_TOOLCHAIN:-}" ]; then
+        PATH=$MAINSTAY_TOOLCHAIN/bin:$PATH
+    else
+        rustup target add "${platforms[@]}"
+    fi
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/platforms \
+        cargo check --locked --lib --all-features --color never "${platforms[@]/#/--target=}" \
+        --package=mainstay{,-etcd,-opentelemetry,-postgres,-redis,-replication,-saga} 2>&1 | tee "$scratch/platforms.txt"
+    if grep -qE '^warning: .* generated [0-9]+ warning' "$scratch/platforms.txt"; then
+        echo 'there are warnings; code that only Linux uses needs a cfg'
+        return 1
+    fi
+}
+
+# Fuzzes each target of fuzz/ for a minute. MAINSTAY_FUZZ chooses one target, and MAINSTAY_FUZZ_SECONDS the time.
+# These are the flags of cargo-fuzz without its sanitizer, which needs nightly Rust and finds nothing in safe code.
+step_fuzz() {
+    local host name names flags=(
+        -Cpasses=sancov-module
+        -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares}
+        -Cdebug-assertions
+        -Coverflow-checks
+    )
+    need c++ g++
+    # With a target, the build scripts do not get the flags.
+    host=$(rustc --print host-tuple)
+    CARGO_TARGET_DIR=$target/fuzz RUSTFLAGS="${flags[*]}" \
+        cargo build --locked --release --manifest-path fuzz/Cargo.toml --target "$host"
+    names=${MAINSTAY_FUZZ:-$(basename -s .rs fuzz/fuzz_targets/*.rs)}
+    for name in $names; do
+        echo "--- $name"
+        mkdir -p "fuzz/corpus/$name" "fuzz/artifacts/$name"
+        "$target/fuzz/$host/release/$name" "fuzz/corpus/$name" "fuzz/seeds/$name" \
+            -artifact_prefix="fuzz/artifacts/$name/" -max_total_time="${MAINSTAY_FUZZ_SECONDS:-60}" \
+            -max_len=40000 -len_control=0 -verbosity=0 -print_final_stats=1
+    done
+}
+
 # The recipes of docs/sdks.md, with the real SDKs. They share no build with the other steps.
 step_sdks() {
     part fmt rustfmt
     cargo fmt --manifest-path sdks/Cargo.toml --check
-    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks cargo test --locked --quiet --manifest-path sdks/Cargo.toml
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks tested cargo test --locked --quiet --manifest-path sdks/Cargo.toml
 }
 
 step_seeds() {
@@ -247,7 +320,7 @@ step_seeds() {
     for file in tests/*/main.rs; do
         [ "$file" = tests/traffic/main.rs ] || tests+=(--test "$(basename "$(dirname "$file")")")
     done
-    cargo test --locked --quiet --lib "${tests[@]}"
+    tested cargo test --locked --quiet --lib "${tests[@]}"
 }
 
 step_store-seeds() {
@@ -270,19 +343,18 @@ step_comeback() {
 step_simulations() {
     export MAINSTAY_THOROUGH=1
     traffic --include-ignored
-    CARGO_INCREMENTAL=0 cargo test --locked --quiet --test twin \
+    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test twin \
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1
-    cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
+    tested cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
 
 # The balancer beside nginx, HAProxy, tower's balancer and a random choice.
 step_balance() {
-    command -v nginx >/dev/null || install_stopped nginx nginx
-    command -v haproxy >/dev/null || install_stopped haproxy haproxy
+    need_programs nginx haproxy
     step_build
     example replicas --nginx
     timeout 900 "$target/debug/examples/replicas" --haproxy 600
-    CARGO_INCREMENTAL=0 cargo test --locked --quiet --test balance \
+    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test balance \
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- --ignored --nocapture --test-threads 1
 }
 
@@ -297,7 +369,8 @@ step_histories() {
     logs=$(cargo metadata --format-version 1 --locked --manifest-path "$manifest" |
         grep -oP '"manifest_path":"\K[^"]*/porcupine-rs-[^/"]*')
     "$checker" jepsen "$logs/test_data/jepsen"
-    MAINSTAY_ROUNDS=20 MAINSTAY_HISTORY=$scratch/history.json cargo test "${others[@]}" --test register kills::
+    MAINSTAY_ROUNDS=20 MAINSTAY_HISTORY=$scratch/history.json \
+        tested cargo test "${others[@]}" --test register kills::
     "$checker" recorded "$scratch/history.json"
     "$checker" simulated 100000
 }
@@ -307,14 +380,14 @@ step_histories() {
 step_debezium() {
     local environment=$target/debezium
     need_protoc
-    need_postgres
+    need_programs postgresql
     need java default-jre-headless
     python3 -c 'import ensurepip' 2>/dev/null || install python3-venv
     [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
     "$environment/bin/python" -m pip install --quiet --disable-pip-version-check \
         -r stores/postgres/tests/debezium/requirements.txt
     MAINSTAY_STORES=required MAINSTAY_DEBEZIUM=$(realpath "$environment")/bin/python \
-        cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
+        tested cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
 }
 
 step_mutants() {

@@ -1,11 +1,10 @@
+# The checks of every change. To repeat a job on your machine, run its `.ci/run` line.
 name: ci
 
 on:
   pull_request:
   push:
     branches: [main]
-  schedule:
-    - cron: "17 3 * * 1"
   workflow_dispatch:
 
 permissions:
@@ -16,31 +15,87 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  # The texts of the compile-fail tests are this compiler's.
-  RUST: "1.95.0"
+  CARGO_INCREMENTAL: "0"
 
 jobs:
-  checks:
+  lint:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: lint
+      - run: .ci/run fmt manifest python
+      - run: .ci/run clippy features doc
+
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: test
+      - run: .ci/run house
+      - run: .ci/run test
+      - run: .ci/run loom
+
+  stores:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: stores
+      - run: .ci/run stores
+
+  examples:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: examples
+      - run: .ci/run examples
+      - run: .ci/run interop status cache-suite
+
+  compatibility:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
           # The step `released` reads earlier commits.
           fetch-depth: 0
-      - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt && rustup default "$RUST"
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'all' || '' }}
+      - uses: ./.github/actions/setup
+        with:
+          cache: compatibility
+      - run: .ci/run api released
 
   msrv:
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.85 --profile minimal
-      - run: sudo apt-get install -y protobuf-compiler libprotobuf-dev
+      - uses: ./.github/actions/setup
+        with:
+          rust: "1.85"
+          cache: msrv
+      - run: sudo apt-get update && sudo apt-get install -y protobuf-compiler libprotobuf-dev
       - run: cargo +1.85 check --locked --lib --all-features -p mainstay --package=mainstay-{etcd,opentelemetry,replication,saga}
       - run: cargo +1.85 check --locked --lib -p mainstay-postgres --features saga,replication,sqlx,deadpool-postgres-0_15
       - run: rustup toolchain install 1.94 --profile minimal
@@ -58,7 +113,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [checks, msrv, deny]
+    needs: [lint, test, stores, examples, compatibility, msrv, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded

@@ -81,14 +81,6 @@ impl Tree {
         }
     }
 
-    /// The sources of this crate's library, and all those of the other published crates.
-    pub(crate) fn published(&self) -> impl Iterator<Item = &Source> {
-        let roots = ["src/", "stores/", "crates/"];
-        self.sources
-            .iter()
-            .filter(move |file| roots.iter().any(|root| file.path.starts_with(root)))
-    }
-
     /// The sources under `src/`.
     pub(crate) fn product(&self) -> impl Iterator<Item = &Source> {
         self.sources

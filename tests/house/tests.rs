@@ -253,38 +253,6 @@ fn misplaced_clocks_atomics_and_sleeps_are_found() {
 }
 
 #[test]
-fn format_args_in_a_variable_is_found() {
-    let file = "src/retry/policy.rs";
-    let fault = "src/retry/policy.rs:1: `format_args!` in a variable";
-    with(file, "fn f() { let a = format_args!(\"{b}\"); }", &[fault]);
-    with(file, "fn f() { g(format_args!(\"{b}\")); }", &[]);
-}
-
-#[test]
-fn conditions_that_the_minimum_rust_rejects_are_found() {
-    let file = "src/retry/policy.rs";
-    let fault = "src/retry/policy.rs:2: a condition";
-    let caught = [
-        "fn f() {\n if let Some(x) = a() && x { b() } }",
-        "fn f() {\n while a() && let Some(x) = b { c() } }",
-        "fn f() { match a {\n Some(x) if let Some(y) = x => b(y), _ => c() } }",
-    ];
-    for code in caught {
-        with(file, code, &[fault]);
-    }
-    let kept = [
-        "fn f() { if let Some(x) = a(b && c) { if x && y { d() } } }",
-        "fn f() { match a { Some(x) if x && y => { let z = 1; } _ => c() } }",
-        "fn f() { if a && b { let c = d && e; } else if let Some(x) = (f && g) {} }",
-        "fn f() { let Some(x) = (a && b).then(c) else { return }; }",
-        "fn f() { let a = matches!(b, C(d) if d.e()); let f = g && h; if f {} }",
-    ];
-    for code in kept {
-        with(file, code, &[]);
-    }
-}
-
-#[test]
 fn metrics_need_a_name_a_page_and_a_description() {
     let file = "src/retry/policy.rs";
     let counter = |name: &str| format!("fn f() {{ s.counter_by(\n\"{name}\", k, v) }}");

@@ -1,0 +1,59 @@
+# The long checks. Each is a job with the name of its step: `.ci/run <name>` repeats it on your machine.
+name: weekly
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  CARGO_INCREMENTAL: "0"
+
+jobs:
+  step:
+    name: ${{ matrix.step }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        step:
+          - balance
+          - benches
+          - comeback
+          - counts
+          - debezium
+          - deployments
+          - fuzz
+          - histories
+          - mutants
+          - newest
+          - pairs
+          - platforms
+          - released-tests
+          - sdks
+          - seeds
+          - shared-rate
+          - simulations
+          - store-seeds
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          # The step `released-tests` reads earlier commits.
+          fetch-depth: 0
+      # GitHub removes a cache after a week, so these jobs start from the one that `ci` keeps.
+      - uses: ./.github/actions/setup
+        with:
+          cache: examples
+          save: "false"
+      - run: .ci/run ${{ matrix.step }}
+      - name: Keep the inputs that found a fault
+        if: failure() && matrix.step == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-artifacts
+          path: fuzz/artifacts
