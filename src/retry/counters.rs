@@ -263,6 +263,7 @@ mod tests {
             assert_eq!(snapshot.stops(stop), times as u64, "{stop:?}");
         }
         let mut labels = Stop::ALL.map(Stop::label).to_vec();
+        labels.sort_unstable();
         labels.dedup();
         assert_eq!(labels.len(), Stop::ALL.len());
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// The answer to one request.
 #[derive(Clone)]
@@ -100,6 +100,19 @@ impl Refusing {
             _socket: socket,
         }
     }
+}
+
+/// Accepts one connection, and refuses all later ones. The port stays bound until the process ends,
+/// so that the server of another test cannot get it.
+pub(crate) async fn accept_last(listener: TcpListener) -> TcpStream {
+    let (connection, _) = listener.accept().await.unwrap();
+    // The connection holds the port until the new socket has it.
+    drop(listener);
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(connection.local_addr().unwrap()).unwrap();
+    std::mem::forget(socket);
+    connection
 }
 
 pub(crate) fn client() -> reqwest::Client {

@@ -24,7 +24,7 @@ use tower::BoxError;
 use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::util::{MapRequestLayer, MapResultLayer};
 
-use crate::mock::{Act, Mock, Refusing, client, stack};
+use crate::mock::{Act, Mock, Refusing, accept_last, client, stack};
 
 /// Returns a stack, and the handle that counts its retries.
 fn counting() -> (Arc<dyn HttpStack>, RetryHandle) {
@@ -185,8 +185,7 @@ async fn post_to_a_server_that_shuts_down_is_not_retried() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         tokio::spawn(async move {
-            let (mut connection, _) = listener.accept().await?;
-            drop(listener);
+            let mut connection = accept_last(listener).await;
             connection.read_u8().await?;
             let response = "HTTP/1.1 303 See Other\r\nlocation: /7\r\nconnection: close\r\n\r\n";
             connection.write_all(response.as_bytes()).await?;
@@ -227,8 +226,7 @@ async fn executed_speaks_of_all_attempts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     tokio::spawn(async move {
-        let (mut connection, _) = listener.accept().await.unwrap();
-        drop(listener);
+        let mut connection = accept_last(listener).await;
         connection.read_u8().await
     });
     let post = client().post(url).header("idempotency-key", "7");

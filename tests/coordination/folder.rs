@@ -185,6 +185,8 @@ async fn next_process_leads_at_once_after_a_kill() {
     let election = LeaderElection::in_folder("invoices", &folder.0).unwrap();
     assert!(election.try_campaign().await.unwrap().is_none());
     drop(leader);
+    // From here on, only the waits of the election count, and not those of a busy machine.
+    tokio::time::pause();
     let start = Instant::now();
     let guard = election.campaign().await.unwrap();
     assert_eq!(guard.token(), token(2));

@@ -193,7 +193,9 @@ async fn successful_retries_do_not_increase_the_budget() {
                 .await,
         );
     }
-    assert!(server.calls() <= 1200, "{}", server.calls());
+    // The budget allows a retry for a fifth of the 1,000 calls, and there are failures for all.
+    let calls = server.calls();
+    assert!((1190..=1200).contains(&calls), "{calls}");
 }
 
 #[tokio::test(start_paused = true)]

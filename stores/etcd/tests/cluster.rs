@@ -8,14 +8,14 @@ use std::time::Duration;
 use etcd_client::Client;
 use mainstay::coordination::{ElectionConfig, LeaderElection, LeaseStore as _};
 use mainstay_etcd::{EtcdConfig, EtcdLease};
-use mainstay_store_tests::rounds;
-use tokio::time::{Instant, sleep};
+use mainstay_store_tests::{Stopwatch, rounds};
+use tokio::time::sleep;
 
 use support::{Member, TTL, cluster, connect, eventually, lease, write, written};
 
 /// The times without a leader.
 struct Silence {
-    last: Instant,
+    last: Stopwatch,
     longest: Duration,
 }
 
@@ -40,11 +40,10 @@ async fn campaign(client: Client, silence: Arc<Mutex<Silence>>) {
         };
         let leads = async {
             loop {
-                let now = Instant::now();
                 {
                     let mut silence = silence.lock().unwrap();
-                    silence.longest = silence.longest.max(now - silence.last);
-                    silence.last = now;
+                    silence.longest = silence.longest.max(silence.last.elapsed());
+                    silence.last = Stopwatch::start();
                 }
                 sleep(Duration::from_millis(5)).await;
             }
@@ -96,7 +95,7 @@ async fn election_continues_without_the_leader_of_the_cluster() {
     };
     let client = connect(members.iter().map(Member::address)).await;
     let silence = Arc::new(Mutex::new(Silence {
-        last: Instant::now(),
+        last: Stopwatch::start(),
         longest: Duration::ZERO,
     }));
     let nodes = [(); 2].map(|()| tokio::spawn(campaign(client.clone(), Arc::clone(&silence))));
@@ -143,7 +142,7 @@ async fn lease_ends_although_the_leader_of_the_cluster_died_too() {
     let old = holder.acquire(None).await.unwrap();
     // Without a release, as if its process was killed.
     drop(holder);
-    let died = Instant::now();
+    let died = Stopwatch::start();
     let leader = leader(&members).await;
     members[leader].server.kill();
     let mut next = lease(&client, "both", 2);

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use mainstay::coordination::Resigned;
+use mainstay_store_tests::Stopwatch;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use support::{connect, start};
 
@@ -38,7 +38,7 @@ async fn every_node_runs_its_job_in_turn() {
     let client = connect([etcd.address()]).await;
     let running = Arc::new(AtomicUsize::new(0));
     let mut nodes = JoinSet::new();
-    let began = Instant::now();
+    let began = Stopwatch::start();
     for _ in 0..10 {
         let election = mainstay_etcd::election("jobs", client.clone()).unwrap();
         let (running, client) = (Arc::clone(&running), client.clone());

@@ -19,6 +19,8 @@ async fn every_operation_ends_while_the_server_hangs() {
     let (mut holder, mut other) = (lease(&client, "a", 1), lease(&client, "a", 2));
     let grant = holder.acquire(None).await.unwrap();
     etcd.server.pause();
+    // No reply can arrive, so only timers end the calls. A paused clock measures them exactly.
+    tokio::time::pause();
     let began = Instant::now();
     let renewed = holder.renew().await;
     assert!(
@@ -31,6 +33,7 @@ async fn every_operation_ends_while_the_server_hangs() {
         "{found:?}"
     );
     assert!(began.elapsed() < TTL, "{:?}", began.elapsed());
+    tokio::time::resume();
     etcd.server.resume();
     assert_eq!(holder.renew().await.unwrap().token, grant.token);
     holder.release().await;

@@ -16,11 +16,11 @@ use etcd_client::{Client, ConnectOptions, Permission};
 use mainstay::stack::{Registry, Stack, StackHandle};
 use mainstay::switch::Switch;
 use mainstay_etcd::SettingsWatch;
-use mainstay_store_tests::{Command, Proxy, free_port, program, rounds};
+use mainstay_store_tests::{Command, Proxy, Stopwatch, free_port, program, rounds};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use events::Events;
 use support::{Member, cluster, cluster_with, connect, eventually, start};
@@ -59,7 +59,7 @@ impl Shop {
 
     /// Waits for a state of the switch, and returns the time of the wait.
     async fn until(&self, is_on: bool) -> Duration {
-        let began = Instant::now();
+        let began = Stopwatch::start();
         let has_state = async || (self.switch.is_on() == is_on).then_some(());
         eventually(async || has_state().await.ok_or("the switch is unchanged")).await;
         began.elapsed()
@@ -159,7 +159,7 @@ async fn one_put_turns_a_switch_in_three_processes() {
         let endpoints = format!("--endpoints={}", etcd.address());
         let arguments = [&*endpoints, "put", KEY, if is_on { ON } else { OFF }];
         Command::new(&etcdctl).args(arguments).run();
-        let began = Instant::now();
+        let began = Stopwatch::start();
         for process in near {
             assert_eq!(process.next_state().await, is_on);
         }
@@ -170,7 +170,7 @@ async fn one_put_turns_a_switch_in_three_processes() {
         assert!(timeout(outage, far.next_state()).await.is_err());
         proxy.redirect(etcd.address());
         proxy.heal();
-        let began = Instant::now();
+        let began = Stopwatch::start();
         assert_eq!(far.next_state().await, is_on);
         back.push(began.elapsed());
     }
@@ -275,7 +275,9 @@ async fn process_starts_without_etcd_and_catches_up() {
     // The server writes its log in the background.
     sleep(SECOND / 2).await;
     etcd.server.kill();
-    let (shop, events, began) = (Shop::new(), Events::capture(), Instant::now());
+    let shop = Shop::new();
+    let events = Events::capture();
+    let began = Stopwatch::start();
     let _watch = shop.watch(etcd.address()).await;
     assert!(began.elapsed() < 3 * SECOND && shop.switch.is_on());
     etcd.server.restart().await;
@@ -300,7 +302,7 @@ async fn silent_connection_is_replaced_after_a_compaction() {
 
     // The watch is back too: reads alone would need a second for each change.
     sleep(2 * SECOND).await;
-    let began = Instant::now();
+    let began = Stopwatch::start();
     for (value, is_on) in [(ON, true), (OFF, false)].repeat(3) {
         put(&etcd, value).await;
         shop.until(is_on).await;

@@ -14,6 +14,7 @@ mod route;
 mod server;
 mod skew;
 mod standby;
+mod stopwatch;
 mod terms;
 
 pub use claims::{Contest, Won, claim_to_one_key};
@@ -23,4 +24,5 @@ pub use proxy::Proxy;
 pub use route::{Distance, Route, Weather};
 pub use server::{Command, Server, free_port, program, rounds};
 pub use skew::with_wrong_clocks;
+pub use stopwatch::Stopwatch;
 pub use terms::{Candidates, Terms, campaign};

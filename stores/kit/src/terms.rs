@@ -12,9 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use crate::Server;
+use crate::{Server, Stopwatch};
 
 /// Marks the lines that a candidate prints for [`Candidates`].
 const MARK: &str = "candidate: ";
@@ -116,7 +116,7 @@ impl Candidates {
             let pause = ttl.mul_f64(rng.random_range(0.1..2.0));
             match rng.random_range(0..6) {
                 0 | 1 => {
-                    let began = Instant::now();
+                    let began = Stopwatch::start();
                     self.running[leader].kill().await.expect("the leader runs");
                     let next = self.next_leader().await;
                     self.terms.failovers.push(began.elapsed());
@@ -124,7 +124,7 @@ impl Candidates {
                     leader = next;
                 }
                 2 | 3 => {
-                    let began = Instant::now();
+                    let began = Stopwatch::start();
                     self.signal(leader, Signal::STOP);
                     let next = self.next_leader().await;
                     self.terms.failovers.push(began.elapsed());

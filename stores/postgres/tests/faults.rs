@@ -63,7 +63,7 @@ async fn each_key_is_won_once_under_faults() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn hanging_server_ends_each_operation_in_time() {
     let Some(postgres) = Postgres::start().await else {
         return;
@@ -73,12 +73,15 @@ async fn hanging_server_ends_each_operation_in_time() {
     let store = PostgresStore::new(&database.time_limit(limit));
     let claims: Vec<_> = (0..40).map(|_| claim()).collect();
     postgres.server.pause();
+    // No reply can arrive, so only timers end the calls. A paused clock measures them exactly.
+    tokio::time::pause();
     let started = Instant::now();
     let all = claims.iter().map(|claim| store.claim(claim));
     for ended in futures::future::join_all(all).await {
         assert!(matches!(ended, Err(Error::TimedOut(_))), "{ended:?}");
     }
     assert!(started.elapsed() < 4 * limit, "{:?}", started.elapsed());
+    tokio::time::resume();
     postgres.server.resume();
     // The pool has replaced the connections that hung, or will soon.
     let works = async {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, Timing, TimingConfig};
 use mainstay_postgres::{Database, Error, Fence, PostgresLease};
-use mainstay_store_tests::{Candidates, campaign, rounds};
+use mainstay_store_tests::{Candidates, Stopwatch, campaign, rounds};
 use support::{Postgres, pool};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 
 const TTL: Duration = Duration::from_secs(1);
 
@@ -61,11 +61,13 @@ async fn fenced_transaction_delays_terms_but_not_renewals() {
     let mut client = postgres.pool().get().await.unwrap();
     let transaction = client.transaction().await.unwrap();
     fence.check(&transaction, token).await.unwrap();
-    let renewed = timeout(TTL / 4, first.renew()).await;
-    assert_eq!(renewed.expect("no wait").unwrap().token, token);
+    assert_eq!(first.renew().await.unwrap().token, token);
+    // A renewal that waits for the transaction could only succeed after its end.
+    let alive = transaction.batch_execute("SELECT 1").await;
+    alive.expect("the renewal did not wait for the transaction");
 
     // The process hangs after its last statement. The lease ends, and then the transaction.
-    let started = Instant::now();
+    let started = Stopwatch::start();
     let next = loop {
         match second.acquire(None).await {
             Ok(grant) => break grant.token,
@@ -139,12 +141,12 @@ async fn released_lease_is_taken_over_soon() {
     let freed = tokio::spawn(async move {
         second.freed().await;
         second.acquire(None).await.unwrap();
-        Instant::now()
     });
     sleep(TTL / 10).await;
-    let released = Instant::now();
+    let released = Stopwatch::start();
     first.release().await;
-    let took = freed.await.unwrap() - released;
+    freed.await.unwrap();
+    let took = released.elapsed();
     assert!(took < TTL / 5, "{took:?}");
 }
 

@@ -69,7 +69,7 @@ async fn takeover_waits_for_the_lease() {
 }
 
 /// The claim may take effect late, and its key is then free for the same owner only.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn server_that_hangs_causes_an_error_in_time() {
     use mainstay::coordination::LeaseStore as _;
     use mainstay_redis::RedisLease;
@@ -81,12 +81,15 @@ async fn server_that_hangs_causes_an_error_in_time() {
     let mut lease = RedisLease::new("hangs", connection, RedisConfig::default()).unwrap();
     lease.acquire(None).await.unwrap();
     redis.server.pause();
+    // No reply can arrive, so only timers end the calls. A paused clock measures them exactly.
+    tokio::time::pause();
     let began = Instant::now();
     lease.renew().await.unwrap_err();
     assert!(began.elapsed() < Duration::from_secs(1));
     lease.acquire(None).await.unwrap_err();
     lease.release().await;
     assert!(began.elapsed() < Duration::from_secs(2));
+    tokio::time::resume();
     redis.server.resume();
     // The server now runs the delayed requests. None of them may leave a lease behind.
     let connection = connect(redis.server.address()).await;

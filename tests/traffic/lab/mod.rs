@@ -92,7 +92,8 @@ async fn simulate(situation: &Situation, stack: Stack) -> Report {
     let remote = situation.chain.lead_to(service.remote(), stack);
     let mut clients = JoinSet::new();
     for number in 0..callers.clients {
-        let rng = |part| random::rng(u64::from(number), part);
+        let sequence = u64::from(situation.seed) << 32 | u64::from(number);
+        let rng = |part| random::rng(sequence, part);
         let client = (stack.client)(remote.clone(), rng(1));
         clients.spawn(drive(client, callers, rng(2), Arc::clone(&report)));
     }

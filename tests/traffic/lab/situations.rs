@@ -17,6 +17,8 @@ pub(crate) struct Situation {
     pub(crate) outage_ends: Option<u32>,
     /// Why some calls are not compared.
     pub(crate) protects: Option<&'static str>,
+    /// Chooses the random numbers of the clients.
+    pub(crate) seed: u32,
 }
 
 /// The number of services between the clients and the last service.
@@ -49,6 +51,7 @@ impl Situation {
             workers: 1000,
             outage_ends: None,
             protects: None,
+            seed: 0,
         }
     }
 

@@ -18,14 +18,14 @@ mod report;
 #[path = "../../../../examples/payments/server.rs"]
 mod server;
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 
 use mainstay::idempotency::Store;
 use mainstay_postgres::PostgresStore;
 use mainstay_redis::{RedisConfig, RedisStore};
 use mainstay_store_examples::Engine;
-use mainstay_store_tests::{postgres, redis};
+use mainstay_store_tests::{free_port, postgres, redis};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::sleep;
 use tower::BoxError;
@@ -135,15 +135,10 @@ struct Processes {
 
 impl Processes {
     fn start(url: &str, ledger: SocketAddr) -> Result<Self, BoxError> {
-        // Binds all ports at the same time, so that they are different.
-        let free: Result<Vec<_>, _> = (0..SERVERS)
-            .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
-            .collect();
-        let ports: Result<Vec<_>, _> = free?.iter().map(TcpListener::local_addr).collect();
         let mut processes = Self {
             url: url.to_owned(),
             ledger,
-            ports: ports?.iter().map(SocketAddr::port).collect(),
+            ports: (0..SERVERS).map(|_| free_port()).collect(),
             children: Vec::new(),
         };
         for server in 0..SERVERS {

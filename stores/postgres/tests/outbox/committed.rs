@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay::Rng;
 use mainstay::context::TraceContext;
 use mainstay_postgres::outbox::Message;
-use tokio::time::Instant;
+use mainstay_store_tests::Stopwatch;
 
 use super::{Fixture, Received, a_while, eventually, quick};
 
@@ -107,7 +107,7 @@ async fn staging_wakes_the_relay_of_the_same_process() {
     // Until the relay waits for the whole interval, which takes 20 empty looks.
     for count in 1..=3 {
         a_while().await;
-        let began = Instant::now();
+        let began = Stopwatch::start();
         fixture.commit([Message::new("t", "a")]).await;
         received.wait_for(count).await;
         assert!(began.elapsed() < Duration::from_secs(2));
