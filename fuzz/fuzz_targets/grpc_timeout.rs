@@ -34,6 +34,10 @@ fn model(format: Format, most: usize, value: &[u8]) -> Option<Duration> {
         _ => return None,
     };
     let nanos = digits.parse::<u128>().unwrap() * nanos;
+    // For Envoy, zero means no timeout.
+    if format == Format::ENVOY_EXPECTED && nanos == 0 {
+        return Some(Duration::MAX);
+    }
     let secs = u64::try_from(nanos / 1_000_000_000).unwrap();
     Some(Duration::new(
         secs,
