@@ -58,7 +58,8 @@ def page_faults(page: Path, packages: list[dict]) -> list[str]:
     for name, wanted in tomllib.loads(block[2])["dependencies"].items():
         number, features = (wanted, []) if isinstance(wanted, str) else (wanted["version"], wanted.get("features", []))
         tested = [it for it in packages if it["name"] == name and f"{it['version']}.".startswith(f"{number}.")]
-        if not any(set(features) <= set(it["features"]) for it in tested):
+        # A lock file does not list features.
+        if not any(set(features) <= set(it.get("features", features)) for it in tested):
             faults.append(f"{page} names {name} {number} with the features {features}, which Cargo.lock does not have")
     rust = tomllib.loads(page.with_name("Cargo.toml").read_text(encoding="utf-8"))["package"]["rust-version"]
     if rust not in text:
@@ -88,7 +89,11 @@ for page in sorted(name for name in packaged if name.endswith(".md")):
 for store in [*Path().glob("stores/*/README.md"), *Path().glob("crates/*/README.md")]:
     licences = [store.with_name(name) for name in ("LICENSE-APACHE", "LICENSE-MIT")]
     faults += [f"{path} is missing; link it to the file at the root" for path in licences if not path.is_file()]
-    faults += page_faults(store, metadata["packages"])
+    # A crate with a lock file of its own is outside the workspace.
+    lock = store.with_name("Cargo.lock")
+    locked = tomllib.loads(lock.read_text(encoding="utf-8"))["package"] if lock.is_file() else []
+    names = {package["name"] for package in metadata["packages"]}
+    faults += page_faults(store, metadata["packages"] + [it for it in locked if it["name"] not in names])
 present = packages[metadata["resolve"]["root"]]["version"]
 logged = re.findall(r"^## \[(.+?)\]", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
 if logged[0] != present:
