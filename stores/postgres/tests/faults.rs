@@ -11,7 +11,7 @@ use mainstay::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store as _, StoreKey, Stored,
 };
 use mainstay_postgres::{Database, Error, PostgresStore};
-use mainstay_store_tests::{Contest, Disturb, Proxy, disturb, rounds};
+use mainstay_store_tests::{Contest, Disturb, Proxy, Stopwatch, disturb, rounds};
 use support::{Postgres, pool};
 use tokio::time::{Instant, timeout};
 
@@ -134,8 +134,9 @@ async fn duplicate_does_not_wait_for_a_transaction_that_finishes() {
     let transaction = client.transaction().await.unwrap();
     let finished = store.finish_in(&transaction, &first, record()).await;
     finished.unwrap();
-    let found = timeout(Duration::from_secs(1), store.claim(&duplicate)).await;
-    let found = found.expect("no wait for the transaction").unwrap();
+    let began = Stopwatch::start();
+    let found = store.claim(&duplicate).await.unwrap();
+    assert!(began.elapsed() < Duration::from_secs(1), "it waited");
     assert!(matches!(found, Claimed::InFlight { .. }), "{found:?}");
     transaction.rollback().await.unwrap();
     let found = store.claim(&duplicate).await.unwrap();

@@ -53,9 +53,9 @@ async fn lead(url: &str) -> Result<(), BoxError> {
     let arguments = (0..WORKERS).map(|id| vec![url.to_owned(), id.to_string(), port.to_string()]);
     let mut workers = Workers::start(arguments.collect())?;
     // Not every pause falls between the check of a term and its write.
-    let pauses = std::iter::repeat_n(Fault::Stopped, 10);
-    let pauses = pauses.take_while(|_| resource.log().stale == 0);
-    let faults = pauses.chain([Fault::Killed]);
+    let faults = std::iter::repeat_n(Fault::Stopped, 10)
+        .take_while(|_| resource.log().stale == 0)
+        .chain([Fault::Killed]);
     let failovers = workers::survive(&resource, faults, async |fault, leader, begins| {
         match (fault, begins) {
             (Fault::Stopped, true) => workers.signal(leader, "STOP"),
@@ -63,18 +63,21 @@ async fn lead(url: &str) -> Result<(), BoxError> {
             (Fault::Killed, true) => workers.signal(leader, "KILL"),
             (Fault::Killed, false) => workers.restart(leader),
         }
-    });
-    let failovers = failovers.await?;
+    })
+    .await?;
     drop(workers);
     workers::report(&resource, &folder.0, &failovers, true)
 }
 
 async fn work(url: &str, id: u32, resource: u16) -> Result<(), BoxError> {
-    let (node, timing, http) = (NodeId(id), wire::timing(), wire::http());
+    let node = NodeId(id);
+    let timing = wire::timing();
+    let http = wire::http();
     match Engine::connect(url).await? {
         Engine::Postgres(database) => {
-            let lease = PostgresLease::new(&database, RESOURCE)?;
-            let lease = lease.node(node).timing(Timing::new(timing)?);
+            let lease = PostgresLease::new(&database, RESOURCE)?
+                .node(node)
+                .timing(Timing::new(timing)?);
             leader::lead(id, lease, resource, http).await
         }
         Engine::Redis(connection) => {
