@@ -196,9 +196,13 @@ fn report(shared: &Shared, problem: Option<String>) {
     let scope = shared.calls.scope();
     match (problem, before) {
         (Some(now), before) if before.as_ref() != Some(&now) => {
-            warning(scope, "lookup failed", format_args!("{now}"));
+            warning(scope, "a DNS lookup failed", format_args!("{now}"));
         }
-        (None, Some(before)) => event(scope, "lookup works again", format_args!("{before}")),
+        (None, Some(before)) => event(
+            scope,
+            "the DNS lookup works again",
+            format_args!("the last error was: {before}"),
+        ),
         _ => {}
     }
 }

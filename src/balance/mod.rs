@@ -164,7 +164,7 @@
 //! The first 256 names of a balancer are labels. Later ones share the label `other`. The events are
 //! `endpoint ejected` with its cause, `endpoint returned` with the duration and the failed calls,
 //! `endpoint gets calls untested` if an ejection ends without a success, `all checks fail`,
-//! `check fails, but calls work`, `lookup failed` and `lookup works again`.
+//! `check fails, but calls work`, `a DNS lookup failed` and `the DNS lookup works again`.
 //! [`EndpointName`] is the endpoint that a response or an error came from.
 //!
 //! # In a stack

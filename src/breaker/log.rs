@@ -151,7 +151,10 @@ impl CircuitLog {
                 let cost = outage.cost(rejected, now);
                 event(scope, message, format_args!("{detail}: {cost}"));
             }
-            Step::Control => event(scope, message, format_args!("{detail}")),
+            Step::Control => {
+                let effect = effect(transition.to);
+                event(scope, message, format_args!("{detail}; {effect}"));
+            }
             Step::Minor => minor_event(scope, message, format_args!("{detail}")),
         }
     }
@@ -264,6 +267,16 @@ fn message(transition: Transition) -> &'static str {
         State::HalfOpen => "circuit half open",
         State::ForcedOpen => "circuit forced open",
         State::Disabled => "circuit disabled",
+    }
+}
+
+/// Returns the effect of a state on calls.
+const fn effect(state: State) -> &'static str {
+    match state {
+        State::Closed => "calls pass",
+        State::Open | State::ForcedOpen => "all calls are rejected",
+        State::HalfOpen => "only probes pass",
+        State::Disabled => "all calls pass, and failures do not open the circuit",
     }
 }
 

@@ -270,7 +270,11 @@ impl BulkheadHandle {
             .validate()?;
         (self.shared).reconfigure(|config| config.concurrency = concurrency.into());
         let scope = self.shared.calls.scope();
-        event(scope, "resized", format_args!("concurrency {concurrency}"));
+        event(
+            scope,
+            "the bulkhead was resized",
+            format_args!("concurrency {concurrency}"),
+        );
         Ok(())
     }
 }

@@ -72,7 +72,11 @@ impl Shared {
         if self.may_be_running.is_on() && !self.experiment.get().is_running(now) {
             self.may_be_running.turn(false);
             drop(injected);
-            event(self.calls.scope(), "faults have ended", format_args!(""));
+            event(
+                self.calls.scope(),
+                "the injected faults have ended",
+                format_args!("their time is over, so calls pass unchanged"),
+            );
         }
     }
 
@@ -224,7 +228,7 @@ impl Steer for ChaosHandle {
             warning(
                 self.scope(),
                 "faults are injected",
-                format_args!("{:?}", experiment.config),
+                format_args!("{}", experiment.describe()),
             );
         }
         self.shared.set(experiment);

@@ -73,6 +73,22 @@ impl Experiment {
         self.config.enabled && self.ends.is_none_or(|ends| now < ends)
     }
 
+    /// Returns the faults with their shares, and the length of the experiment, for the log.
+    pub(super) fn describe(&self) -> String {
+        let mut parts = Vec::new();
+        for fault in Fault::ALL {
+            let share = fault.share(&self.config);
+            if share != Ratio::ZERO {
+                parts.push(format!("`{}` for {share} of the calls", fault.label()));
+            }
+        }
+        parts.push(match self.ends {
+            Some(_) => format!("the experiment lasts {:?}", self.config.lasts),
+            None => "the experiment has no end".to_owned(),
+        });
+        parts.join("; ")
+    }
+
     /// Returns the fault of the next call, and the time that a delay would take.
     pub(super) fn draw(&self) -> Option<(Fault, Duration)> {
         let (drawn, mut sum) = (self.rng.bits() % 1_000_000, 0_u64);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Scope, event};
+use crate::telemetry::{Calls, Scope};
 use crate::time::Instant;
 
-use super::{Figures, Tables, Trial};
+use super::{Figures, Tables, Trial, log_change};
 
 /// Checks the ranges of settings.
 pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
@@ -150,14 +150,10 @@ pub(crate) fn reconfigure<H: Steer>(
     H::VALIDATE(&config)?;
     handle.check(&config)?;
     if phase == Phase::Running {
-        log_change(handle.scope(), &config);
+        log_change(handle.scope(), &handle.current(), &config);
     }
     handle.apply(config);
     Ok(())
-}
-
-pub(crate) fn log_change(scope: &Scope, config: &dyn Debug) {
-    event(scope, "reconfigured", format_args!("{config:?}"));
 }
 
 /// Defines a handle with the field `shared`, and its methods `config` and `reconfigure`.
@@ -184,7 +180,7 @@ macro_rules! handle {
 
             $(#[$reconfigure])*
             ///
-            /// The change is logged as the event `reconfigured`.
+            /// The event `the layer was reconfigured` names the settings that have changed.
             ///
             /// # Errors
             /// If a setting is out of range. The old settings then stay.

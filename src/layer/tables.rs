@@ -55,11 +55,15 @@ pub(crate) fn follow_table<H: Steer>(
     let lowest = by_name.values().min_by_key(|table| (tables.reach)(table));
     if by_name.values().any(|table| Some(table) != lowest) {
         let what = "the tables of several stacks differ, so the lowest share applies";
-        warning(handle.scope(), what, format_args!("{by_name:?}"));
+        let shares: Vec<_> = by_name
+            .iter()
+            .map(|(name, table)| format!("{name} has {}", (tables.reach)(table)))
+            .collect();
+        warning(handle.scope(), what, format_args!("{}", shares.join(", ")));
     }
     let new = lowest.cloned().or_else(|| code.take());
     if let Some(new) = new.filter(|new| *new != handle.current() && handle.check(new).is_ok()) {
-        log_change(handle.scope(), &new);
+        log_change(handle.scope(), &handle.current(), &new);
         handle.apply_since(new, since);
     }
     true

@@ -109,14 +109,14 @@ impl RetryCounters {
                 event(
                     self.calls.scope(),
                     "retry budget exhausted",
-                    format_args!(""),
+                    format_args!("some failed calls are not retried"),
                 );
             }
             Some(Change::Recovered) => {
                 event(
                     self.calls.scope(),
                     "retry budget available again",
-                    format_args!(""),
+                    format_args!("failed calls are retried as usual"),
                 );
             }
             None => {}

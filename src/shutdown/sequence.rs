@@ -175,7 +175,11 @@ impl Shutdown {
         let steps = async {
             first(self.begin, tasks.broken()).await;
             let limit = config.limit;
-            event(&scope, "began", format_args!("limit {limit:?}"));
+            event(
+                &scope,
+                "the shutdown began",
+                format_args!("work that still runs after {limit:?} is cut"),
+            );
             let _closing = Notice::give(keys.registries.iter().map(Registry::id).collect());
             let notice = sleep(config.servers_stop(!self.drains.is_empty()));
             let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
@@ -212,10 +216,18 @@ impl Shutdown {
             cut_handlers,
         };
         if error.is_empty() {
-            event(&scope, "ended", format_args!(""));
+            event(
+                &scope,
+                "the shutdown ended",
+                format_args!("all work has finished"),
+            );
             return Ok(());
         }
-        warning(&scope, "ended", format_args!("{error}"));
+        warning(
+            &scope,
+            "the shutdown ended with failed or unfinished work",
+            format_args!("{error}"),
+        );
         Err(error)
     }
 }

@@ -155,8 +155,16 @@ pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
         let error = result.as_ref().err().cloned();
         if watched.results.lock().add(result, time::now()) {
             match error {
-                None => event(&scope, "check passes", format_args!("")),
-                Some(error) => event(&scope, "check fails", format_args!("{}", error.as_str())),
+                None => event(
+                    &scope,
+                    "a health check passes",
+                    format_args!("its last run succeeded"),
+                ),
+                Some(error) => event(
+                    &scope,
+                    "a health check fails",
+                    format_args!("{}", error.as_str()),
+                ),
             }
         }
         let is_starting = check.is_essential && !watched.results.lock().has_passed();

@@ -142,7 +142,11 @@ impl Health {
         let was_draining = std::mem::replace(&mut *self.shared.is_draining.lock(), true);
         if !was_draining {
             let scope = Scope::new("health", "process".into());
-            event(&scope, "draining", format_args!(""));
+            event(
+                &scope,
+                "this instance is draining",
+                format_args!("it reports that it is not ready, so that it gets no new requests"),
+            );
         }
     }
 

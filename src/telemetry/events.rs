@@ -23,7 +23,10 @@ mod enabled {
     use crate::error::Kind;
     use crate::telemetry::{Paths, Scope, without_url_secrets};
 
-    /// Logs a change of state at info level: `what` is a fixed phrase, `detail` the particulars.
+    /// Logs a change of state at info level: `what` is a fixed sentence, `detail` the particulars.
+    ///
+    /// Operators read both. So `what` names its subject, and `detail` is never empty. A changed
+    /// `what` keeps the old words, because alerts search for them.
     ///
     /// The detail may hold foreign text. It is a string field, so that text logs quote it.
     pub(crate) fn event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {

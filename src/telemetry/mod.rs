@@ -40,6 +40,7 @@
 //! - at level warn the outage of a store, once for each cause and with the whole chain of errors;
 //! - at level info each change of state, such as a circuit that opens, with the fields `layer`,
 //!   `name` and `detail`. The probes of an open circuit are at level debug;
+//! - at level info each change of settings, with the old and the new values in `detail`;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
 //!   not to retry, with `why`;
 //! - at level debug each call that a trial would have rejected, with the fields of a rejection and

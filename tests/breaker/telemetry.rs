@@ -256,7 +256,10 @@ async fn each_transition_logs_one_event_with_cause_and_duration() {
             "circuit closed",
             "epoch 3: after 5.0s, 20 rejected and 20 failed calls",
         ),
-        ("circuit forced open", "epoch 4: handle, until reset"),
+        (
+            "circuit forced open",
+            "epoch 4: handle, until reset; all calls are rejected",
+        ),
     ];
     let expected = expected.map(|(what, detail)| {
         format!("message={what} layer=breaker name=upstream detail={detail}")

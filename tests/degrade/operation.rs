@@ -187,5 +187,7 @@ async fn each_use_is_counted_and_the_faults_are_logged() -> Result<(), BoxError>
         let found = lines.iter().filter(|line| line.contains(event));
         assert_eq!(found.count(), 1, "{lines:?}");
     }
+    let names_the_fault = |line: &String| line.contains("detail=`fail` for 1 of the calls; the");
+    assert!(lines.iter().any(names_the_fault), "{lines:?}");
     Ok(())
 }

@@ -94,7 +94,8 @@ async fn only_retries_stops_and_budget_changes_are_logged() {
     let service = layer.layer(Server::failing());
     drop(service.oneshot(Request::default()).await);
     let stop = |why| format!("DEBUG message=call not retried layer=retry name=test why={why}");
-    let change = |what| format!("INFO message={what} layer=retry name=test detail=");
+    let change =
+        |what, detail| format!("INFO message={what} layer=retry name=test detail={detail}");
     let error = std::any::type_name::<<Server as tower::Service<Request>>::Error>();
     let retry = format!(
         "DEBUG message=retrying layer=retry name=test attempt=2 cause=an error of the type {error} wait=1ms"
@@ -106,9 +107,15 @@ async fn only_retries_stops_and_budget_changes_are_logged() {
         [
             retry.clone(),
             stop("not_transient"),
-            change("retry budget exhausted"),
+            change(
+                "retry budget exhausted",
+                "some failed calls are not retried"
+            ),
             stop("budget"),
-            change("retry budget available again"),
+            change(
+                "retry budget available again",
+                "failed calls are retried as usual"
+            ),
             retry,
             stop("attempts"),
         ]

@@ -50,6 +50,16 @@ fn every_part_logs_a_change_once_under_its_name() {
 }
 
 #[test]
+fn change_is_logged_with_only_the_changed_settings() {
+    let retry = mainstay::retry::RetryLayer::new("payments", 3).unwrap();
+    let events = Events::capture();
+    retry.handle().reconfigure(4).unwrap();
+    let expected =
+        "message=the layer was reconfigured layer=retry name=payments detail=attempts: 3 -> 4";
+    assert_eq!(changes(&events), [expected]);
+}
+
+#[test]
 fn every_metric_has_a_description_and_a_unit() {
     let recorder = DebuggingRecorder::new();
     let _parts = metrics::with_local_recorder(&recorder, parts);

@@ -12,7 +12,7 @@ use crate::value::Name;
 
 use super::{Leadership, Term};
 
-const UNAVAILABLE: &str = "lease unavailable";
+const UNAVAILABLE: &str = "lease unavailable: this node cannot become the leader now";
 
 #[derive(Debug)]
 pub(super) struct ElectionEvents {
@@ -102,7 +102,7 @@ impl ElectionEvents {
         self.leading.increment(1.0);
         event(
             &self.scope,
-            "elected",
+            "this node was elected as the leader",
             format_args!("term {}", term.token()),
         );
         self.publish(Leadership::Elected(term.clone()));
@@ -113,7 +113,7 @@ impl ElectionEvents {
         let left = term.remaining();
         event(
             &self.scope,
-            "leadership at risk",
+            "leadership at risk: half of the lease has passed without a renewal",
             format_args!(
                 "term {} ends in {left:?} unless it is renewed",
                 term.token()
@@ -134,8 +134,11 @@ impl ElectionEvents {
         self.renewals_failed.increment(1);
         if let RenewError::Unknown { .. } = error {
             let causes = Causes(error.source().unwrap_or(error));
-            self.outages
-                .failed(&self.scope, "lease not renewed", &causes);
+            self.outages.failed(
+                &self.scope,
+                "lease not renewed: the request to the store failed",
+                &causes,
+            );
         }
     }
 
@@ -143,7 +146,7 @@ impl ElectionEvents {
         self.unsealed.increment(1);
         warning(
             &self.scope,
-            "term not begun",
+            "term not begun: this node has the lease, but cannot lead",
             format_args!("term {token}: {why}"),
         );
     }
@@ -155,7 +158,11 @@ impl ElectionEvents {
 
     pub(super) fn resigned(&self, token: FencingToken) {
         self.resigned.increment(1);
-        event(&self.scope, "resigned", format_args!("term {token}"));
+        event(
+            &self.scope,
+            "this node has resigned as the leader",
+            format_args!("term {token}"),
+        );
         self.publish(Leadership::Follower { leader: None });
     }
 
@@ -166,7 +173,11 @@ impl ElectionEvents {
 
     pub(super) fn lost(&self, token: FencingToken) {
         self.lost.increment(1);
-        warning(&self.scope, "leadership lost", format_args!("term {token}"));
+        warning(
+            &self.scope,
+            "leadership lost: this node is no longer the leader",
+            format_args!("term {token}"),
+        );
         self.publish(Leadership::Lost(token));
     }
 

@@ -164,10 +164,10 @@ fn report(header: &'static str, error: StampError) {
     let (now, mut last) = (Instant::now(), lock(&LAST_WARNING));
     if last.is_some_and(|last| now.duration_since(last) < QUIET) {
         drop(last);
-        tracing::debug!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp");
+        tracing::debug!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp in the header of a message");
     } else {
         *last = Some(now);
         drop(last);
-        tracing::warn!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp");
+        tracing::warn!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp in the header of a message");
     }
 }
