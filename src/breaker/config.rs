@@ -322,8 +322,8 @@ impl BreakerConfig {
             .unwrap_or(self.backoff_max().max(PUSHBACK_MAX))
     }
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
+    /// Turns the layer on or off. A breaker that is off admits every call, and still counts the
+    /// results. Default: `true`.
     pub const fn enabled(mut self, enabled: bool) -> Self {
         self.enabled = enabled;
         self

@@ -82,18 +82,19 @@
 //!   counted, such as a rejection by an inner layer.
 //! - An [uncounted](crate::Failure::with_counted) failure, such as an exhausted quota, counts as a
 //!   success if there was a response.
-//! - With [`Rule::Ratio`], calls in flight that are older than a failure count as not failed. So
-//!   the quick failures of a burst of slow calls do not open the circuit.
+//! - With [`Rule::Ratio`], a call in flight counts as a success if it has already run longer than
+//!   the failures took. So a few quick failures in a burst of slow calls do not open the circuit.
 //!
-//! **Open.** Calls are rejected for `min(open_base · 2^f, open_max)`, less the jitter. Here `f` is
-//! the number of half-open states that failed since the circuit was last closed.
+//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles after
+//! each half-open state that fails, up to `open_max`. The jitter shortens it by a random part.
 //!
 //! - The default is 250 ms each time. A probe costs the service little. A recovery that is noticed
 //!   late costs every caller, and in a chain of services once per breaker.
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
 //!   at least that time, within a limit. See [`OnPushback`].
 //!
-//! **Half-open.** The circuit admits `probes` calls, and `probe_successes` of them must succeed.
+//! **Half-open.** The circuit admits `probes` calls as *probes*, and closes when `probe_successes`
+//! of them have succeeded. Each probe has a *lease*, the time within which it must succeed.
 //!
 //! - A probe that is dropped or has an ignored outcome releases its slot for another call.
 //! - A probe that hangs blocks its slot for one more open duration, or for a hundredth of the
@@ -102,64 +103,87 @@
 //!
 //! So neither hung nor dropped probes can keep the circuit half-open without admitting calls.
 //!
-//! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows to 100
-//! %, so that the recovered service does not get the full load at once.
+//! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
+//! gradually, so that the recovered service does not get the full load at once.
 //!
 //! # Outages
-//! With [`Rule::Outage`], the default, the circuit opens only if the service is down. Besides
-//! reaching the ratio, the failures since the last success must
+//! With [`Rule::Outage`], the default, the circuit opens only if the service is down. The window
+//! must have `min_calls` results and reach the `failure_ratio`. In addition, the breaker looks at
+//! the *run*: the failures since the last success. The run must meet four conditions.
 //!
-//! - be more than bad luck gives: about twenty times the usual number between two successes, and
-//!   more while few successes are known. This never needs more than 500.
-//! - be 50 times the calls in flight that may still succeed. This applies for one `probe_lease`,
-//!   and not after a timeout.
-//! - have lasted ten times as long as it will take to notice the recovery. That time is the usual
-//!   duration of a success, or four times that of a failure if this is shorter.
-//! - end with a call that began after the latest successful one.
+//! 1. **Bad luck does not explain it.** The run must be about twenty times as long as the usual
+//!    number of failures between two successes. While few successes are known, it must be longer. A
+//!    run of 500 is always enough. If the service has never failed before, any run is enough.
+//! 2. **Few calls in flight may still succeed.** A call that has already run longer than the
+//!    failures took may be a slow success. The run needs 50 failures for each such call. This
+//!    condition ends when the run has lasted one `probe_lease`, or when its latest failure is a
+//!    timeout.
+//! 3. **It has lasted long enough.** An open circuit notices a recovery only after a delay, and
+//!    rejects good calls meanwhile. The breaker estimates that delay as the usual duration of a
+//!    success, or as four times the duration of a failure if that is shorter. The run must have
+//!    lasted ten times the delay.
+//! 4. **It is the newest evidence.** Its latest call must have begun after the latest call that
+//!    succeeded. So the timeouts of old calls do not open the circuit after a recovery.
 //!
-//! Unless `probe_successes` or a `slow_ratio` is set, any sign of life then ends the outage:
+//! A circuit that has opened in this way closes at the first sign of life. The following rules do
+//! not apply if `probe_successes` is above 1, or if a `slow_ratio` is set.
 //!
-//! - The circuit closes at the success of any call that began during the outage.
-//! - It closes if three probes have run four times as long as a failure, and a success may take
-//!   that long.
-//! - If a probe is due and no call comes for one more open duration, the last failure is old
-//!   evidence. Every call is then a probe, for as long as that pause. In a long outage, the pause
-//!   must exceed a hundredth of its time. If the failed calls came one at a time, it must exceed
-//!   10 s.
-//! - Unless `open_max` is set, a time that the service requests is cut to a hundredth of the
-//!   outage, or to 1 s if that is longer. The retry layer still waits for the whole time.
+//! - The circuit closes when any call succeeds that began during the run or later. That call need
+//!   not be a probe.
+//! - The circuit also closes when three probes have each run for four times the duration of a
+//!   failure, because they will probably succeed. Probes that have run for four times the usual
+//!   duration of a success seem to hang, and do not close it.
+//! - After a pause in the calls, the last failure is old evidence, and a burst may come. So the
+//!   circuit then admits every call as a probe. It does so until a probe fails, and for no longer
+//!   than the pause has lasted. The pause counts from the time at which a probe was due. It must be
+//!   longer than the open duration, and than a hundredth of the outage so far. If the failed calls
+//!   came one at a time, it must also be longer than 10 s.
+//! - If a failure asks callers to retry later, the circuit stays open for that time, but for no
+//!   more than a hundredth of the outage so far. It always allows 1 s, and never more than 10 s.
+//!   With an `open_max`, only that setting limits the time. The retry layer waits for the whole
+//!   time in any case.
 //!
 //! # Old failures
-//! Failed and slow calls expire, with every rule. That happens 55 s after the latest one began, but
-//! no sooner than 25 s after the open duration, or than `open_max` and 25 s after its end. Then:
+//! Failed and slow calls expire, with every rule. They expire together, when all of these times
+//! have passed:
+//!
+//! - 55 s since the latest of them began,
+//! - the open duration and 25 s more since it ended. If `open_max` is set, it replaces the open
+//!   duration here.
+//!
+//! The expiry has these effects:
 //!
 //! - An open or half-open circuit closes at the next call, without a probe, whatever has opened it.
-//!   A ramp counts from the expiry. A probe that has run for 10 s may hang, and is awaited first.
-//! - A closed circuit starts again with its consecutive failures, and with a window by count. A
-//!   window by time keeps its calls for its own length.
+//!   If a probe has been running for 10 s or more, the service may still hang, so the circuit waits
+//!   for the end of that probe. A ramp counts from the expiry, not from the call.
+//! - A closed circuit sets its count of consecutive failures to zero, and empties a window by
+//!   count. A window by time keeps its calls for its own length.
 //!
-//! So if calls are more than 55 s apart, only an `open_base` or `open_max` of about that gap lets
-//! them open the circuit. A circuit that is forced open, or open without an end, never closes by
-//! itself.
+//! So calls that are more than 55 s apart never open the circuit, unless `open_base` or `open_max`
+//! is about as long as the gap between them. A circuit that is forced open, or open without an end,
+//! never closes by itself.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
-//! admitted. A result from another epoch is ignored and counted as stale, except for the successes
-//! above. So a call from before the outage can neither close the circuit nor open it again.
+//! admitted. A result from an earlier epoch is ignored and counted as stale. The exceptions are the
+//! success of a probe within its lease, and a success that ends an [outage](#outages). So a call
+//! from before the outage can neither close the circuit nor open it again.
 //!
 //! # Services that hang
-//! A hung service returns no results, and its callers often leave before a timeout ends. Two rules
-//! open the circuit in this case:
+//! A hung service returns no results, and its callers often leave before a timeout ends. The breaker
+//! therefore counts a cancelled call as a failure if it is *overdue*.
 //!
-//! - A cancelled call counts as a failure if it took at least
-//!   [`overdue_factor`](BreakerConfig::overdue_factor) times the mean duration of recent successful
-//!   calls, and at least 100 ms. A call that is dropped after 8 s or more is taken for a long poll,
-//!   and does not count. If your callers wait that long, give them a deadline, or set
-//!   [`Cancelled::FailureAfter`]. For shorter polls, set `overdue_factor(0)`. Calls that are
-//!   cancelled within 2 ms count once, because one caller may have left a page of many calls.
-//!   From the third failure without a success, each one counts.
-//! - With a [`slow_ratio`](BreakerConfig::slow_ratio), a call in flight counts as slow once it is
-//!   older than [`slow_duration`](BreakerConfig::slow_duration).
+//! - A call is overdue if it took at least [`overdue_factor`](BreakerConfig::overdue_factor) times
+//!   the mean duration of recent successful calls, and at least 100 ms.
+//! - A call that is dropped after 8 s or more is taken for a long poll, and does not count. If your
+//!   callers wait that long, give them a deadline, or set [`Cancelled::FailureAfter`]. If you have
+//!   shorter polls, set `overdue_factor(0)`.
+//! - Overdue calls that are cancelled within 2 ms count as one failure, because one user may have
+//!   left a page of many calls. Once three failures have followed each other without a success,
+//!   every overdue call counts.
+//!
+//! With a [`slow_ratio`](BreakerConfig::slow_ratio), a call also counts as slow while it is still in
+//! flight, once it is older than [`slow_duration`](BreakerConfig::slow_duration).
 //!
 //! # Cancelled calls
 //! [`Cancelled`] determines how a dropped call is counted. By default it is not counted unless it
@@ -252,7 +276,8 @@
 //! The lease of a probe and the limit of a timeout layer are both 30 s by default. With a timeout
 //! below the breaker, a hung probe therefore ends at about the same time as its lease.
 //!
-//! `docs/measurements/figures.md` shows in which traffic these defaults lose answers.
+//! `docs/measurements/figures.md` shows the traffic in which these defaults reject calls that would
+//! have succeeded.
 //!
 //! # Cost
 //! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only
@@ -282,6 +307,9 @@
 //! | `circuit keeps opening` | info | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
 //! | `circuit forced open`, `circuit disabled` | info | the handle was used |
 //! | `circuit half open`, `probe failed`, `rejected a call` | debug | during an outage |
+//!
+//! The `detail` of a transition begins with its [epoch](#late-results), which orders the events of
+//! one circuit.
 //!
 //! Layers with the same name, or in the same [family](crate::Name::in_family), add up in one gauge.
 //! Use a family if each host has its own circuit.

@@ -100,38 +100,51 @@
 //! # Ok::<(), mainstay::ConfigError>(())
 //! ```
 //!
-//! The limit starts at `concurrency`. After at least 50 calls and 250 ms, it can change by a factor
-//! of up to two from the number of calls in flight:
+//! The limit starts at `concurrency`. The bulkhead measures the calls in *windows*, each of at least
+//! 50 calls and 250 ms. It compares their mean duration with the *baseline*, the duration of calls
+//! that did not wait in a queue of the service. A window is *slow* if its calls take more than 2.5
+//! times the baseline. After each window, the bulkhead sets the limit to between half and twice the
+//! calls that were in flight, or leaves it as it is.
 //!
-//! - It falls if calls take more than 2.5 times as long as without a queue, and there is a sign of
-//!   one: even the fastest calls become slower together with the number of calls in flight, the
-//!   limit is reached at its maximum, or a tenth of the calls meet an overload. Longer calls or
-//!   slow uploads among the usual ones are not such a sign.
-//! - It falls if most calls time out or meet an overload, such as a 503. Outside of a `Stack`, set
-//!   a [classifier](BulkheadLayer::classify) for that.
-//! - Otherwise it grows, while more than half of it is used. After 20 decisions in which it was not
-//!   reached, it returns to `concurrency`.
-//! - It forgets all measurements 55 s after the start of the last call under pressure, and at least
-//!   25 s after its end. Such a call meets an overload, or is slow while the limit is reached.
-//!   It keeps them while over a quarter of the limit is in use and the limit was reached recently.
-//!   Recently means within 25 s, or within 20 durations of a call.
-//! - Calls that are too few for a decision within 55 s are dropped from the measurement, once none
-//!   is in flight.
-//! - If all calls stay slow without such a sign, a lower limit tests for a queue. The first test
-//!   comes only after 600 calls for each call in flight.
-//! - If fewer calls in flight are not faster, the limit returns. The test rejects calls for a few
-//!   times their duration, and repeats whenever all calls become slower still.
-//! - If calls stay slow through 150 decisions after a test, the new duration is normal.
+//! **The limit falls** in these cases:
 //!
-//! Cancelled calls and other failures are not measured. A queue keeps short bursts from being
-//! rejected.
+//! - Most calls of a window time out or meet an overload, such as a 503. Outside of a `Stack`, the
+//!   layer needs a [classifier](BulkheadLayer::classify) to recognise an overload.
+//! - The window is slow, and there is a sign that the service has a queue. One sign is that even
+//!   the fastest calls become slower while the calls in flight grow. Another is that the calls have
+//!   reached `concurrency`. The third is that a tenth of the calls meet an overload. Some long
+//!   calls or slow uploads among the usual ones are not a sign.
+//! - Every call of the window is slow, and there is no such sign. Only a lower limit can then show
+//!   whether the service has a queue. This test rejects calls, so it is rare: the bulkhead must
+//!   first have seen 600 calls for each call in flight, and 15,000 more.
+//!
+//! **Each fall for slow calls is a test.** If fewer calls in flight are not faster, the service has
+//! become slower, and the limit returns to its earlier value. Such a test rejects calls for a few
+//! times their duration. It is repeated whenever the calls become slower still. If 150 consecutive
+//! windows stay slow after a test, the bulkhead takes a new baseline from them.
+//!
+//! **The limit grows** after any other window, if more than half of it was used. After 20
+//! consecutive windows in which the calls did not reach it, it returns to `concurrency`.
+//!
+//! **The bulkhead forgets an overload.** A call is *under pressure* if it meets an overload, or if
+//! it takes over twice the baseline while the limit is reached.
+//!
+//! - The limit returns to `concurrency`, and all measurements are dropped, 55 s after the start of
+//!   the last call under pressure. At least 25 s must have passed since the end of that call.
+//! - A limit that is still needed stays. It is needed while over a quarter of it is in use, and it
+//!   was reached within the last 25 s or the last 20 durations of a call.
+//! - A window that has too few calls after 55 s is dropped, once no call is in flight. So a quiet
+//!   client never lowers its limit.
+//!
+//! Cancelled calls and other failures are not measured. A [`queue`](BulkheadConfig::queue) keeps
+//! short bursts from being rejected.
 //!
 //! Several clients of one service can each have an adaptive limit. Keep the sum of their
 //! `min_concurrency` near the capacity of the service, or below it. A limit in the server keeps a
 //! shorter queue, because it sees the whole load.
 //!
-//! The limit must see the service without a queue once. It finds a queue late if that does not
-//! grow, or if some calls skip it.
+//! To learn the baseline, the bulkhead must see the service without a queue once. It finds a queue
+//! late if the queue does not grow, or if some calls skip it.
 //!
 //! Keep a fixed limit for long streams, because only the time until the response is measured.
 //!
@@ -165,11 +178,15 @@
 //! which tasks have waited for the current thread. Above [`max_lag`](BulkheadConfig::max_lag), it
 //! rejects calls.
 //!
-//! | Call | Limit |
-//! |---|---|
-//! | with a deadline | at most half of its time |
-//! | critical, low or background | three times, three quarters or half of the limit, also without `by_priority` |
-//! | within a second after such a rejection, or within twice the limit | half of the limit; the expected work of the calls just admitted counts too |
+//! Three things change the lag at which a call is rejected:
+//!
+//! - **A deadline lowers it** to half of the call's remaining time, but not below 100 ms.
+//! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times the
+//!   lag of a normal call, a low call three quarters, and a background call half.
+//! - **An overload halves it.** That lasts for twice the limit after each such rejection, and for
+//!   at least 1 s. The expected work of the calls that were just admitted then counts as lag too.
+//!
+//! The measurement follows these rules:
 //!
 //! - A single stall, such as a suspended process or one blocking call, counts as 50 ms.
 //! - A task that makes calls in a loop causes no lag for itself, and calls outside of a task have
@@ -180,8 +197,8 @@
 //! # Calls of one key
 //! A client within its rate can still take all permits, if its calls are slow. Inside a rate limit
 //! with a key, the bulkhead therefore bounds the calls of each key:
-//! [`key_concurrency`](BulkheadConfig::key_concurrency). Of several rate limits, the outermost key
-//! counts. Both layers must be in one stack or `ServiceBuilder`.
+//! [`key_concurrency`](BulkheadConfig::key_concurrency). If several rate limits have a key, the
+//! outermost one counts. Both layers must be in one stack or `ServiceBuilder`.
 //!
 //! # Readiness
 //! The bulkhead is always ready. It polls its inner service in `call`, after the call has its
@@ -217,7 +234,7 @@
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|
-//! | [`concurrency`](BulkheadConfig::concurrency) | 1000 | at least 1 |
+//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 in the stack of a client, unless the limit is adaptive | at least 1 |
 //! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
 //! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
 //! | [`queue`](BulkheadConfig::queue) | 0: reject immediately; `concurrency` if `max_wait`, `backlog_wait` or `order` is set | any |
@@ -228,7 +245,7 @@
 //! | [`backlog_wait`](BulkheadConfig::backlog_wait) | no limit but `max_wait` | above zero |
 //! | [`backlog_after`](BulkheadConfig::backlog_after) | 100 ms | any |
 //! | [`max_lag`](BulkheadConfig::max_lag) | 2 s in the stack of a server, otherwise no limit | above zero |
-//! | [`key_concurrency`](BulkheadConfig::key_concurrency) | three quarters of `concurrency` and `queue`, once a second key has called | at least 1 |
+//! | [`key_concurrency`](BulkheadConfig::key_concurrency) | three quarters of the sum of `concurrency` and `queue`, once a second key has called | at least 1 |
 //!
 //! A setting that cannot take effect, such as `max_wait` with `queue = 0`, is logged as a warning
 //! and shown on the status page.

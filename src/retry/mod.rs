@@ -112,26 +112,47 @@
 //! items would then fail all of them in a moment. With [`max_waiting`](RetryConfig::max_waiting)
 //! above zero, calls wait instead. `Preset::Batch` of a stack sets it.
 //!
-//! | Event | The call |
-//! |---|---|
-//! | a circuit, a bulkhead, a rate limit, a quota or a throttle rejects it | waits for the rejection's `retry_after` and a random time, and tries again. This uses no attempt, and is safe for every request |
-//! | its attempt fails | is retried as usual. The default budget does not apply, because the number of workers limits the load. A [budget that you set](RetryLayer::budget) applies |
-//! | the service asks for a wait | adds its growing backoff to that wait |
-//! | 10 consecutive first attempts have failed, and no attempt has succeeded since | saves its attempts from the second retry on: all waiting calls together send about one attempt in 5 s, until one succeeds |
-//! | it cannot be sent again, such as a POST without a key | returns its failure only after the wait that the service asked for, or after such a delay. So its worker does not lose the next item too |
+//! **After a rejection** by a circuit, a bulkhead, a rate limit, a quota or a throttle, the call
+//! waits and then tries again. The request has not run, so this is safe for every request, and it
+//! uses no attempt.
 //!
-//! - The random time grows with the wait, from 250 ms to 20 s. So the calls return gradually.
-//! - A call never runs more than `attempts` times. An item that always fails ends after them.
-//!   So a long outage still costs an item in about `attempts` × 5 s.
-//! - Many adjacent items that always fail look like an outage, and slow the job in the same way.
-//! - An outage also ends if a call begins after 25 s in which no call has failed or waited.
-//! - An outage delays attempts for at most `max_delay`. If the service never returns, the items
-//!   then fail at the pace of their backoff and of the circuit's probes.
+//! - The call waits for the rejection's `retry_after`, and for a random time. That time is at most
+//!   250 ms after the first rejection. Its range grows by 250 ms with each further one, up to 20 s.
+//!   So the calls return gradually after a long wait.
 //! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a
-//!   circuit that is forced open pauses the job. A call whose time ends before the `retry_after`
-//!   waits until that end, so that the job does not run through its items.
-//! - A call ends with its rejection if `max_waiting` calls already wait, or if `retry_after` is
-//!   above `max_delay`.
+//!   circuit that is forced open pauses the job.
+//! - If the call's time ends before the `retry_after`, the call waits until its time ends, and then
+//!   fails. If it failed at once, the job would run through all its items.
+//! - The call fails at once if `max_waiting` calls already wait, or if `retry_after` is above
+//!   `max_delay`.
+//!
+//! **After a failed attempt,** the call is retried as usual, and runs at most `attempts` times.
+//!
+//! - The default budget does not apply, because the number of workers limits the load. A
+//!   [budget that you set](RetryLayer::budget) applies.
+//! - If the service asks for a wait, the call adds its backoff to that wait.
+//! - A call that cannot be sent again, such as a POST without a key, fails. It returns its failure
+//!   only after the wait that the service asked for, so that its worker does not lose the next item
+//!   too.
+//!
+//! **An outage** begins when the first attempts of 10 calls have failed, and no attempt has succeeded
+//! in between. The job then saves its attempts.
+//!
+//! - The first retry of a call is sent as usual. Each later retry gets a further random delay, of
+//!   up to 10 s for each other call that waits. So all calls together send about one such retry in
+//!   5 s.
+//! - A call that cannot be sent again gets such a delay before it returns its failure.
+//! - No delay is longer than half of the call's remaining time.
+//! - Calls still use up their attempts, only slowly. A long outage costs up to one item in
+//!   `attempts` × 5 s.
+//! - Ten adjacent items that always fail look like an outage, and slow the job in the same way.
+//!
+//! **The outage ends** when any attempt succeeds. Each waiting call notices that within 20 s. It
+//! also ends if a new call begins after 25 s in which no call has failed or waited.
+//!
+//! An outage that has lasted for `max_delay` no longer delays calls. So a job ends even if its
+//! service never returns: each item then uses up its attempts, as fast as its backoff and the
+//! circuit allow.
 //!
 //! # Nested retries
 //! Each attempt runs with its [`Attempt`](crate::Attempt) in the context: its number, the maximum,
