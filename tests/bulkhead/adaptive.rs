@@ -63,6 +63,17 @@ async fn limit_returns_after_a_minute_without_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn quiet_client_never_lowers_the_limit() {
+    let layer = layer().classify(ByStatus);
+    let service = layer.layer(service_fn(respond));
+    for _ in 0..300 {
+        service.clone().oneshot(503).await.unwrap();
+        assert_eq!(layer.handle().limit(), 100);
+        sleep(2 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn timeout_counts_only_inside_the_bulkhead() {
     let (layer, limit) = (layer(), TimeoutLayer::new("peer", SECOND).unwrap());
     let hangs = service_fn(|_| pending::<Result<(), BoxError>>());

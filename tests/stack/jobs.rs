@@ -112,6 +112,43 @@ async fn long_outage_loses_no_item_and_gets_little_load() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn few_workers_lose_an_item_in_40_s_of_an_outage() {
+    for workers in [1, 10] {
+        let (service, _) = service(|at, _| if at < 10 * MINUTE { 502 } else { 200 });
+        let client = batch().build().unwrap().boxed(service);
+        let failed = failed(&client, 1000, workers).await;
+        assert!(
+            (10..=20).contains(&failed),
+            "{failed} with {workers} workers"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_call_ends_by_its_own_backoff() {
+    for (status, attempts, seconds) in [(404, 1, 0..=0), (500, 8, 32..=65), (503, 8, 64..=129)] {
+        let start = Instant::now();
+        let (service, log) = service(move |_, _| status);
+        let client = batch().build().unwrap().boxed(service);
+        assert_eq!(failed(&client, 1, 1).await, 1);
+        assert_eq!(log.count(|_, _| true), attempts);
+        let took = start.elapsed().as_secs();
+        assert!(seconds.contains(&took), "{status}: {took} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn adjacent_bad_items_slow_the_job_but_cost_no_others() {
+    let start = Instant::now();
+    let (service, _) = service(|_, item| if item < 10 { 500 } else { 200 });
+    let client = batch().build().unwrap().boxed(service);
+    assert_eq!(failed(&client, 100, 10).await, 10);
+    // Without the delay of an outage, each of them would end within 65 s.
+    let took = start.elapsed();
+    assert!((2 * MINUTE..10 * MINUTE).contains(&took), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn job_ends_if_the_service_never_returns() {
     let start = Instant::now();
     let (service, log) = service(|_, _| 502);

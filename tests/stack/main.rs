@@ -25,6 +25,7 @@ mod per_key_settings;
 mod places;
 mod registry;
 mod resend;
+mod situations;
 mod subsets;
 mod trial;
 mod trial_twins;
