@@ -1,19 +1,24 @@
-//! Links in Markdown files lead to a file, a heading or a public module that exists.
+//! Links in Markdown files lead to a file, a heading or an item that exists.
+//!
+//! A link to our API docs leads to the source file that holds them. That works in a clone, before a
+//! release, and for the version that the reader has. A page on docs.rs has none of these.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use crate::Fault;
-use crate::source::{Page, Tree, follows};
+use crate::source::{Page, Source, Tree};
 
-const API: &str = "https://docs.rs/mainstay/latest/mainstay/";
+const PUBLISHED_DOCS: &str = "https://docs.rs/mainstay";
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults = Vec::new();
     for page in tree.pages.iter().filter(|page| page.is_markdown()) {
         for (line, text) in prose(page) {
-            let text = without_code(text);
-            let broken = targets(&text).filter_map(|target| problem(tree, page, target));
+            let plain = without_code(text);
+            let broken = targets(&plain)
+                .filter_map(|target| problem(tree, page, target))
+                .chain(missing_items(tree, page, text));
             let fault = |what| Fault::new(&page.path, line, what, "link to what exists");
             faults.extend(broken.map(fault));
         }
@@ -63,18 +68,22 @@ fn targets(line: &str) -> impl Iterator<Item = &str> {
 
 fn problem(tree: &Tree, page: &Page, target: &str) -> Option<String> {
     let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-    if let Some(path) = file.strip_prefix(API) {
-        return (!is_in_api(tree, path)).then(|| format!("the API has no `{path}`"));
+    if file.starts_with(PUBLISHED_DOCS) {
+        return Some(format!(
+            "`{file}` should be the source file with these docs"
+        ));
     }
     if file.contains(':') {
         return None;
     }
-    let path = match file {
-        "" => page.path.clone(),
-        _ => normal(&Path::new(&page.path).with_file_name(file)),
-    };
+    let path = resolve(page, file);
     if !path.is_empty() && !tree.paths.contains(&path) {
         return Some(format!("the link to `{file}` is broken"));
+    }
+    if let Some(source) = source_at(tree, &path) {
+        let is_line = anchor.starts_with('L');
+        let exists = anchor.is_empty() || is_line || has_heading(source, anchor);
+        return (!exists).then(|| format!("`{path}` has no heading `#{anchor}`"));
     }
     // GitHub shows the README of a folder.
     let readme = normal(&Path::new(&path).join("README.md"));
@@ -84,27 +93,54 @@ fn problem(tree: &Tree, page: &Page, target: &str) -> Option<String> {
     (!exists).then(|| format!("`{}` has no heading `#{anchor}`", linked.path))
 }
 
-/// Returns true if each module of `path` is public, and if the sources name the item at its end.
-fn is_in_api(tree: &Tree, path: &str) -> bool {
-    let (modules, file) = match path.rsplit_once('/').unwrap_or(("", path)) {
-        (modules, file) if file.contains('.') => (modules, file),
-        _ => (path, ""),
-    };
-    let mut parent = "lib";
-    for module in modules.split('/').filter(|module| !module.is_empty()) {
-        let declaration = format!("pub mod {module}");
-        let mut files = tree.product().filter(|file| file.module() == parent);
-        let is_public = files
-            .any(|file| (0..file.tokens.len()).any(|at| follows(&file.tokens[at..], &declaration)));
-        if !is_public {
-            return false;
+/// Checks that a link with the name of an item as its text leads to a file that has this item.
+fn missing_items(tree: &Tree, page: &Page, line: &str) -> Vec<String> {
+    let mut problems = Vec::new();
+    for link in line.split("[`").skip(1) {
+        let Some((name, rest)) = link.split_once("`](") else {
+            continue;
+        };
+        let is_path = |letter: char| letter.is_alphanumeric() || "_:".contains(letter);
+        if !name.starts_with(char::is_uppercase) || !name.chars().all(is_path) {
+            continue;
         }
-        parent = modules.split('/').next().unwrap_or(module);
+        let file = rest.split([')', '#']).next().unwrap_or_default();
+        let Some(source) = source_at(tree, &resolve(page, file)) else {
+            continue;
+        };
+        if !defines(source, name.rsplit("::").next().unwrap_or(name)) {
+            problems.push(format!("`{}` does not define `{name}`", source.path));
+        }
     }
-    let mut tokens = tree.product().flat_map(|file| &file.tokens);
-    match file.split('.').collect::<Vec<_>>()[..] {
-        [_kind, item, "html"] => tokens.any(|token| token.word() == Some(item)),
-        _ => true,
+    problems
+}
+
+fn defines(source: &Source, item: &str) -> bool {
+    source.tokens.windows(2).any(|pair| {
+        let is_definition = matches!(
+            pair[0].word(),
+            Some("struct" | "enum" | "trait" | "type" | "const" | "fn")
+        );
+        is_definition && pair[1].word() == Some(item)
+    })
+}
+
+fn has_heading(source: &Source, anchor: &str) -> bool {
+    source
+        .doc()
+        .filter_map(|(_, text)| text.trim_start().strip_prefix('#'))
+        .any(|heading| slug(heading.trim_start_matches('#')) == anchor)
+}
+
+fn source_at<'a>(tree: &'a Tree, path: &str) -> Option<&'a Source> {
+    tree.sources.iter().find(|source| source.path == path)
+}
+
+/// Returns the path from the root for a link of `page`.
+fn resolve(page: &Page, file: &str) -> String {
+    match file {
+        "" => page.path.clone(),
+        _ => normal(&Path::new(&page.path).with_file_name(file)),
     }
 }
 
@@ -158,7 +194,10 @@ mod tests {
     fn problems(text: &str) -> Vec<String> {
         let mut tree = Tree::default();
         tree.add("src/lib.rs", "pub mod retry; mod time;");
-        tree.add("src/retry/mod.rs", "pub mod budget; pub struct RetryLayer;");
+        tree.add(
+            "src/retry/mod.rs",
+            "//! # Long jobs\npub use a::Stop; pub struct Retry; fn new() {}",
+        );
         tree.add("README.md", "# Top");
         tree.add("crates/saga/README.md", "## Steps");
         tree.add("docs/page.md", text);
@@ -199,14 +238,23 @@ mod tests {
     }
 
     #[test]
-    fn link_to_the_api_needs_a_public_module() {
-        let count = |path: &str| problems(&format!("[a]({API}{path})")).len();
-        for path in ["", "retry", "retry/#a", "retry/budget/index.html"] {
-            assert_eq!(count(path), 0, "{path}");
+    fn link_to_the_api_needs_its_heading_or_its_item() {
+        let count = |text: &str, anchor: &str| {
+            problems(&format!("[{text}](../src/retry/mod.rs{anchor})")).len()
+        };
+        assert_eq!(count("API docs", "#long-jobs"), 0);
+        assert_eq!(count("API docs", "#jobs"), 1);
+        assert_eq!(count("`Retry`", ""), 0);
+        assert_eq!(count("`Retry::new`", ""), 0);
+        assert_eq!(count("`Retry::gone`", ""), 1);
+        assert_eq!(count("`Stop`", ""), 1);
+    }
+
+    #[test]
+    fn only_other_crates_are_linked_on_docs_rs() {
+        assert_eq!(problems("[a](https://docs.rs/metrics)"), [""; 0]);
+        for path in ["", "/latest/mainstay/retry/", "-saga"] {
+            assert_eq!(problems(&format!("[a]({PUBLISHED_DOCS}{path})")).len(), 1);
         }
-        for path in ["gone/", "gone", "time/", "retry/gone/", "struct.Gone.html"] {
-            assert_eq!(count(path), 1, "{path}");
-        }
-        assert_eq!(count("retry/struct.RetryLayer.html#method.new"), 0);
     }
 }
