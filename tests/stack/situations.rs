@@ -302,6 +302,16 @@ async fn one_get_a_second_is_a_probe_whose_retry_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn whole_burst_reaches_a_service_that_is_down() {
+    let posts = Situation {
+        method: "POST",
+        ..Situation::one_burst(100, BulkheadConfig::default())
+    };
+    let calls = posts.run(|_| quick(500)).await;
+    assert_eq!(count(&calls, Seen::Status(500)), 100);
+}
+
+#[tokio::test(start_paused = true)]
 async fn client_without_a_set_limit_admits_10_000_calls() {
     let situation = Situation::one_burst(10_001, BulkheadConfig::default());
     let calls = situation.run(|_| slow(SECOND)).await;
