@@ -264,8 +264,8 @@ step_benches() {
     done
 }
 
-# The published libraries, for macOS and Windows. `cargo check` does not link, so it needs only their standard
-# libraries. MAINSTAY_TOOLCHAIN may name the folder of a toolchain that has both, for a machine without rustup's.
+# The published libraries of the workspace, for macOS and Windows. `cargo check` does not link, so it needs only the two
+# standard libraries. MAINSTAY_TOOLCHAIN may name the folder of a toolchain that has both, in place of rustup's.
 step_platforms() {
     local platforms=(aarch64-apple-darwin x86_64-pc-windows-msvc)
     need_protoc
@@ -388,6 +388,30 @@ step_debezium() {
         -r stores/postgres/tests/debezium/requirements.txt
     MAINSTAY_STORES=required MAINSTAY_DEBEZIUM=$(realpath "$environment")/bin/python \
         tested cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
+}
+
+# The Lease store, with a real kube-apiserver. It shares no build with the other steps.
+step_kubernetes() {
+    local programs=$target/kubernetes-programs crate=(--locked --manifest-path stores/kubernetes/Cargo.toml)
+    part fmt rustfmt
+    part clippy
+    need openssl openssl
+    need_servers
+    export PATH=$PATH:$programs/bin CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/kubernetes
+    if ! type kube-apiserver kube-scheduler kubectl >/dev/null 2>&1; then
+        command -v micromamba >/dev/null || {
+            echo 'put kube-apiserver, kube-scheduler and kubectl on PATH, or micromamba, which installs them'
+            return 1
+        }
+        micromamba create --quiet --yes --prefix "$programs" --channel conda-forge \
+            kubernetes-server=1.34 kubernetes-client=1.34
+    fi
+    cargo fmt --manifest-path stores/kubernetes/Cargo.toml --check
+    cargo clippy "${crate[@]}" --all-targets -- -D warnings
+    # This builds the library without the features of its tests, such as TLS.
+    RUSTDOCFLAGS="-D warnings" cargo doc "${crate[@]}" --no-deps --features k8s-openapi/earliest
+    tested cargo test "${crate[@]}" -- --nocapture --skip terms::
+    MAINSTAY_ROUNDS=100 tested cargo test "${crate[@]}" --test cluster -- --nocapture terms::
 }
 
 step_mutants() {

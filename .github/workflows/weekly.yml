@@ -29,6 +29,7 @@ jobs:
           - deployments
           - fuzz
           - histories
+          - kubernetes
           - mutants
           - newest
           - pairs
@@ -50,6 +51,8 @@ jobs:
         with:
           cache: examples
           save: "false"
+      - if: matrix.step == 'kubernetes'
+        uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ matrix.step }}
       - name: Keep the inputs that found a fault
         if: failure() && matrix.step == 'fuzz'
