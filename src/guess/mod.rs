@@ -8,6 +8,7 @@
 //! |---|---|---|---|
 //! | the names of tower's layers | whether a rejection frees an idempotency key | the key stays claimed | `type_names` |
 //! | the paths of tonic's and hyper-util's clients | whether a gRPC rejection is about a call to another service | only a call with the handler's own request is mistaken | `type_names` |
+//! | axum joins the paths of two matched routes, and a `MethodRouter` sets `Content-Length` | whether a handler has passed its own request on | that handler counts as a middleware | `tests/idempotency_http/placements.rs` |
 //! | the name of octocrab's body | whether a clone is a whole request | the body's public name still matches | `sdks/tests` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
 //! | the texts of hyper's and hyper-util's errors | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |

@@ -175,6 +175,7 @@ enum Forward {
     OwnRequestTo(&'static str),
     OwnRequestToService,
     OwnRequestToOtherRouter,
+    OwnRequestToMethodRouter,
     NewKeyedRequest,
 }
 
@@ -202,6 +203,7 @@ async fn forward(way: Forward, mut request: Request) -> Response {
         Forward::OwnRequestToOtherRouter => {
             Router::new().route("/pay", ledger).oneshot(request).await
         }
+        Forward::OwnRequestToMethodRouter => ledger.oneshot(request).await,
         Forward::NewKeyedRequest => {
             let once = IdempotencyLayer::http("ledger", IdempotencyConfig::default(), store());
             let ledger = ledger.layer(route(once.unwrap().single_tenant()));
@@ -221,6 +223,7 @@ fn forwarded_rejection_never_frees_the_key() {
         Forward::OwnRequestTo("/pay?book"),
         Forward::OwnRequestToService,
         Forward::OwnRequestToOtherRouter,
+        Forward::OwnRequestToMethodRouter,
         Forward::NewKeyedRequest,
     ];
     for seed in seeds(0..rounds(3000)) {
@@ -232,7 +235,7 @@ fn forwarded_rejection_never_frees_the_key() {
                 charges.count_run();
                 forward(way, request).await
             });
-            if matches!(way, Forward::OwnRequestToOtherRouter) {
+            if matches!(way, Forward::OwnRequestToMethodRouter) {
                 // Outside of a route, that handler cannot be told from a middleware.
                 steps.retain(|step| !matches!(step, Step::NestService | Step::Fallback));
             }
@@ -248,6 +251,46 @@ fn forwarded_rejection_never_frees_the_key() {
                 sleep(60 * SECOND).await;
             }
         });
+    }
+}
+
+/// The keys wrap a whole router here, so they get the request before it has matched a route.
+#[tokio::test(start_paused = true)]
+async fn keys_outside_of_a_router_notice_a_second_router() {
+    let routes = [
+        ("/", "/"),
+        ("/pay/", "/pay/"),
+        ("/{account}/pay", "/7/pay"),
+        ("/{*rest}", "/a/b/c"),
+    ];
+    for (pattern, path) in routes {
+        let limited = post(()).layer(route(open_circuit()));
+        let ledger = Router::new().route(pattern, limited);
+        let forwards = Router::new().route(pattern, {
+            let ledger = ledger.clone();
+            post(async |request: Request| ledger.oneshot(request).await)
+        });
+        for (router, statuses) in [(ledger, [503, 503]), (forwards, [503, 409])] {
+            let keys = route(layer().single_tenant());
+            let app = Router::new().fallback_service(keys.layer(router));
+            for status in statuses {
+                let response = send(&app, with_key(path, "k", "")).await;
+                assert_eq!(response.status, status, "{pattern}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn limit_at_the_root_of_a_nested_service_frees_the_key() {
+    let orders = Router::new().route("/", post(()).layer(route(open_circuit())));
+    let app = Router::new()
+        .nest_service("/orders", orders)
+        .layer(route(layer().single_tenant()));
+    for path in ["/orders", "/orders/"] {
+        for _ in 0..2 {
+            assert_eq!(send(&app, with_key(path, path, "")).await.status, 503);
+        }
     }
 }
 

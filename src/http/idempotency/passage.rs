@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, Weak};
 
+use http::header::CONTENT_LENGTH;
 use http::{Extensions, Method, Request, Response, StatusCode, Uri};
 
 use crate::error::{ErrorLayer, Executed, Rejection};
@@ -37,6 +38,9 @@ impl KeyedRequest {
         });
         let alive: Weak<Self> = Arc::downgrade(&keyed);
         execution.way().begin(alive, is_enclosing_request);
+        if keyed.route.is_matched() {
+            execution.way().begin_in_route();
+        }
         request.extensions_mut().insert(keyed);
     }
 
@@ -153,7 +157,12 @@ impl NotRun {
         };
         // A middleware that turns the rejection into a success has handled the request itself.
         let is_still_rejection = response.status() == status || response.status().as_u16() >= 400;
+        // axum adds this header where a response leaves a `MethodRouter`. Inside a route, only a
+        // handler that has passed its request on calls another one.
+        let is_from_other_route =
+            execution.way().is_in_route() && response.headers().contains_key(CONTENT_LENGTH);
         let is_proof = is_still_rejection
+            && !is_from_other_route
             && !execution.way().has_open_passages()
             && Execution::current().is_some_and(|current| current.is(&execution));
         let is_proof_for_outer = is_proof && execution.way().is_enclosing_request();
@@ -166,7 +175,7 @@ impl NotRun {
 
 #[cfg(feature = "axum")]
 mod matched {
-    use axum::extract::{MatchedPath, NestedPath};
+    use axum::extract::{MatchedPath, NestedPath, OriginalUri};
 
     use super::Extensions;
 
@@ -183,6 +192,25 @@ mod matched {
         prefix.map_or(0, |prefix| prefix.as_str().len())
     }
 
+    fn depth(path: &str) -> usize {
+        path.strip_suffix('/').unwrap_or(path).matches('/').count()
+    }
+
+    /// Returns true if the request has matched a route, and then a route of another router. axum
+    /// joins the two, so the result no longer fits the request's path.
+    fn has_matched_twice(extensions: &Extensions) -> bool {
+        let Some(route) = extensions.get().map(MatchedPath::as_str) else {
+            return false;
+        };
+        let continues_after_wildcard = route
+            .split_once("{*")
+            .is_some_and(|(_, rest)| rest.contains('/'));
+        let is_too_deep = extensions
+            .get::<OriginalUri>()
+            .is_some_and(|uri| depth(route) > depth(uri.path()));
+        continues_after_wildcard || is_too_deep
+    }
+
     impl Route {
         pub(super) fn of(extensions: &Extensions) -> Self {
             Self {
@@ -191,17 +219,23 @@ mod matched {
             }
         }
 
+        pub(super) const fn is_matched(&self) -> bool {
+            self.matched.is_some()
+        }
+
         /// Returns true if the request has entered a nested router since.
         pub(super) fn may_be_nested(&self, extensions: &Extensions) -> bool {
             prefix_length(extensions) > self.prefix_length
         }
 
-        /// Returns true if the handler of this route has passed the request to another router. The
-        /// routes of two routers may have equal texts, so this compares their addresses.
+        /// Returns true if a handler has since passed the request to another router.
         pub(super) fn was_left(&self, extensions: &Extensions) -> bool {
+            // The routes of two routers may have equal texts, so this compares their addresses.
             let address = |route: &MatchedPath| route.as_str().as_ptr();
-            let now = extensions.get().map(address);
-            (self.matched.as_ref()).is_some_and(|own| now != Some(address(own)))
+            match &self.matched {
+                Some(own) => extensions.get().map(address) != Some(address(own)),
+                None => has_matched_twice(extensions),
+            }
         }
     }
 }
@@ -217,6 +251,10 @@ mod matched {
     impl Route {
         pub(super) const fn of(_: &Extensions) -> Self {
             Self
+        }
+
+        pub(super) const fn is_matched(&self) -> bool {
+            false
         }
 
         pub(super) const fn may_be_nested(&self, _: &Extensions) -> bool {

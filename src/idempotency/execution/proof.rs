@@ -103,6 +103,8 @@ struct Way {
     request: Option<Weak<dyn Any + Send + Sync>>,
     /// The enclosing execution has the same request.
     is_enclosing_request: bool,
+    /// A router had matched the request before it got its key.
+    is_in_route: bool,
     /// The number of inner services that got the request, and have not rejected it.
     open_passages: u32,
 }
@@ -112,6 +114,14 @@ impl RequestWay {
         let mut way = self.0.lock();
         way.request = Some(request);
         way.is_enclosing_request = is_enclosing_request;
+    }
+
+    pub(crate) fn begin_in_route(&self) {
+        self.0.lock().is_in_route = true;
+    }
+
+    pub(crate) fn is_in_route(&self) -> bool {
+        self.0.lock().is_in_route
     }
 
     pub(crate) fn is_request_alive(&self) -> bool {
