@@ -27,6 +27,8 @@ mod scatter {
     include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
 }
 
+mod short;
+
 use std::time::Duration;
 
 const fn ms(millis: u64) -> Duration {

@@ -1,0 +1,54 @@
+//! The recipes of `docs/recipes.md`, one module for each block of code.
+
+use std::time::Duration;
+
+mod plans {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/limits-by-plan.rs"));
+}
+
+mod route_timeout {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/a-timeout-for-one-route.rs"));
+}
+
+mod token {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/a-new-token-after-a-401.rs"));
+}
+
+mod no_retry {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/no-retry-for-one-request.rs"));
+}
+
+mod wait {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/a-wait-from-an-error.rs"));
+}
+
+mod no_proxy {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/a-server-without-a-proxy.rs"));
+}
+
+/// Returns the URL of the server.
+async fn serve_locally(app: axum::Router) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, app).into_future());
+    url
+}
+
+/// Moves the clock of a test with real sockets. A paused clock would also jump while they wait.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}

@@ -1,0 +1,31 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+use axum::{Router, http::StatusCode};
+use mainstay::stack::SendWith as _;
+
+use super::*;
+use crate::short::serve_locally;
+
+#[tokio::test]
+async fn only_the_marked_request_gets_one_attempt() {
+    let attempts = Arc::new(AtomicU32::new(0));
+    let seen = Arc::clone(&attempts);
+    let app = Router::new().fallback(async move || {
+        seen.fetch_add(1, SeqCst);
+        StatusCode::BAD_GATEWAY
+    });
+    let url = serve_locally(app).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let stack = stack().unwrap();
+
+    let response = without_retry(client.get(&url).send_with(&stack)).await;
+    assert_eq!(response.unwrap().status(), 502);
+    assert_eq!(attempts.swap(0, SeqCst), 1);
+
+    client.get(&url).send_with(&stack).await.unwrap();
+    assert_eq!(attempts.swap(0, SeqCst), 3);
+
+    client.post(&url).send_with(&stack).await.unwrap();
+    assert_eq!(attempts.swap(0, SeqCst), 1);
+}

@@ -1,0 +1,26 @@
+use axum::{body::Body, routing::get};
+use tokio::time::Instant;
+use tower::ServiceExt as _;
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn each_route_ends_at_its_own_limit() {
+    let hangs = get(std::future::pending::<()>);
+    let app = Router::new()
+        .route("/exports/{id}", hangs.clone())
+        .route("/search", hangs.clone())
+        .route("/orders", hangs);
+    let app = with_timeouts(app).unwrap();
+    let seconds_until_504 = async |request: http::request::Builder| {
+        let began = Instant::now();
+        let request = request.body(Body::empty()).unwrap();
+        assert_eq!(app.clone().oneshot(request).await.unwrap().status(), 504);
+        began.elapsed().as_secs_f64().round().to_string()
+    };
+    assert_eq!(seconds_until_504(Request::get("/exports/7")).await, "120");
+    assert_eq!(seconds_until_504(Request::get("/search")).await, "1");
+    assert_eq!(seconds_until_504(Request::get("/orders")).await, "5");
+    let hurried = Request::get("/exports/7").header("x-request-timeout-ms", "9000");
+    assert_eq!(seconds_until_504(hurried).await, "9");
+}
