@@ -270,6 +270,7 @@
 //! | [`ramp_floor`](BreakerConfig::ramp_floor) | 10 % | any share |
 //! | [`cancelled`](BreakerConfig::cancelled) | [`Ignore`](Cancelled::Ignore) | |
 //! | [`overdue_factor`](BreakerConfig::overdue_factor) | 5 | 0 turns it off |
+//! | [`trial`](BreakerConfig::trial) | `false` | |
 //!
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
 //!

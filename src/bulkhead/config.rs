@@ -209,8 +209,8 @@ impl BulkheadConfig {
         self.max_wait(wait_max)
     }
 
-    /// Turns the layer on or off. Calls pass through a layer that is off as if it were not there.
-    /// Default: `true`.
+    /// Turns the layer on or off. A bulkhead that is off admits every call, and still counts the
+    /// calls in flight. Default: `true`.
     pub const fn enabled(mut self, enabled: bool) -> Self {
         self.enabled = enabled;
         self

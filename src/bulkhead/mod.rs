@@ -246,6 +246,7 @@
 //! | [`backlog_after`](BulkheadConfig::backlog_after) | 100 ms | any |
 //! | [`max_lag`](BulkheadConfig::max_lag) | 2 s in the stack of a server, otherwise no limit | above zero |
 //! | [`key_concurrency`](BulkheadConfig::key_concurrency) | three quarters of the sum of `concurrency` and `queue`, once a second key has called | at least 1 |
+//! | [`trial`](BulkheadConfig::trial) | `false` | `true` needs a fixed limit without a queue |
 //!
 //! A setting that cannot take effect, such as `max_wait` with `queue = 0`, is logged as a warning
 //! and shown on the status page.
