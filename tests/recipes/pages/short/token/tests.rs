@@ -40,10 +40,10 @@ impl Rig {
             }
         });
         let logins = Arc::clone(&provider);
-        let log_in: LogIn = Box::new(move || log_in(Arc::clone(&logins)).boxed());
+        let fetch_token: FetchToken = Box::new(move || fetch_token(Arc::clone(&logins)).boxed());
         let rig = Self {
             provider,
-            api: Api::new(Stack::client("api").build().unwrap().into(), log_in),
+            api: Api::new(Stack::client("api").build().unwrap().into(), fetch_token),
             client: reqwest::Client::builder().no_proxy().build().unwrap(),
             url: serve_locally(app).await,
         };
@@ -66,7 +66,7 @@ impl Rig {
     }
 }
 
-async fn log_in(provider: Arc<Provider>) -> Result<String, BoxError> {
+async fn fetch_token(provider: Arc<Provider>) -> Result<String, BoxError> {
     let token = provider.logins.fetch_add(1, SeqCst) + 1;
     drop(provider.gate.read().await);
     if provider.is_down.load(SeqCst) {
