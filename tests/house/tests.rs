@@ -296,7 +296,7 @@ fn pages_may_only_name_things_that_exist() {
     );
     with(
         page,
-        "[a](../src/retry/mod.rs#here) [b](https://x.y/z) [c](#there)\n# There",
+        "[a](../src/retry/mod.rs) [b](https://x.y/z) [c](#there)\n# There",
         &[],
     );
     with(
