@@ -133,6 +133,10 @@ impl CircuitLog {
         let detail = Detail(transition);
         let message = message(transition);
         match step {
+            Step::Begins if transition.to == State::ForcedOpen => {
+                let effect = effect(transition.to);
+                event(scope, message, format_args!("{detail}; {effect}"));
+            }
             Step::Begins => event(scope, message, format_args!("{detail}{facts}")),
             Step::BeginsToFlap => {
                 let what = "circuit keeps opening";

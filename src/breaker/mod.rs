@@ -85,8 +85,9 @@
 //! - With [`Rule::Ratio`], a call in flight counts as a success if it has already run longer than
 //!   the failures took. So a few quick failures in a burst of slow calls do not open the circuit.
 //!
-//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles after
-//! each half-open state that fails, up to `open_max`. The jitter shortens it by a random part.
+//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles
+//! after each half-open state that fails, up to `open_max`. The jitter shortens it by a random
+//! part.
 //!
 //! - The default is 250 ms each time. A probe costs the service little. A recovery that is noticed
 //!   late costs every caller, and in a chain of services once per breaker.
@@ -170,8 +171,8 @@
 //! from before the outage can neither close the circuit nor open it again.
 //!
 //! # Services that hang
-//! A hung service returns no results, and its callers often leave before a timeout ends. The breaker
-//! therefore counts a cancelled call as a failure if it is *overdue*.
+//! A hung service returns no results, and its callers often leave before a timeout ends. The
+//! breaker therefore counts a cancelled call as a failure if it is *overdue*.
 //!
 //! - A call is overdue if it took at least [`overdue_factor`](BreakerConfig::overdue_factor) times
 //!   the mean duration of recent successful calls, and at least 100 ms.
@@ -230,8 +231,8 @@
 //!
 //! # A trial
 //! With [`trial`](BreakerConfig::trial), the circuit opens and closes as usual, but rejects no call.
-//! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it
-//! at level debug. `docs/limits.md` shows a rollout.
+//! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs
+//! it at level debug. `docs/limits.md` shows a rollout.
 //!
 //! - A call that passes only because of the trial is not a probe, and its result is not recorded.
 //! - The handle, its watch, the metrics and the log show a closed circuit, and the service stays

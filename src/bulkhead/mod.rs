@@ -100,11 +100,11 @@
 //! # Ok::<(), mainstay::ConfigError>(())
 //! ```
 //!
-//! The limit starts at `concurrency`. The bulkhead measures the calls in *windows*, each of at least
-//! 50 calls and 250 ms. It compares their mean duration with the *baseline*, the duration of calls
-//! that did not wait in a queue of the service. A window is *slow* if its calls take more than 2.5
-//! times the baseline. After each window, the bulkhead sets the limit to between half and twice the
-//! calls that were in flight, or leaves it as it is.
+//! The limit starts at `concurrency`. The bulkhead measures the calls in *windows*, each of at
+//! least 50 calls and 250 ms. It compares their mean duration with the *baseline*, the duration of
+//! calls that did not wait in a queue of the service. A window is *slow* if its calls take more
+//! than 2.5 times the baseline. After each window, the bulkhead sets the limit to between half and
+//! twice the calls that were in flight, or leaves it as it is.
 //!
 //! **The limit falls** in these cases:
 //!
@@ -181,8 +181,8 @@
 //! Three things change the lag at which a call is rejected:
 //!
 //! - **A deadline lowers it** to half of the call's remaining time, but not below 100 ms.
-//! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times the
-//!   lag of a normal call, a low call three quarters, and a background call half.
+//! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times
+//!   the lag of a normal call, a low call three quarters, and a background call half.
 //! - **An overload halves it.** That lasts for twice the limit after each such rejection, and for
 //!   at least 1 s. The expected work of the calls that were just admitted then counts as lag too.
 //!

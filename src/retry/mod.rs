@@ -135,8 +135,8 @@
 //!   only after the wait that the service asked for, so that its worker does not lose the next item
 //!   too.
 //!
-//! **An outage** begins when the first attempts of 10 calls have failed, and no attempt has succeeded
-//! in between. The job then saves its attempts.
+//! **An outage** begins when the first attempts of 10 calls have failed, and no attempt has
+//! succeeded in between. The job then saves its attempts.
 //!
 //! - The first retry of a call is sent as usual. Each later retry gets a further random delay, of
 //!   up to 10 s for each other call that waits. So all calls together send about one such retry in

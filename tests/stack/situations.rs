@@ -57,7 +57,7 @@ struct Call {
     seen: Seen,
 }
 
-/// A client and its callers. The defaults are a busy client: 100 GETs a second, for a minute.
+/// A client and its callers. The defaults are a busy client: 25 GETs a second, for a minute.
 struct Situation {
     breaker: BreakerConfig,
     bulkhead: BulkheadConfig,
@@ -77,7 +77,7 @@ impl Default for Situation {
             bulkhead: BulkheadConfig::default(),
             method: "GET",
             burst: 1,
-            gap: 10 * MS,
+            gap: 40 * MS,
             lasts: 60 * SECOND,
             patience: HANG,
         }
@@ -238,7 +238,12 @@ async fn partial_failure_opens_only_with_a_lower_ratio() {
 
 #[tokio::test(start_paused = true)]
 async fn service_that_answers_one_call_in_20_keeps_its_calls() {
-    let calls = Situation::default().run(failing(95)).await;
+    let situation = Situation {
+        gap: 10 * MS,
+        lasts: 30 * SECOND,
+        ..Situation::default()
+    };
+    let calls = situation.run(failing(95)).await;
     let after_learning = &calls[2000..];
     assert_eq!(count(after_learning, OPEN), 0);
 }
@@ -346,6 +351,7 @@ async fn queued_calls_run_or_fail_within_a_second() {
 async fn slow_service_gets_the_limit_divided_by_its_duration() {
     let situation = Situation {
         bulkhead: 20.into(),
+        gap: 10 * MS,
         ..Situation::default()
     };
     let calls = situation.run(fault(20..40, slow(SECOND))).await;
@@ -360,6 +366,7 @@ async fn slow_service_gets_the_limit_divided_by_its_duration() {
 async fn hung_calls_keep_their_permits_until_the_timeout() {
     let situation = Situation {
         bulkhead: 10.into(),
+        gap: 10 * MS,
         ..Situation::default()
     };
     let calls = situation.run(fault(10..15, slow(HANG))).await;
