@@ -230,7 +230,7 @@
 //! services not ready instead, and wakes the waiting tasks when they can continue.
 //!
 //! # A trial
-//! With [`trial`](BreakerConfig::trial), the circuit opens and closes as usual, but rejects no call.
+//! With [`trial`](BreakerConfig::trial), the circuit decides as usual, but rejects no call.
 //! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs
 //! it at level debug. `docs/limits.md` shows a rollout.
 //!

@@ -118,7 +118,8 @@ pub struct BreakerSnapshot {
 pub type Snapshot = BreakerSnapshot;
 
 impl BreakerSnapshot {
-    /// Returns the state. A circuit in [trial](super#a-trial) stays closed, because it admits all calls.
+    /// Returns the state. A circuit in [trial](super#a-trial) stays closed, because it
+    /// admits all calls.
     pub const fn state(&self) -> State {
         self.state
     }

@@ -198,8 +198,8 @@ impl BulkheadConfig {
         pub const fn key_concurrency(key_concurrency: u32) = Some;
 
         /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
-        /// reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit without
-        /// a [queue](Self::queue).
+        /// reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit
+        /// without a [queue](Self::queue).
         pub const fn trial(trial: bool);
     }
 

@@ -212,9 +212,9 @@
 //! - If the inner service fails to become ready, the future returns that error.
 //!
 //! # A trial
-//! With [`trial`](BulkheadConfig::trial), the layer decides as usual, but rejects no call. It counts
-//! each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it at level
-//! debug. `docs/limits.md` shows a rollout.
+//! With [`trial`](BulkheadConfig::trial), the layer decides as usual, but rejects no call. It
+//! counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it
+//! at level debug. `docs/limits.md` shows a rollout.
 //!
 //! - A call that passes only because of the trial takes no permit, and does not count for its key.
 //!   It is not among the calls [in flight](BulkheadHandle::in_flight), also after the trial.

@@ -81,10 +81,10 @@
 //! this.
 //!
 //! # Trials
-//! A layer with `trial = true` has a dashed box at the top of its card, with the share of calls that
-//! it would have rejected in the last minute. A trial is never a problem, and never fails
-//! [`Health::essential_circuit`]. In the JSON, its part has `trial`, with `calls` and `would_reject`.
-//! The counts of a `PerKeyLayer` are those of all its keys.
+//! A layer with `trial = true` has a dashed box at the top of its card, with the share of calls
+//! that it would have rejected in the last minute. A trial is never a problem, and never fails
+//! [`Health::essential_circuit`]. In the JSON, its part has `trial`, with `calls` and
+//! `would_reject`. The counts of a `PerKeyLayer` are those of all its keys.
 //!
 //! # Endpoints
 //! A balancer has a line for each endpoint, and is marked while one is ejected. In the JSON, its

@@ -238,7 +238,7 @@ async fn layer_that_is_off_counts_nothing_in_a_trial() {
     );
 }
 
-/// Returns the number of calls of a second key that a bulkhead of 8 holds, behind these rate limits.
+/// Returns the number of calls of a second key that a bulkhead of 8 holds behind these limits.
 fn calls_of_one_key(outer: RateConfig, inner: RateConfig, bulkhead: BulkheadConfig) -> usize {
     let bulkhead = BulkheadLayer::new("desk", bulkhead.concurrency(8)).unwrap();
     let hangs = service_fn(|_: Order| pending::<Result<(), BoxError>>());

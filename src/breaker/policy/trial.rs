@@ -31,7 +31,8 @@ impl Policy {
     }
 
     /// Begins a new epoch if a trial has begun or ended while the circuit rejects calls. Watches
-    /// and the log follow only new epochs. The open duration stays, and probes in flight still count.
+    /// and the log follow only new epochs. The open duration stays, and probes in flight
+    /// still count.
     pub(in crate::breaker) fn switch_trial(&mut self, now: Instant) -> Option<Transition> {
         if self.shown == self.shown_state() {
             return None;
