@@ -47,7 +47,10 @@ pub(crate) fn attempted(span: &Span, outcome: &Outcome) {
 /// Records the action of an operator, after the log has accepted it.
 pub(crate) fn steered(action: &str, record: &Record) {
     let (name, id) = (&*record.name, &*record.id);
-    tracing::info!(target: "mainstay", layer = "saga", name, id, action, "an operator acted");
+    tracing::info!(
+        target: "mainstay", layer = "saga", name, id, action,
+        "an operator acted on a saga"
+    );
 }
 
 /// Records a write, after the log has accepted it.
@@ -59,16 +62,25 @@ pub(crate) fn saved(write: &Write) {
     match &write.failure {
         Some(Failure::KeepsFailing { is_news: true }) => {
             let error = without_secrets(error);
-            tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "keeps failing");
+            tracing::warn!(
+                target: "mainstay", layer = "saga", name, id, step, ?error,
+                "a step keeps failing, so its saga stays half done"
+            );
             counter!("mainstay_saga_retries_total", &labels()).increment(1);
         }
         Some(Failure::Retried | Failure::KeepsFailing { is_news: false }) => {
-            tracing::debug!(target: "mainstay", layer = "saga", name, id, step, ?error, "retrying");
+            tracing::debug!(
+                target: "mainstay", layer = "saga", name, id, step, ?error,
+                "retrying a step of a saga"
+            );
             counter!("mainstay_saga_retries_total", &labels()).increment(1);
         }
         Some(Failure::GivenUp(cause)) => {
             let error = without_secrets(cause.reason());
-            tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "given up");
+            tracing::warn!(
+                target: "mainstay", layer = "saga", name, id, step, ?error,
+                "a step was given up, so its saga is undone"
+            );
             counter!("mainstay_saga_given_up_total", &labels()).increment(1);
         }
         None => {}
@@ -77,7 +89,10 @@ pub(crate) fn saved(write: &Write) {
         Status::Running => return,
         Status::Stuck => {
             let error = without_secrets(error);
-            tracing::warn!(target: "mainstay", layer = "saga", name, id, step, ?error, "stuck");
+            tracing::warn!(
+                target: "mainstay", layer = "saga", name, id, step, ?error,
+                "a saga is stuck and needs an operator"
+            );
             "stuck"
         }
         Status::Done => "done",
@@ -97,7 +112,10 @@ pub(crate) fn backlog(name: &str, backlog: Backlog) {
 /// Records that an operation of the log has begun to fail.
 pub(crate) fn log_fails(name: &str, operation: &str, error: &str) {
     let error = without_secrets(error);
-    tracing::warn!(target: "mainstay", layer = "saga", name, operation, error, "the log fails");
+    tracing::warn!(
+        target: "mainstay", layer = "saga", name, operation, error,
+        "the log fails, so sagas cannot start or continue"
+    );
 }
 
 pub(crate) fn log_works(name: &str, operation: &str) {

@@ -20,6 +20,9 @@ const END: &str = "END";
 const ROLL_BACK: &str = "ROLLBACK; DO $$ BEGIN
     IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
 END $$";
+/// Precedes [`ROLL_BACK`] if the transaction may have ended. The server would warn of that, and the
+/// driver would log the warning.
+const SILENTLY: &str = "SET LOCAL client_min_messages = error";
 
 /// A borrowed connection that returns to the pool only if it works.
 ///
@@ -32,6 +35,8 @@ pub(crate) struct Connection<'a> {
     server: &'a Server,
     /// True from the first statement until the response to the commit.
     is_open: bool,
+    /// True if a statement has returned an error.
+    has_failed: bool,
     last_sent: Instant,
 }
 
@@ -41,6 +46,7 @@ impl<'a> Connection<'a> {
             link: Some(link),
             server,
             is_open: false,
+            has_failed: false,
             last_sent: Instant::now(),
         }
     }
@@ -66,12 +72,28 @@ impl<'a> Connection<'a> {
         Ok(rows)
     }
 
+    /// Returns false if `condition` is known not to hold. It takes one round trip, and needs a
+    /// connection without an open transaction. See [`lookout`](crate::lookout).
+    pub(crate) async fn may_find(&mut self, condition: &str) -> Result<bool, Error> {
+        if !self.link().can_look() {
+            return Ok(true);
+        }
+        let look = self.server.lookout.begin(condition, self.server.limit());
+        self.is_open = true;
+        let digits = self.link().last_text(&look.sql).await;
+        let digits = digits.map_err(|error| self.failed(error))?;
+        self.is_open = false;
+        Ok(look.end(&digits.unwrap_or_default()))
+    }
+
     /// Runs statements without parameters, and leaves the transaction open.
     pub(crate) async fn batch(&mut self, sql: &str) -> Result<(), Error> {
         if let Some(begin) = self.begin() {
-            self.link().batch(begin).await.map_err(found_transaction)?;
+            let begun = self.link().batch(begin).await;
+            begun.map_err(|error| self.failed(error))?;
         }
-        self.link().batch(sql).await
+        let result = self.link().batch(sql).await;
+        result.inspect_err(|_| self.has_failed = true)
     }
 
     pub(crate) async fn commit(&mut self) -> Result<(), Error> {
@@ -95,7 +117,14 @@ impl<'a> Connection<'a> {
             is_prepared: self.server.is_prepared,
             after,
         };
-        self.link().query(request).await.map_err(found_transaction)
+        let rows = self.link().query(request).await;
+        rows.map_err(|error| self.failed(error))
+    }
+
+    /// Records the error of a request that may have begun the transaction.
+    fn failed(&mut self, error: Error) -> Error {
+        self.has_failed = true;
+        found_transaction(error)
     }
 
     /// Returns the commands that begin the transaction, unless it has begun.
@@ -124,7 +153,7 @@ impl Drop for Connection<'_> {
         let suspect = Suspect(Some(link));
         if let (Ok(runtime), false) = (Handle::try_current(), is_closed) {
             let left = self.server.limit().saturating_sub(self.last_sent.elapsed());
-            runtime.spawn(suspect.check(self.server.clone(), left));
+            runtime.spawn(suspect.check(self.server.clone(), left, self.has_failed));
         }
     }
 }
@@ -152,12 +181,12 @@ impl Suspect {
     /// The connection keeps its place in the pool until the server has ended the statement, which
     /// takes at most `left`. If it were closed sooner, the statement would continue, and the pool
     /// would open one more.
-    async fn check(mut self, server: Server, left: Duration) {
+    async fn check(mut self, server: Server, left: Duration, has_failed: bool) {
         let Some(link) = self.0.as_deref_mut() else {
             return;
         };
         let works = {
-            let mut works = pin!(accepts_writes(link));
+            let mut works = pin!(accepts_writes(link, has_failed));
             let mut response = timeout(CHECK, &mut works).await;
             if response.is_err() {
                 server.suspect_silence();
@@ -181,7 +210,13 @@ impl Drop for Suspect {
     }
 }
 
-async fn accepts_writes(link: &mut dyn Link) -> bool {
-    // `sqlx` first returns the error of the statement that was given up.
-    link.batch(ROLL_BACK).await.is_ok() || link.batch(ROLL_BACK).await.is_ok()
+async fn accepts_writes(link: &mut dyn Link, has_failed: bool) -> bool {
+    // A failed transaction accepts nothing before its rollback.
+    let first = if has_failed {
+        ROLL_BACK.to_owned()
+    } else {
+        format!("{SILENTLY}; {ROLL_BACK}")
+    };
+    // The statement that was given up may still fail. `sqlx` then first returns its error.
+    link.batch(&first).await.is_ok() || link.batch(ROLL_BACK).await.is_ok()
 }

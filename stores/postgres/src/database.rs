@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::driver::{Queue, Reserve};
+use crate::lookout::Lookout;
 use crate::server::{Server, Stall, Supply};
 use crate::{Driver, Error, Tables, migrations};
 
@@ -18,8 +19,9 @@ pub struct Database<P = deadpool_postgres::Pool> {
     /// The connection that all leases of this value and of its clones share.
     reserve: Arc<Reserve>,
     stall: Stall,
+    lookout: Arc<Lookout>,
     time_limit: Duration,
-    is_prepared: bool,
+    pub(crate) is_prepared: bool,
     pool: PhantomData<P>,
 }
 
@@ -33,6 +35,7 @@ impl<P: Driver> Database<P> {
             reserve: Reserve::new(Arc::clone(&queue)),
             queue,
             stall: Stall::default(),
+            lookout: Arc::default(),
             time_limit: Duration::from_secs(5),
             is_prepared: false,
             tables: Tables::default(),
@@ -57,9 +60,11 @@ impl<P: Driver> Database<P> {
         self
     }
 
-    /// Prepares the statements for idempotency keys once for each connection, so that the server
-    /// need not plan them again. Default: off, because it fails behind poolers that do not know
-    /// prepared statements, such as `PgBouncer` before 1.21.
+    /// Prepares the statements of all parts once for each connection, so that the server need not
+    /// plan them again. With `sqlx`, that includes the calls in your own transactions.
+    ///
+    /// Default: off, because it fails behind poolers that do not know prepared statements, such as
+    /// `PgBouncer` before 1.21.
     #[must_use]
     pub const fn prepared(mut self) -> Self {
         self.is_prepared = true;
@@ -80,12 +85,12 @@ impl<P: Driver> Database<P> {
     }
 
     pub(crate) fn server(&self) -> Server {
-        let queue = Arc::clone(&self.queue);
-        Server::new(queue, Arc::clone(&self.stall), self.time_limit)
-    }
-
-    pub(crate) fn server_for_keys(&self) -> Server {
-        let mut server = self.server();
+        let mut server = Server::new(
+            Arc::clone(&self.queue),
+            Arc::clone(&self.stall),
+            Arc::clone(&self.lookout),
+            self.time_limit,
+        );
         server.is_prepared = self.is_prepared;
         server
     }
@@ -99,7 +104,7 @@ impl<P: Driver> Database<P> {
 
     pub(crate) fn server_for_leases(&self, limit: Duration) -> Server {
         let supply = Supply::Reserve(Arc::clone(&self.reserve));
-        self.server().with(limit, "").supplied(supply)
+        self.server().with(limit, &[]).supplied(supply)
     }
 }
 

@@ -22,8 +22,10 @@ mod connection;
 mod database;
 mod driver;
 mod error;
+mod group;
 mod idempotency;
 mod lease;
+mod lookout;
 mod migrations;
 mod operation;
 pub mod outbox;
@@ -33,6 +35,7 @@ pub mod replicas;
 #[cfg(feature = "saga")]
 pub mod saga;
 mod server;
+mod settings;
 mod tables;
 mod telemetry;
 

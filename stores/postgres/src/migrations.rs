@@ -111,7 +111,7 @@ const TABLES: [&str; 9] = [
 
 /// Applies the missing migrations in one transaction, and checks the rights of the role.
 pub(crate) async fn apply(server: &Server, tables: &Tables, set: &Migrations) -> Result<(), Error> {
-    let server = server.with(LIMIT, "SET TRANSACTION READ WRITE");
+    let server = server.unprepared().writable_with(LIMIT, &[]);
     let (script, rights) = (&script(tables, set), &missing_rights(tables, set));
     let applied = server.run_with_pauses("migrate", PAUSE, |mut connection| async move {
         connection.batch(script).await?;

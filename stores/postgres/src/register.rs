@@ -14,6 +14,7 @@ use crate::driver::{Parameter, Row};
 use crate::error::BoxError;
 use crate::migrations::{self, Migration, Migrations, Object};
 use crate::server::Server;
+use crate::settings::DURABLE;
 use crate::{Database, Driver, Error, Tables};
 
 const MIGRATIONS: Migrations = Migrations {
@@ -30,12 +31,6 @@ const MIGRATIONS: Migrations = Migrations {
         "register_buckets",
     ],
 };
-
-/// A standby rejects the first command; its data may be old. The second one makes commits durable,
-/// and keeps a stronger setting.
-const SETTINGS: &str = "SET TRANSACTION READ WRITE; \
-    SELECT set_config('synchronous_commit', 'on', true) \
-    WHERE current_setting('synchronous_commit') = 'off'";
 
 const CREATE: &str = "
 INSERT INTO mainstay.register_replicas VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING 1";
@@ -123,7 +118,7 @@ impl RegisterStore {
     pub async fn open<P: Driver>(database: &Database<P>, id: ReplicaId) -> Result<Self, Error> {
         let (sql, replica) = (database.tables.sql(OPEN), i64::from(id.0));
         let (server, parameters) = (database.server(), [(&replica as _, Type::INT8)]);
-        let server = server.with(server.limit().max(OPEN_LIMIT), SETTINGS);
+        let server = server.writable_with(server.limit().max(OPEN_LIMIT), &[DURABLE]);
         let rows = server.query("register_open", &sql, &parameters).await;
         let incarnation: i64 = first(&rows.map_err(missing)?)?.get("incarnation")?;
         let incarnation = incarnation.try_into();
@@ -138,10 +133,11 @@ impl RegisterStore {
     }
 
     fn new<P: Driver>(database: &Database<P>, id: ReplicaId, incarnation: u32) -> Self {
-        let server = database.server_for_keys();
+        let server = database.server();
         let sql = |statement| database.tables.sql(&format!("{OWN}{statement}"));
         Self {
-            server: server.with(server.limit(), SETTINGS),
+            // The data of a standby may be old.
+            server: server.writable_with(server.limit(), &[DURABLE]),
             statements: Arc::new(Statements {
                 join: sql(JOIN),
                 get: sql(GET),

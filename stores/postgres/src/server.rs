@@ -9,14 +9,12 @@ use mainstay::Rng;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
-use crate::Error;
 use crate::connection::Connection;
 use crate::driver::{BEGIN, Link, Parameter, Queue, Rank, Reserve, Row};
+use crate::lookout::Lookout;
 use crate::operation::Operation;
+use crate::{Error, settings};
 
-/// How long a statement waits for a lock. It is sent again if its caller still waits, so a
-/// statement that was given up soon leaves the server.
-const LOCK_WAIT: Duration = Duration::from_millis(500);
 /// The longest pause before a statement is sent again.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -36,6 +34,7 @@ pub(crate) struct Server {
     limit: Duration,
     begin: Arc<str>,
     stall: Stall,
+    pub(crate) lookout: Arc<Lookout>,
 }
 
 /// The way in which operations get their connections.
@@ -63,23 +62,47 @@ impl fmt::Debug for Server {
 }
 
 impl Server {
-    pub(crate) fn new(queue: Arc<Queue>, stall: Stall, limit: Duration) -> Self {
+    pub(crate) fn new(
+        queue: Arc<Queue>,
+        stall: Stall,
+        lookout: Arc<Lookout>,
+        limit: Duration,
+    ) -> Self {
         Self {
             queue,
             supply: Supply::Pool(Rank::Normal),
             is_prepared: false,
             has_outer_timeout: false,
             limit,
-            begin: begin(limit, ""),
+            begin: begin(limit, &[]),
             stall,
+            lookout,
         }
     }
 
-    /// Returns the same server with another time limit, and with these `SET LOCAL` commands.
-    pub(crate) fn with(&self, limit: Duration, settings: &str) -> Self {
+    /// Returns the same server with another time limit, and with these [`settings`].
+    pub(crate) fn with(&self, limit: Duration, settings: &[&str]) -> Self {
         Self {
             limit,
             begin: begin(limit, settings),
+            ..self.clone()
+        }
+    }
+
+    /// The same for transactions that a standby must reject, even if they only read.
+    pub(crate) fn writable_with(&self, limit: Duration, settings: &[&str]) -> Self {
+        let settings = settings::statement(limit, settings);
+        Self {
+            limit,
+            begin: format!("{BEGIN}; SET TRANSACTION READ WRITE; {settings}").into(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same server for statements that are planned for each call.
+    pub(crate) fn unprepared(&self) -> Self {
+        Self {
+            is_prepared: false,
             ..self.clone()
         }
     }
@@ -126,7 +149,7 @@ impl Server {
         self.run_with_pauses(operation, PAUSE, attempt).await
     }
 
-    /// Runs `attempt` until it does not end with a conflict, or until the time limit.
+    /// The same with another pause between two attempts.
     pub(crate) async fn run_with_pauses<'a, T, F>(
         &'a self,
         operation: &'static str,
@@ -136,25 +159,53 @@ impl Server {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let operation = Operation::begin(operation, &self.queue.watch);
-        if self.has_outer_timeout {
-            operation.expect_outer_timeout();
-        }
-        let attempts = async {
-            loop {
-                let attempted = match self.connect(&operation).await {
-                    Ok(connection) => attempt(connection).await,
-                    Err(error) => Err(error),
-                };
-                if !attempted.as_ref().is_err_and(is_conflict) {
-                    return attempted;
-                }
-                sleep(Rng::thread().duration(Duration::ZERO..=longest_pause)).await;
-            }
-        };
+        let operation = self.operation(operation);
+        let attempts = self.attempts_with_pauses(&operation, longest_pause, attempt);
         let result = within(self.limit, attempts).await;
         operation.end(&result);
         result
+    }
+
+    /// Begins to measure an operation.
+    pub(crate) fn operation(&self, name: &'static str) -> Operation<'_> {
+        let operation = Operation::begin(name, &self.queue.watch);
+        if self.has_outer_timeout {
+            operation.expect_outer_timeout();
+        }
+        operation
+    }
+
+    /// Runs `attempt` until it does not end with a conflict. The caller limits the time.
+    pub(crate) async fn attempts<'a, T, F>(
+        &'a self,
+        operation: &Operation<'_>,
+        attempt: impl Fn(Connection<'a>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        self.attempts_with_pauses(operation, PAUSE, attempt).await
+    }
+
+    async fn attempts_with_pauses<'a, T, F>(
+        &'a self,
+        operation: &Operation<'_>,
+        longest_pause: Duration,
+        attempt: impl Fn(Connection<'a>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        loop {
+            let attempted = match self.connect(operation).await {
+                Ok(connection) => attempt(connection).await,
+                Err(error) => Err(error),
+            };
+            if !attempted.as_ref().is_err_and(is_conflict) {
+                return attempted;
+            }
+            sleep(Rng::thread().duration(Duration::ZERO..=longest_pause)).await;
+        }
     }
 
     /// Ends an operation on a user's connection at the time limit, and records its duration or its
@@ -227,15 +278,9 @@ pub(crate) fn micros(duration: Duration) -> i64 {
     i64::try_from(micros).unwrap_or(LONGEST).min(LONGEST)
 }
 
-/// The statements are written for READ COMMITTED. Local settings work behind a pooler.
-fn begin(limit: Duration, settings: &str) -> Arc<str> {
-    let (limit, lock_wait) = (millis(limit), millis(LOCK_WAIT));
-    let commands = format!(
-        "{BEGIN}; SET LOCAL lock_timeout = {lock_wait}; \
-         SET LOCAL statement_timeout = {limit}; \
-         SET LOCAL idle_in_transaction_session_timeout = {limit}; {settings}"
-    );
-    commands.into()
+/// Returns the commands that begin a transaction. The statements are written for READ COMMITTED.
+fn begin(limit: Duration, settings: &[&str]) -> Arc<str> {
+    format!("{BEGIN}; {}", settings::statement(limit, settings)).into()
 }
 
 /// Returns true if the same transaction can succeed when other transactions have ended.

@@ -109,7 +109,7 @@ fn identifier(name: &str) -> String {
 }
 
 /// Quotes a text, with the same care.
-fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     let escaped = text.replace('\\', r"\\").replace('$', r"\044");
     format!("E'{}'", escaped.replace('\'', "''"))
 }

@@ -181,10 +181,11 @@ async fn stuck_saga_giving_up_and_full_log_warn_once() {
     let mut warnings = WARNINGS.lock().unwrap().clone();
     warnings.retain(|warning| warning.contains("saga full"));
     let expected = [
-        "stuck saga full last ship down ",
-        "the log fails saga full create the log in memory is full with 100000 sagas ",
-        "given up saga full.undone 7 pay down ",
-        "keeps failing saga full.failing 8 ship down ",
+        "a saga is stuck and needs an operator saga full last ship down ",
+        "the log fails, so sagas cannot start or continue saga full create \
+         the log in memory is full with 100000 sagas ",
+        "a step was given up, so its saga is undone saga full.undone 7 pay down ",
+        "a step keeps failing, so its saga stays half done saga full.failing 8 ship down ",
     ];
     assert_eq!(warnings, expected);
 }

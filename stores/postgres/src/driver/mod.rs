@@ -69,6 +69,12 @@ pub(crate) trait Link: Send + 'static {
     /// Runs statements without parameters.
     fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>>;
 
+    /// Runs statements without parameters, and returns the first column of the last row.
+    fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
+
+    /// Returns false if the driver may have leaked a transaction, which a failed look would abort.
+    fn can_look(&self) -> bool;
+
     /// Runs the parts of `request` in order, and returns the first error.
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>>;
 
@@ -87,7 +93,12 @@ pub(crate) trait Link: Send + 'static {
 #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
 pub(crate) trait SqlxTransaction {
     /// Runs a statement, and returns its first row.
-    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error>;
+    async fn run(
+        &mut self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+        is_prepared: bool,
+    ) -> Result<Row, Error>;
 
     /// Runs statements without parameters.
     async fn batch(&mut self, sql: &'static str) -> Result<(), Error>;

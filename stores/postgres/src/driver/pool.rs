@@ -4,7 +4,7 @@ use std::any::Any;
 
 use futures_util::future::{BoxFuture, join};
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Statement};
+use tokio_postgres::{Client, SimpleQueryMessage, Statement};
 
 use crate::Error;
 use crate::error::BoxError;
@@ -113,6 +113,14 @@ macro_rules! deadpool_driver {
                     &mut self.0
                 }
 
+                async fn prepare(
+                    &self,
+                    sql: &str,
+                    types: &[Type],
+                ) -> Result<Statement, tokio_postgres::Error> {
+                    self.0.prepare_typed_cached(sql, types).await
+                }
+
                 fn close(self) {}
             }
 
@@ -185,6 +193,22 @@ impl<P: Pool> Source for P {
 impl<B: Borrowed> Link for B {
     fn batch<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async { Ok(self.client().batch_execute(sql).await?) })
+    }
+
+    fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        Box::pin(async {
+            let messages = self.client().simple_query(sql).await?;
+            for message in messages.iter().rev() {
+                if let SimpleQueryMessage::Row(row) = message {
+                    return Ok(row.try_get(0)?.map(str::to_owned));
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    fn can_look(&self) -> bool {
+        true
     }
 
     /// `join` polls in order, and the client sends a request when it is first polled. So all three

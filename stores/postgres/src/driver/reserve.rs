@@ -140,6 +140,14 @@ impl Link for Reserved {
         self.link().batch(sql)
     }
 
+    fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        self.link().last_text(sql)
+    }
+
+    fn can_look(&self) -> bool {
+        self.0.link.as_ref().is_some_and(|link| link.can_look())
+    }
+
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         self.link().query(request)
     }

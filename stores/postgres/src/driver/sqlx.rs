@@ -120,6 +120,20 @@ impl Link for Lent {
         })
     }
 
+    fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        Box::pin(async move {
+            let rows = self.connection().fetch_all(statement(sql)).await?;
+            match rows.last() {
+                Some(row) => Ok(row.try_get(0)?),
+                None => Ok(None),
+            }
+        })
+    }
+
+    fn can_look(&self) -> bool {
+        !LEAKS_TRANSACTIONS
+    }
+
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         Box::pin(async move {
             if let Some(before) = request.before {
@@ -149,8 +163,13 @@ impl Link for Lent {
 }
 
 impl SqlxTransaction for PgTransaction<'_> {
-    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
-        let rows = query(self, sql, parameters, false).await?;
+    async fn run(
+        &mut self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+        is_prepared: bool,
+    ) -> Result<Row, Error> {
+        let rows = query(self, sql, parameters, is_prepared).await?;
         Ok(rows.into_iter().next().ok_or(sqlx::Error::RowNotFound)?)
     }
 

@@ -12,9 +12,10 @@
 //!   `DELETE` alone neither sees nor waits for an insert that waits for a standby.
 
 use crate::Tables;
+use crate::group::Groups;
 
 /// The statements, with the names of the tables.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Statements {
     pub(super) insert: String,
     pub(super) find: String,
@@ -23,6 +24,7 @@ pub(super) struct Statements {
     pub(super) renew: String,
     pub(super) end_lease: String,
     pub(super) finish: String,
+    pub(super) finish_many: Groups,
     pub(super) finish_missing: String,
     pub(super) finish_in: String,
     pub(super) abandon: String,
@@ -41,6 +43,7 @@ impl Statements {
             renew: tables.sql(RENEW),
             end_lease: tables.sql(END_LEASE),
             finish: tables.sql(FINISH),
+            finish_many: Groups::new("finish", tables.sql(FINISH_MANY)),
             finish_missing: tables.sql(FINISH_MISSING),
             finish_in: tables.sql("mainstay.finish"),
             abandon: tables.sql(ABANDON),
@@ -121,6 +124,23 @@ UPDATE mainstay.idempotency SET
     lease_until = NULL, record = $3, tombstone = $4,
     expires_at = clock_timestamp() + $5 * interval '1 microsecond'
 WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL RETURNING 1";
+
+/// Does [`FINISH`] for a group. It leaves out a key that a transaction has locked.
+const FINISH_MANY: &str = "
+WITH held AS MATERIALIZED (
+    SELECT w.* FROM unnest($1, $2, $3, $4, $5) WITH ORDINALITY
+        AS w (key, owner, record, tombstone, retention, place),
+    LATERAL (
+        SELECT FROM mainstay.idempotency
+        WHERE key = w.key AND owner = w.owner AND lease_until IS NOT NULL
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) locked
+)
+UPDATE mainstay.idempotency k SET
+    lease_until = NULL, record = h.record, tombstone = h.tombstone,
+    expires_at = clock_timestamp() + h.retention * interval '1 microsecond'
+FROM held h WHERE k.key = ANY (ARRAY(SELECT key FROM held)) AND k.key = h.key
+RETURNING h.place";
 
 /// Finishes a key that is missing, has expired or has no owner.
 const FINISH_MISSING: &str = "

@@ -8,7 +8,9 @@ use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
 use crate::driver::{Parameter, Rank};
+use crate::group::Value;
 use crate::server::{Server, Supply, micros};
+use crate::settings::PLANS;
 use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
@@ -25,6 +27,9 @@ const TRIES: usize = 30;
 #[derive(Clone, Debug)]
 pub struct PostgresStore<P = deadpool_postgres::Pool> {
     pub(super) server: Server,
+    /// The server for results. A group that was planned for a small table would read the whole
+    /// table for each of its keys.
+    finishing: Server,
     pub(super) statements: Arc<Statements>,
     pool: PhantomData<P>,
 }
@@ -32,18 +37,13 @@ pub struct PostgresStore<P = deadpool_postgres::Pool> {
 impl<P: Driver> PostgresStore<P> {
     /// Uses the table of `database`. [`Database::migrate`] creates it.
     pub fn new(database: &Database<P>) -> Self {
+        let server = database.server();
         Self {
-            server: database.server_for_keys(),
+            finishing: for_layer(&server, Rank::First).with(server.limit(), &[PLANS]),
+            server,
             statements: Arc::new(Statements::new(&database.tables)),
             pool: PhantomData,
         }
-    }
-
-    /// Returns the server for an operation that the layer ends after its `store_timeout`.
-    fn for_layer(&self, rank: Rank) -> Server {
-        let mut server = self.server.supplied(Supply::Pool(rank));
-        server.has_outer_timeout = true;
-        server
     }
 
     /// Reads a key, and ends the transaction.
@@ -193,7 +193,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     type Error = Error;
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
-        let server = self.for_layer(Rank::Claim);
+        let server = for_layer(&self.server, Rank::Claim);
         let run = |connection| self.claim_on(connection, claim);
         server.run("claim", run).await
     }
@@ -224,13 +224,17 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
-        let server = self.for_layer(Rank::First);
+        let server = &self.finishing;
         let response = if offers::needs_commit(claim, &result) {
             let run = |connection| self.confirm_on(connection, claim);
             server.run("finish", run).await?
         } else {
-            let run = |connection| self.finish_on(connection, claim, &result);
-            server.run("finish", run).await?
+            let groups = &self.statements.finish_many;
+            let values = finish_values(claim, &result);
+            let alone = |connection| self.finish_on(connection, claim, &result);
+            groups
+                .write(server, values, |_| Fenced::Applied, alone)
+                .await?
         };
         // After any other response, the layer may send the result again.
         if response == Fenced::Applied {
@@ -247,7 +251,7 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&owner.as_slice() as _, Type::BYTEA),
         ];
         let release = (&*self.statements.release, &parameters[..]);
-        let server = self.for_layer(Rank::Last);
+        let server = for_layer(&self.server, Rank::Last);
         let released = server.run("release", |mut connection| async move {
             let lock = [(&owner_lock(claim) as _, Type::INT8)];
             connection.query(AWAIT_CLAIMS, &lock).await?;
@@ -275,6 +279,13 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 }
 
+/// Returns the server for an operation that the layer ends after its `store_timeout`.
+fn for_layer(server: &Server, rank: Rank) -> Server {
+    let mut server = server.supplied(Supply::Pool(rank));
+    server.has_outer_timeout = true;
+    server
+}
+
 async fn read(
     connection: &mut Connection<'_>,
     statement: &str,
@@ -293,6 +304,18 @@ pub(super) fn owner(claim: &Claim) -> [u8; 16] {
 fn owner_lock(claim: &Claim) -> i64 {
     let [_, _, _, _, _, _, _, _, half @ ..] = owner(claim);
     i64::from_be_bytes(half)
+}
+
+/// Returns the values that finish a key in a group.
+fn finish_values(claim: &Claim, result: &Stored) -> Vec<Value> {
+    let (record, tombstone) = columns(result);
+    vec![
+        Value::Bytes(Some(claim.key.as_bytes().to_vec())),
+        Value::Bytes(Some(owner(claim).to_vec())),
+        Value::Bytes(record.map(<[u8]>::to_vec)),
+        Value::Text(tombstone.map(str::to_owned)),
+        Value::Integer(micros(claim.retention)),
+    ]
 }
 
 /// Returns the values of `record` and `tombstone`.

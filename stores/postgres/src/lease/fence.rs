@@ -31,6 +31,7 @@ pub struct Fence {
     name: String,
     function: String,
     idle: Duration,
+    is_prepared: bool,
 }
 
 impl Fence {
@@ -41,6 +42,7 @@ impl Fence {
             name: name.into(),
             function: database.tables.sql("mainstay.fence"),
             idle: Duration::from_secs(5),
+            is_prepared: database.is_prepared,
         }
     }
 
@@ -115,6 +117,6 @@ impl Fence {
             Argument::Integer(token),
             Argument::Integer(millis(self.idle)),
         ];
-        Call::new(&self.function, arguments)
+        Call::new(&self.function, arguments, self.is_prepared)
     }
 }

@@ -38,9 +38,9 @@ impl LeaseRow {
         // Leaves time for several attempts to renew the lease.
         let limit = timing.ttl().checked_div(4).unwrap_or_default();
         Self {
-            name,
             server: database.server_for_leases(limit),
-            statements: Arc::new(Statements::new(&database.tables)),
+            statements: Arc::new(Statements::new(&database.tables, &name)),
+            name,
             held: micros(timing.held()),
         }
     }
@@ -96,10 +96,16 @@ impl LeaseRow {
     }
 
     pub(super) async fn is_free(&self) -> Result<bool, Error> {
-        let found = self.server.run("observe", |mut connection| async move {
-            self.find(&mut connection).await
-        });
-        Ok(found.await?.is_none_or(|found| found.left.is_none()))
+        let observe = |connection| self.is_free_on(connection);
+        self.server.run("observe", observe).await
+    }
+
+    async fn is_free_on(&self, mut connection: Connection<'_>) -> Result<bool, Error> {
+        if !connection.may_find(&self.statements.is_free).await? {
+            return Ok(false);
+        }
+        let found = self.find(&mut connection).await?;
+        Ok(found.is_none_or(|found| found.left.is_none()))
     }
 
     /// Returns false if another term has begun.

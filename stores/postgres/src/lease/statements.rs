@@ -1,10 +1,12 @@
 //! The statements for leases.
 
 use crate::Tables;
+use crate::tables::literal;
 
 /// The statements, with the names of the tables.
 #[derive(Clone, Debug)]
 pub(super) struct Statements {
+    pub(super) is_free: String,
     pub(super) find: String,
     pub(super) create: String,
     pub(super) take: String,
@@ -14,8 +16,10 @@ pub(super) struct Statements {
 }
 
 impl Statements {
-    pub(super) fn new(tables: &Tables) -> Self {
+    pub(super) fn new(tables: &Tables, name: &str) -> Self {
         Self {
+            // The name comes last, because it may look like the name of a table.
+            is_free: format!("{} {})", tables.sql(IS_FREE), literal(name)),
             find: tables.sql(FIND),
             create: tables.sql(CREATE),
             take: tables.sql(TAKE),
@@ -25,6 +29,10 @@ impl Statements {
         }
     }
 }
+
+/// The condition of a look. The name and a parenthesis follow.
+const IS_FREE: &str = "NOT EXISTS (SELECT FROM mainstay.leases
+    WHERE holder IS NOT NULL AND expires_at > clock_timestamp() AND name =";
 
 /// Reads the last token, and the holder's node and remaining time if the lease is held.
 const FIND: &str = "

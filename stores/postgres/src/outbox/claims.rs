@@ -8,12 +8,14 @@ use mainstay::context::TraceContext;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
+use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
 use crate::server::Server;
+use crate::settings::{PLANS, QUICK};
 use crate::{Error, Tables};
 
 use super::policy::Verdict;
-use super::statements::{PLANS, QUICK, Statements};
+use super::statements::Statements;
 use super::{Delivery, Message};
 
 /// The number of new messages whose keys are added to the queues at once.
@@ -32,7 +34,8 @@ const SET_ASIDE: i16 = 2;
 #[derive(Clone, Debug)]
 pub(super) struct Queues {
     pub(super) server: Server,
-    /// The same server, for commits that need not wait for the disk.
+    /// The same server for frequent statements, whose commits do not wait for the disk. If a crash
+    /// undoes them, messages are delivered again, in the same order.
     quick: Server,
     pub(super) statements: Arc<Statements>,
 }
@@ -97,17 +100,19 @@ pub(super) struct Failed {
 impl Queues {
     pub(super) fn new(server: &Server, tables: &Tables, name: Option<&str>) -> Self {
         Self {
-            server: server.with(server.limit(), PLANS),
-            quick: server.with(server.limit(), &format!("{PLANS}; {QUICK}")),
+            server: server.with(server.limit(), &[PLANS]),
+            quick: server.with(server.limit(), &[PLANS, QUICK]),
             statements: Arc::new(Statements::new(tables, name)),
         }
     }
 
-    /// Adds the keys of new messages to the queues, and claims up to `limit` queues.
+    /// Adds the keys of new messages to the queues, and claims up to `limit` queues. If the relay
+    /// `is_idle`, a look comes first.
     pub(super) async fn claim(
         &self,
         limit: usize,
         lease: Duration,
+        is_idle: bool,
     ) -> Result<Vec<(Claim, Vec<Claimed>)>, Error> {
         let parameters: &[Parameter<'_>] = &[
             (&i64::try_from(limit).unwrap_or(i64::MAX), Type::INT8),
@@ -116,16 +121,10 @@ impl Queues {
             (&BYTES, Type::INT8),
             (&LARGE, Type::INT8),
         ];
-        let rows = self.quick.run("outbox_claim", |mut connection| async move {
-            let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
-            connection.query(&self.statements.admit, &arrivals).await?;
-            // Committed only after the response, so that a claim that was given up takes no queue.
-            let rows = connection.query(&self.statements.claim, parameters).await?;
-            connection.commit().await?;
-            Ok(rows)
-        });
+        let claim = |connection| self.claim_on(connection, parameters, is_idle);
+        let rows = self.quick.run("outbox_claim", claim).await?;
         let mut claims: Vec<(Claim, Vec<Claimed>)> = Vec::new();
-        for row in rows.await? {
+        for row in rows {
             let key: Vec<u8> = row.get("key")?;
             if claims.last().is_none_or(|(claim, _)| claim.key != key) {
                 let claim = Claim {
@@ -144,6 +143,30 @@ impl Queues {
             }
         }
         Ok(claims)
+    }
+
+    async fn claim_on(
+        &self,
+        mut connection: Connection<'_>,
+        parameters: &[Parameter<'_>],
+        is_idle: bool,
+    ) -> Result<Vec<Row>, Error> {
+        if is_idle && !connection.may_find(&self.statements.is_due).await? {
+            return Ok(Vec::new());
+        }
+        let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
+        connection.query(&self.statements.admit, &arrivals).await?;
+        // Committed only after the response, so that a claim that was given up takes no queue.
+        let rows = connection.query(&self.statements.claim, parameters).await?;
+        connection.commit().await?;
+        Ok(rows)
+    }
+
+    /// Waits until another part of the database looks for work. Returns true if a message may be
+    /// due.
+    pub(super) async fn ride(&self) -> bool {
+        let condition = Arc::clone(&self.statements.is_due);
+        self.server.lookout.ride(condition).await
     }
 
     /// Returns the payload of a message.

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use mainstay::ConfigError;
-use tokio::sync::Notify;
 use tokio_postgres::Transaction;
 
 use crate::call::Argument;
@@ -12,6 +11,7 @@ use crate::{Call, Database, Driver, Error};
 
 use super::Message;
 use super::claims::Queues;
+use super::staged::Staged;
 use super::status::Gauges;
 
 /// Stores messages in the transaction that they belong to. A [`Relay`](super::Relay) delivers them.
@@ -22,7 +22,7 @@ pub struct Outbox<P = deadpool_postgres::Pool> {
     database: Database<P>,
     name: Option<Arc<str>>,
     pub(super) queues: Queues,
-    pub(super) staged: Arc<Notify>,
+    pub(super) staged: Arc<Staged>,
     pub(super) gauges: Arc<Gauges>,
 }
 
@@ -74,7 +74,7 @@ impl<P: Driver> Outbox<P> {
         message: Message,
     ) -> Result<String, Error> {
         let id = self.call(message).run(transaction).await?;
-        self.wake();
+        self.wake_for(&id);
         Ok(id)
     }
 
@@ -89,7 +89,7 @@ impl<P: Driver> Outbox<P> {
         message: Message,
     ) -> Result<String, Error> {
         let id = self.call(message).run_sqlx(transaction).await?;
-        self.wake();
+        self.wake_for(&id);
         Ok(id)
     }
 
@@ -104,7 +104,7 @@ impl<P: Driver> Outbox<P> {
         message: Message,
     ) -> Result<String, Error> {
         let id = self.call(message).run_sqlx(transaction).await?;
-        self.wake();
+        self.wake_for(&id);
         Ok(id)
     }
 
@@ -120,7 +120,13 @@ impl<P: Driver> Outbox<P> {
     /// It is not needed: after [`stage`](Self::stage), relays look more often for a while. Call it
     /// after a commit to save a few milliseconds.
     pub fn wake(&self) {
-        self.staged.notify_one();
+        self.staged.expect_others();
+        self.staged.wake.notify_one();
+    }
+
+    fn wake_for(&self, id: &str) {
+        self.staged.expect(id);
+        self.staged.wake.notify_one();
     }
 
     fn call(&self, mut message: Message) -> Call {
@@ -134,7 +140,11 @@ impl<P: Driver> Outbox<P> {
             Argument::TextArray(names),
             Argument::BytesArray(values),
         ];
-        Call::new(&self.queues.statements.stage, arguments)
+        Call::new(
+            &self.queues.statements.stage,
+            arguments,
+            self.database.is_prepared,
+        )
     }
 }
 

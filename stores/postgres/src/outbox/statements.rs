@@ -16,16 +16,9 @@
 //! - Q3: only relays change queues of keys. So relays never wait for a transaction of the user, and
 //!   these never wait for each other.
 
+use std::sync::Arc;
+
 use crate::Tables;
-
-/// Leaves the planner only index scans in the order of the index. The few sorts that remain get a
-/// huge estimated cost, which would start the compiler.
-pub(crate) const PLANS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; \
-    SET LOCAL enable_sort = off; SET LOCAL jit = off";
-
-/// Frequent statements do not wait until their commit is on the disk. If a crash undoes them,
-/// messages are delivered again, in the same order.
-pub(super) const QUICK: &str = "SET LOCAL synchronous_commit = off";
 
 /// The encoding in which texts are read as bytes. A database in `SQL_ASCII` accepts any bytes, and
 /// a conversion of one bad row would fail the whole statement.
@@ -44,6 +37,7 @@ pub(super) struct Statements {
     pub(super) prefix: String,
     /// The name of the function.
     pub(super) stage: String,
+    pub(super) is_due: Arc<str>,
     pub(super) admit: String,
     pub(super) claim: String,
     pub(super) payload: String,
@@ -74,6 +68,7 @@ impl Statements {
         Self {
             prefix: name.map(|name| format!("{name}/")).unwrap_or_default(),
             stage: tables.sql("mainstay.stage"),
+            is_due: fill(IS_DUE).into(),
             admit: fill(ADMIT),
             claim: fill(CLAIM),
             payload: fill(PAYLOAD),
@@ -88,6 +83,12 @@ impl Statements {
         }
     }
 }
+
+/// The condition of a look: [`ADMIT`] or [`CLAIM`] would find a row.
+const IS_DUE: &str = "
+(SELECT number FROM mainstay.outbox_arrivals WHERE {mine} ORDER BY number LIMIT 1) IS NOT NULL
+OR (SELECT due FROM mainstay.outbox_queues WHERE {mine} AND due <= statement_timestamp()
+    ORDER BY due LIMIT 1) IS NOT NULL";
 
 /// Adds the keys of new messages to the queues. Rows appear here when their transaction commits, so
 /// their numbers do not matter.

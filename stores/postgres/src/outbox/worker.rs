@@ -15,7 +15,7 @@ use super::claims::{Claim, Claimed, Failed, Settled};
 use super::deliver::{Ended, Unsent, deliver};
 use super::health::Health;
 use super::policy::{self, Verdict};
-use super::{Delivery, Relay};
+use super::{Delivery, Outbox, Relay};
 
 /// The shortest wait between two looks for messages.
 const SHORTEST: Duration = Duration::from_millis(5);
@@ -33,6 +33,9 @@ pub(super) struct Worker<S: Service<Delivery>, P, C> {
     results: Vec<Settled>,
     /// The wait until the next look for messages.
     pause: Duration,
+    /// The last claim took exactly the messages that this process had staged, so no other message
+    /// is expected.
+    is_quiet: bool,
     /// No message is claimed before this instant: the service has just rejected all of them.
     resume: Instant,
     /// The number of rejections since `counted_from`, which is at most a `poll_interval` ago.
@@ -58,6 +61,7 @@ where
             running: JoinSet::new(),
             results: Vec::new(),
             pause: SHORTEST,
+            is_quiet: false,
             resume: Instant::now(),
             rejections: 0,
             counted_from: Instant::now(),
@@ -68,11 +72,13 @@ where
 
     pub(super) async fn run(mut self, shutdown: impl Future<Output = ()>) {
         let mut shutdown = pin!(shutdown);
+        let mut is_idle = false;
         loop {
-            let cycle = self.cycle().await;
+            let cycle = self.cycle(is_idle).await;
             let longest = self.relay.config.poll_interval;
             let was_down = self.is_down;
             self.pause = match self.report(cycle) {
+                Some(_) if self.is_quiet => longest,
                 Some(0) => self.pause.saturating_mul(2).min(longest),
                 Some(_) => SHORTEST.min(longest),
                 None if was_down => self.longer_pause(),
@@ -80,17 +86,29 @@ where
             };
             // Neither a result nor a new message shortens the pause after an error.
             let is_up = !self.is_down;
+            let rests = is_up && self.pause == longest && !self.has_work();
+            is_idle = false;
             tokio::select! {
                 biased;
                 () = &mut shutdown => break,
                 Some(ended) = self.running.join_next(), if is_up => self.record(ended),
-                () = self.relay.outbox.staged.notified(), if is_up => self.pause = SHORTEST,
-                () = sleep(self.pause) => {}
+                () = self.relay.outbox.staged.wake.notified(), if is_up => self.look_often(),
+                may_be_due = rest(&self.relay.outbox, longest), if rests => is_idle = !may_be_due,
+                () = sleep(self.pause), if !rests => {}
             }
         }
         // All deliveries end before their lease does.
         let drain = timeout(self.relay.config.lease, self.drain());
         drain.await.ok();
+    }
+
+    fn has_work(&self) -> bool {
+        !self.running.is_empty() || !self.results.is_empty() || !self.health.overdue.is_empty()
+    }
+
+    fn look_often(&mut self) {
+        self.pause = SHORTEST;
+        self.is_quiet = false;
     }
 
     /// Returns the pause after a further error. Several fit into a lease, so results are in time.
@@ -115,7 +133,7 @@ where
     }
 
     /// Records results and starts deliveries. Returns the number of claims.
-    async fn cycle(&mut self) -> Result<usize, Error> {
+    async fn cycle(&mut self, is_idle: bool) -> Result<usize, Error> {
         if let Some(ended) = self.running.try_join_next() {
             self.record(ended);
         }
@@ -128,8 +146,16 @@ where
         }
         // The lease begins later, when the server has the request.
         let began = Instant::now();
-        let claims = self.relay.outbox.queues.claim(free, config.lease).await?;
+        let outbox = &self.relay.outbox;
+        let claims = outbox.queues.claim(free, config.lease, is_idle).await?;
         let count = claims.len();
+        if count > 0 {
+            let ids = claims
+                .iter()
+                .flat_map(|(_, messages)| messages)
+                .map(|message| message.delivery.id());
+            self.is_quiet = outbox.staged.claimed(ids);
+        }
         for (claim, messages) in claims {
             self.start(claim, messages, began);
         }
@@ -171,9 +197,20 @@ where
                 let began = ended.began;
                 let settled = self.decide(ended, is_outage);
                 self.health.record(&settled, began);
+                if settled.failed.is_some() {
+                    self.expect_retry();
+                }
                 self.results.push(settled);
             }
             next = self.running.try_join_next();
+        }
+    }
+
+    /// A failed message may be due again long before the next poll.
+    fn expect_retry(&mut self) {
+        self.relay.outbox.staged.expect_others();
+        if self.is_quiet {
+            self.look_often();
         }
     }
 
@@ -272,5 +309,21 @@ where
             _ => {}
         }
         result.ok()
+    }
+}
+
+/// Waits while the looks of other parts find no message. Returns true if one of them may have found
+/// a message, and false if none has looked for a whole `interval`.
+async fn rest<P: Driver>(outbox: &Outbox<P>, interval: Duration) -> bool {
+    // The first half is a plain pause, because each ride makes a look dearer.
+    let half = interval.div_f64(2.0);
+    loop {
+        sleep(half).await;
+        outbox.staged.forget();
+        match timeout(half, outbox.queues.ride()).await {
+            Ok(false) => {}
+            Ok(true) => return true,
+            Err(_) => return false,
+        }
     }
 }

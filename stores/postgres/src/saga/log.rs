@@ -1,6 +1,6 @@
 //! The log of sagas.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mainstay_saga::log::{Backlog, Lane, Record, SagaLog, Status};
@@ -9,7 +9,9 @@ use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 
 use crate::call::Argument;
+use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
+use crate::group::{Groups, Value, Written};
 use crate::server::{Server, micros};
 use crate::{Call, Database, Driver, Error};
 
@@ -24,6 +26,23 @@ const SLOW: Duration = Duration::from_millis(100);
 pub struct PostgresLog {
     server: Server,
     statements: Arc<Statements>,
+    /// True if the last claim of the oldest sagas found none. The next one then looks first.
+    is_idle: Arc<Mutex<bool>>,
+}
+
+/// The rows that a statement has written, and the time of the statement and its commit.
+#[derive(Default)]
+struct Committed {
+    rows: Vec<Row>,
+    took: Duration,
+}
+
+/// The sagas that a claim takes, and their lease.
+struct Wanted<'a> {
+    name: &'a str,
+    version: u32,
+    lease: Duration,
+    limit: u32,
 }
 
 impl PostgresLog {
@@ -32,6 +51,7 @@ impl PostgresLog {
         Self {
             server: configure(&database.server_for_sagas()),
             statements: Arc::new(Statements::new(&database.tables)),
+            is_idle: Arc::default(),
         }
     }
 
@@ -86,51 +106,34 @@ impl PostgresLog {
             Argument::Text(Some(saga.step)),
             Argument::Bytes(Some(saga.data)),
         ];
-        Call::new(&self.statements.stage, arguments)
+        Call::new(&self.statements.stage, arguments, self.server.is_prepared)
     }
 
-    /// Runs a statement that takes a whole record, and returns the row that it has written.
+    /// Writes a whole record, in a group or with the statement `alone`. Returns the written row.
     async fn write(
         &self,
-        operation: &'static str,
-        sql: &str,
+        groups: &Groups,
+        alone: &str,
         record: &Record,
         due_in: Duration,
     ) -> Result<Option<Row>, Error> {
-        let parameters: [Parameter<'_>; 11] = [
-            (&record.name, Type::TEXT),
-            (&record.id, Type::TEXT),
-            (&i64::from(record.version), Type::INT8),
-            (&record.fingerprint, Type::TEXT),
-            (&record.revision, Type::INT8),
-            (&label(record.status), Type::TEXT),
-            (&i64::from(record.claims), Type::INT8),
-            (&record.step, Type::TEXT),
-            (&record.reason.as_bytes(), Type::BYTEA),
-            (&record.data, Type::BYTEA),
-            (&micros(due_in), Type::INT8),
-        ];
-        Ok(self.commit(operation, sql, &parameters).await?.pop())
+        let values = values(record, due_in);
+        let confirmed = |written: Written| Committed {
+            rows: vec![written.row],
+            took: written.took,
+        };
+        let alone = |connection| write_on(connection, alone, record, due_in);
+        let committed = groups.write(&self.server, values, confirmed, alone).await?;
+        Ok(self.durable(committed).await?.pop())
     }
 
-    /// Runs a write on which a step may depend. After `pg_cancel_backend`, the server reports a
-    /// commit that its synchronous standby lacks. So a second commit follows a slow one.
-    async fn commit(
-        &self,
-        operation: &'static str,
-        sql: &str,
-        parameters: &[Parameter<'_>],
-    ) -> Result<Vec<Row>, Error> {
-        let written = self.server.run(operation, |mut connection| async move {
-            let sent = Instant::now();
-            let rows = connection.query_and_commit(sql, parameters).await?;
-            Ok((rows, sent.elapsed()))
-        });
-        let (rows, took) = written.await?;
-        if let Some(row) = rows.first().filter(|_| took >= SLOW) {
+    /// Returns the rows of a write on which a step may depend. After `pg_cancel_backend`, the server
+    /// reports a commit that its synchronous standby lacks. So a second commit follows a slow one.
+    async fn durable(&self, committed: Committed) -> Result<Vec<Row>, Error> {
+        if let Some(row) = committed.rows.first().filter(|_| committed.took >= SLOW) {
             self.confirm(row).await?;
         }
-        Ok(rows)
+        Ok(committed.rows)
     }
 
     /// Waits until the synchronous standby has a row, if the server has such a standby.
@@ -151,25 +154,33 @@ impl PostgresLog {
         found.await?.pop().map(drop).ok_or(Error::Contended)
     }
 
-    /// Runs a claim. `among` selects the sagas, unless the statement takes the oldest of all.
+    /// Runs a claim. `among` selects the sagas, unless the statement takes the oldest of all. With
+    /// a `condition`, the claim follows only if a look finds that it may hold.
     async fn take(
         &self,
         sql: &str,
-        (name, version): (&str, u32),
-        lease: Duration,
-        limit: u32,
+        wanted: Wanted<'_>,
         among: Option<Parameter<'_>>,
+        condition: Option<&str>,
     ) -> Result<Vec<Record>, Error> {
-        let (version, lease, limit) = (i64::from(version), micros(lease), i64::from(limit));
+        let version = i64::from(wanted.version);
+        let lease = micros(wanted.lease);
+        let limit = i64::from(wanted.limit);
         let mut parameters: Vec<Parameter<'_>> = vec![
-            (&name, Type::TEXT),
+            (&wanted.name, Type::TEXT),
             (&version, Type::INT8),
             (&lease, Type::INT8),
             (&limit, Type::INT8),
         ];
         parameters.extend(among);
-        let rows = self.commit("saga_claim", sql, &parameters).await?;
+        let claim = |connection| claim_on(connection, condition, sql, &parameters);
+        let committed = self.server.run("saga_claim", claim).await?;
+        let rows = self.durable(committed).await?;
         rows.iter().map(read_row).collect()
+    }
+
+    fn is_idle(&self) -> MutexGuard<'_, bool> {
+        self.is_idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn read(
@@ -187,25 +198,28 @@ impl SagaLog for PostgresLog {
     type Error = Error;
 
     async fn create(&self, record: &Record, due_in: Duration) -> Result<Record, Error> {
-        let create = &self.statements.create;
-        let stored = self.write("saga_create", create, record, due_in).await?;
+        let Statements {
+            create,
+            create_many,
+            ..
+        } = &*self.statements;
+        let stored = self.write(create_many, create, record, due_in).await?;
         read_row(&stored.ok_or(Error::Contended)?)
     }
 
     async fn save(&self, record: &Record, due_in: Duration) -> Result<bool, Error> {
-        let save = &self.statements.save;
-        let saved = self.write("saga_save", save, record, due_in).await?;
+        let Statements {
+            save, save_many, ..
+        } = &*self.statements;
+        let saved = self.write(save_many, save, record, due_in).await?;
         Ok(saved.is_some())
     }
 
     async fn replace(&self, record: &Record) -> Result<bool, Error> {
-        let replaced = self.write(
-            "saga_replace",
-            &self.statements.replace,
-            record,
-            Duration::ZERO,
-        );
-        Ok(replaced.await?.is_some())
+        let sql = &self.statements.replace;
+        let replace = |connection| write_on(connection, sql, record, Duration::ZERO);
+        let committed = self.server.run("saga_replace", replace).await?;
+        Ok(!self.durable(committed).await?.is_empty())
     }
 
     async fn renew(&self, record: &Record, due_in: Duration) -> Result<bool, Error> {
@@ -227,8 +241,18 @@ impl SagaLog for PostgresLog {
         lease: Duration,
         limit: u32,
     ) -> Result<Vec<Record>, Error> {
+        let wanted = Wanted {
+            name,
+            version,
+            lease,
+            limit,
+        };
+        let is_idle = *self.is_idle();
+        let condition = is_idle.then(|| self.statements.is_due(name, version));
         let sql = &self.statements.claim;
-        self.take(sql, (name, version), lease, limit, None).await
+        let records = self.take(sql, wanted, None, condition.as_deref()).await?;
+        *self.is_idle() = records.is_empty();
+        Ok(records)
     }
 
     async fn claim_lane(
@@ -246,8 +270,14 @@ impl SagaLog for PostgresLog {
             Lane::New => 4,
             _ => return self.claim(name, version, lease, limit).await,
         };
-        let (sql, among) = (&self.statements.claim_lane, (&number as _, Type::INT4));
-        self.take(sql, (name, version), lease, limit, Some(among))
+        let wanted = Wanted {
+            name,
+            version,
+            lease,
+            limit,
+        };
+        let among: Parameter<'_> = (&number, Type::INT4);
+        self.take(&self.statements.claim_lane, wanted, Some(among), None)
             .await
     }
 
@@ -259,8 +289,14 @@ impl SagaLog for PostgresLog {
         limit: u32,
         ids: &[String],
     ) -> Result<Vec<Record>, Error> {
-        let (sql, among) = (&self.statements.claim_ids, (&ids as _, Type::TEXT_ARRAY));
-        self.take(sql, (name, version), lease, limit, Some(among))
+        let wanted = Wanted {
+            name,
+            version,
+            lease,
+            limit,
+        };
+        let among: Parameter<'_> = (&ids, Type::TEXT_ARRAY);
+        self.take(&self.statements.claim_ids, wanted, Some(among), None)
             .await
     }
 
@@ -284,7 +320,11 @@ impl SagaLog for PostgresLog {
             (&i64::from(limit), Type::INT8),
         ];
         let list = &self.statements.list;
-        self.read("saga_list", list, &parameters).await.map(Some)
+        // The right index depends on the status, so no plan fits all calls.
+        let server = self.server.unprepared();
+        let rows = server.query("saga_list", list, &parameters).await?;
+        let records: Result<_, _> = rows.iter().map(read_row).collect();
+        records.map(Some)
     }
 
     async fn get(&self, name: &str, id: &str) -> Result<Option<Record>, Error> {
@@ -323,6 +363,71 @@ impl SagaLog for PostgresLog {
         let removed = self.server.query("saga_clean_up", sql, &parameters).await?;
         Ok(removed.len())
     }
+}
+
+/// Runs a statement that takes a whole record.
+async fn write_on(
+    connection: Connection<'_>,
+    sql: &str,
+    record: &Record,
+    due_in: Duration,
+) -> Result<Committed, Error> {
+    let parameters: [Parameter<'_>; 11] = [
+        (&record.name, Type::TEXT),
+        (&record.id, Type::TEXT),
+        (&i64::from(record.version), Type::INT8),
+        (&record.fingerprint, Type::TEXT),
+        (&record.revision, Type::INT8),
+        (&label(record.status), Type::TEXT),
+        (&i64::from(record.claims), Type::INT8),
+        (&record.step, Type::TEXT),
+        (&record.reason.as_bytes(), Type::BYTEA),
+        (&record.data, Type::BYTEA),
+        (&micros(due_in), Type::INT8),
+    ];
+    commit(connection, sql, &parameters).await
+}
+
+/// Returns the parameters of [`write_on`] as the values of a group's member.
+fn values(record: &Record, due_in: Duration) -> Vec<Value> {
+    let text = |text: &str| Value::Text(Some(text.to_owned()));
+    let bytes = |bytes: &[u8]| Value::Bytes(Some(bytes.to_vec()));
+    vec![
+        text(&record.name),
+        text(&record.id),
+        Value::Integer(record.version.into()),
+        text(&record.fingerprint),
+        Value::Integer(record.revision),
+        text(label(record.status)),
+        Value::Integer(record.claims.into()),
+        text(&record.step),
+        bytes(record.reason.as_bytes()),
+        bytes(&record.data),
+        Value::Integer(micros(due_in)),
+    ]
+}
+
+async fn claim_on(
+    mut connection: Connection<'_>,
+    condition: Option<&str>,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+) -> Result<Committed, Error> {
+    match condition {
+        Some(condition) if !connection.may_find(condition).await? => Ok(Committed::default()),
+        _ => commit(connection, sql, parameters).await,
+    }
+}
+
+async fn commit(
+    mut connection: Connection<'_>,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+) -> Result<Committed, Error> {
+    let sent = Instant::now();
+    let rows = connection.query_and_commit(sql, parameters).await?;
+    let took = sent.elapsed();
+    Ok(Committed { rows, took })
 }
 
 const fn label(status: Status) -> &'static str {

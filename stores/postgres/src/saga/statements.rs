@@ -6,19 +6,18 @@
 use std::time::Duration;
 
 use crate::Tables;
-use crate::outbox::statements::PLANS;
+use crate::group::Groups;
 use crate::server::Server;
-
-/// A step must not run before its record is on the disk. Stronger settings are kept.
-const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true) \
-    WHERE current_setting('synchronous_commit') = 'off'";
+use crate::settings::{DURABLE, PLANS};
+use crate::tables::literal;
 
 const COLUMNS: &str = "name, id, version, fingerprint, revision, status, claims, step, reason";
 const STANDBY: &str = "current_setting('synchronous_standby_names') <> '' AS has_standby";
 
-/// Returns the server with the settings of these statements.
+/// Returns the server with the settings of these statements. A step must not run before its record
+/// is on the disk.
 pub(super) fn configure(server: &Server) -> Server {
-    server.with(server.limit(), &format!("{PLANS}; {DURABLE}"))
+    server.with(server.limit(), &[PLANS, DURABLE])
 }
 
 /// Reads a number of seconds. Negative ones become zero.
@@ -30,8 +29,12 @@ pub(super) fn duration(seconds: f64) -> Duration {
 pub(super) struct Statements {
     /// The name of the function.
     pub(super) stage: String,
+    /// The name of the table.
+    sagas: String,
     pub(super) create: String,
+    pub(super) create_many: Groups,
     pub(super) save: String,
+    pub(super) save_many: Groups,
     pub(super) confirm: String,
     pub(super) renew: String,
     pub(super) claim: String,
@@ -49,14 +52,20 @@ pub(super) struct Statements {
 impl Statements {
     pub(super) fn new(tables: &Tables) -> Self {
         let fill = |sql: &str| {
-            let sql = sql.replace("{columns}", COLUMNS);
-            tables.sql(&sql.replace("{standby}", STANDBY))
+            let filled = sql
+                .replace("{records}", RECORDS)
+                .replace("{columns}", COLUMNS)
+                .replace("{standby}", STANDBY);
+            tables.sql(&filled)
         };
         let claim = |waiting| fill(&CLAIM.replace("{waiting}", waiting));
         Self {
             stage: fill("mainstay.stage_saga"),
+            sagas: fill("mainstay.sagas"),
             create: fill(CREATE),
+            create_many: Groups::new("saga_create", fill(CREATE_MANY)),
             save: fill(SAVE),
+            save_many: Groups::new("saga_save", fill(SAVE_MANY)),
             confirm: fill(CONFIRM),
             renew: fill(RENEW),
             claim: claim(OLDEST),
@@ -70,6 +79,17 @@ impl Statements {
             backlog: fill(BACKLOG),
             clean_up: fill(CLEAN_UP),
         }
+    }
+
+    /// Returns the condition of a look: [`OLDEST`] would find a saga.
+    pub(super) fn is_due(&self, name: &str, version: u32) -> String {
+        let sagas = &self.sagas;
+        let name = literal(name);
+        format!(
+            "(SELECT due FROM {sagas} WHERE name = {name} AND version = {version} \
+                AND status = 'running' AND due <= statement_timestamp() \
+                ORDER BY due LIMIT 1) IS NOT NULL"
+        )
     }
 }
 
@@ -87,6 +107,39 @@ UPDATE mainstay.sagas SET revision = $5 + 1, status = $6, claims = $7, step = $8
     data = $10, due = clock_timestamp() + $11 * interval '1 microsecond'
 WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision IN ($5, $5 + 1)
 RETURNING name, id, revision, {standby}";
+
+/// The records of a group. Each parameter of [`CREATE`] is an array.
+const RECORDS: &str = "unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) WITH ORDINALITY
+    AS w ({columns}, data, due_in, place)";
+
+/// Creates the new sagas of a group. The order keeps two groups from a deadlock.
+const CREATE_MANY: &str = "
+WITH wanted AS MATERIALIZED (
+    SELECT * FROM {records}
+), created AS (
+    INSERT INTO mainstay.sagas ({columns}, data, due)
+    SELECT {columns}, data, clock_timestamp() + due_in * interval '1 microsecond'
+    FROM wanted ORDER BY id, name
+    ON CONFLICT (id, name) DO NOTHING
+    RETURNING {columns}, data
+)
+SELECT w.place, c.*, 0::float8 AS overdue, {standby}
+FROM created c JOIN wanted w ON w.id = c.id AND w.name = c.name";
+
+/// Does [`SAVE`] for a group. It leaves out a saga that a transaction has locked.
+const SAVE_MANY: &str = "
+WITH held AS MATERIALIZED (
+    SELECT w.* FROM {records}, LATERAL (
+        SELECT FROM mainstay.sagas WHERE name = w.name AND id = w.id AND version = w.version
+            AND fingerprint = w.fingerprint AND revision IN (w.revision, w.revision + 1)
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) locked
+)
+UPDATE mainstay.sagas s SET revision = h.revision + 1, status = h.status, claims = h.claims,
+    step = h.step, reason = h.reason, data = h.data,
+    due = clock_timestamp() + h.due_in * interval '1 microsecond'
+FROM held h WHERE s.id = ANY (ARRAY(SELECT id FROM held)) AND s.id = h.id AND s.name = h.name
+RETURNING h.place, s.name, s.id, s.revision, {standby}";
 
 /// Has the parameters of [`CREATE`].
 const REPLACE: &str = "

@@ -37,19 +37,34 @@ async fn orders(sagas: &Sagas, ids: std::ops::Range<i32>) {
 
 #[tokio::test]
 async fn three_steps_write_four_times_and_read_no_other_sagas() {
+    write_and_read(|database| database).await;
+}
+
+/// A plan is kept from the time when the table was empty.
+#[tokio::test]
+async fn prepared_statements_read_no_other_sagas() {
+    write_and_read(Database::prepared).await;
+}
+
+async fn write_and_read(configure: fn(Database) -> Database) {
     let Some((postgres, _)) = server(&["autovacuum=off"]).await else {
         return;
     };
     let (pool, admin) = (postgres.pool(), postgres.pool().get().await.unwrap());
-    let database = Database::new(pool.clone());
+    let database = configure(Database::new(pool.clone()));
     let log = PostgresLog::new(&database);
     let lease = SagaConfig::default().lease(Duration::from_secs(3600));
     let sagas = Runner::new(empty(), log.clone(), lease).unwrap();
     let process = tokio::spawn(sagas.clone().run(pending()));
     let next = "SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint";
     let before = number(&admin, next).await;
-    orders(&sagas, 0..20).await;
+    // One at a time, because orders that run together share commits.
+    for id in 0..20 {
+        orders(&sagas, id..id + 1).await;
+    }
     assert_eq!(number(&admin, next).await - before, 4 * 20);
+
+    orders(&sagas, 20..40).await;
 
     // The statistics are those of tables without any of the following rows.
     let empty = "TRUNCATE mainstay.sagas; ANALYZE mainstay.sagas, mainstay.saga_barriers";
@@ -82,7 +97,8 @@ async fn three_steps_write_four_times_and_read_no_other_sagas() {
     process.abort();
     pool.close();
     drop((sagas, log, database, pool));
-    let others = "pg_stat_activity WHERE query = 'END' AND pid <> pg_backend_pid()";
+    let others =
+        "pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
     eventually(async || count(&admin, others).await == 0).await;
     let read = "SELECT ((SELECT sum(seq_tup_read) FROM pg_stat_user_tables)
         + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes))::bigint";

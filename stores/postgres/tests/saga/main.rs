@@ -3,8 +3,10 @@
 mod backlog;
 mod barrier;
 mod cost;
+mod groups;
 mod kills;
 mod log;
+mod looks;
 #[path = "../support/mod.rs"]
 mod support;
 mod trouble;

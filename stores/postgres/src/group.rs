@@ -1,0 +1,252 @@
+//! Writes that wait for a connection at the same time share one statement and one commit.
+//!
+//! The first write leads its group: it waits for a connection, and the others join meanwhile. So no
+//! write waits for company, and groups grow only when the pool is busy.
+//!
+//! A group is only a short cut. A write that its statement has not confirmed runs alone afterwards,
+//! whatever the cause. So each write must be safe to repeat, as after a lost reply.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::types::Type;
+
+use crate::Error;
+use crate::connection::Connection;
+use crate::driver::{Parameter, Row};
+use crate::operation::Operation;
+use crate::server::{Server, within};
+
+/// The most writes of a group, and the most bytes of each. So a statement has at most 1 MiB.
+const MEMBERS: usize = 64;
+const BYTES: usize = 16 * 1024;
+/// An older group gets no further members. Its leader may be at the end of an overloaded queue.
+const OPEN: Duration = Duration::from_millis(100);
+/// How long a member waits for the server, which may be silent, before it writes alone.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A value of a write.
+pub(crate) enum Value {
+    Integer(i64),
+    Text(Option<String>),
+    Bytes(Option<Vec<u8>>),
+}
+
+/// The row that a write has returned.
+pub(crate) struct Written {
+    #[cfg_attr(not(feature = "saga"), expect(dead_code, reason = "keys need no row"))]
+    pub(crate) row: Row,
+    /// The time of the statement and its commit.
+    #[cfg_attr(not(feature = "saga"), expect(dead_code, reason = "keys need no time"))]
+    pub(crate) took: Duration,
+}
+
+/// The groups of one kind of write.
+#[derive(Debug)]
+pub(crate) struct Groups {
+    operation: &'static str,
+    /// Takes an array for each value. Returns a row for each write that it has made, with the
+    /// write's `place` in the arrays, from 1.
+    sql: String,
+    /// Only its leader keeps a group alive. If the leader gives up, the members write alone.
+    newest: Mutex<Weak<Group>>,
+}
+
+struct Group {
+    began: Instant,
+    /// `None` when the leader has its connection.
+    members: Mutex<Option<Vec<Member>>>,
+}
+
+struct Member {
+    values: Vec<Value>,
+    sent: oneshot::Sender<()>,
+    written: oneshot::Sender<Written>,
+}
+
+/// The other end of a [`Member`].
+struct Seat {
+    sent: oneshot::Receiver<()>,
+    written: oneshot::Receiver<Written>,
+}
+
+impl Groups {
+    pub(crate) fn new(operation: &'static str, sql: String) -> Self {
+        Self {
+            operation,
+            sql,
+            newest: Mutex::default(),
+        }
+    }
+
+    /// Writes `values` in a group, and returns the result of `confirmed`. Otherwise, runs `alone`.
+    /// Both ways together are one operation, with one time limit.
+    pub(crate) async fn write<'a, T, F>(
+        &self,
+        server: &'a Server,
+        values: Vec<Value>,
+        confirmed: fn(Written) -> T,
+        alone: impl Fn(Connection<'a>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        if values.iter().map(Value::size).sum::<usize>() > BYTES {
+            return server.run(self.operation, alone).await;
+        }
+        let operation = server.operation(self.operation);
+        let alone = &alone;
+        let write = async {
+            let (led, seat) = self.join(values);
+            if let Some(group) = &led {
+                let lead = |connection| self.lead(group, connection, alone);
+                if let Some(result) = server.attempts(&operation, lead).await? {
+                    return Ok(result);
+                }
+            }
+            match seat.wait(&operation).await {
+                Some(written) => Ok(confirmed(written)),
+                None => server.attempts(&operation, alone).await,
+            }
+        };
+        let result = within(server.limit(), write).await;
+        operation.end(&result);
+        result
+    }
+
+    /// Adds a write to the newest group. Returns a new group if the caller must lead it.
+    fn join(&self, values: Vec<Value>) -> (Option<Arc<Group>>, Seat) {
+        let (member, seat) = Member::new(values);
+        let now = Instant::now();
+        let mut newest = lock(&self.newest);
+        let is_young = |group: &Arc<Group>| now.duration_since(group.began) < OPEN;
+        if let Some(group) = newest.upgrade().filter(is_young) {
+            let mut members = lock(&group.members);
+            if let Some(members) = members.as_mut().filter(|members| members.len() < MEMBERS) {
+                members.push(member);
+                return (None, seat);
+            }
+        }
+        let group = Arc::new(Group {
+            began: now,
+            members: Mutex::new(Some(vec![member])),
+        });
+        *newest = Arc::downgrade(&group);
+        (Some(group), seat)
+    }
+
+    /// Closes a group and writes it. Returns the result of `alone` if the leader has no company.
+    async fn lead<'a, T, F>(
+        &self,
+        group: &Group,
+        connection: Connection<'a>,
+        alone: &impl Fn(Connection<'a>) -> F,
+    ) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut members = lock(&group.members).take().unwrap_or_default();
+        members.retain(|member| !member.written.is_closed());
+        if members.len() <= 1 {
+            return alone(connection).await.map(Some);
+        }
+        // One bad value fails the statement. Each write then gets its own result alone.
+        self.write_all(connection, members).await.ok();
+        Ok(None)
+    }
+
+    async fn write_all(
+        &self,
+        mut connection: Connection<'_>,
+        members: Vec<Member>,
+    ) -> Result<(), Error> {
+        let mut columns = Vec::new();
+        let mut replies = Vec::new();
+        for member in members {
+            append(&mut columns, member.values);
+            member.sent.send(()).ok();
+            replies.push(Some(member.written));
+        }
+        let parameters: Vec<_> = columns.iter().map(Column::parameter).collect();
+        let sent = Instant::now();
+        let rows = connection.query_and_commit(&self.sql, &parameters).await?;
+        let took = sent.elapsed();
+        for row in rows {
+            let index = row.get::<i64>("place")?.saturating_sub(1);
+            let index = usize::try_from(index).unwrap_or(usize::MAX);
+            if let Some(reply) = replies.get_mut(index).and_then(Option::take) {
+                reply.send(Written { row, took }).ok();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Member {
+    fn new(values: Vec<Value>) -> (Self, Seat) {
+        let (send, sent) = oneshot::channel();
+        let (reply, written) = oneshot::channel();
+        let member = Self {
+            values,
+            sent: send,
+            written: reply,
+        };
+        (member, Seat { sent, written })
+    }
+}
+
+impl Seat {
+    /// Returns `None` if the group has not confirmed this write.
+    async fn wait(self, operation: &Operation<'_>) -> Option<Written> {
+        operation.in_pool(self.sent).await.ok()?;
+        timeout(PATIENCE, self.written).await.ok()?.ok()
+    }
+}
+
+impl Value {
+    fn size(&self) -> usize {
+        match self {
+            Self::Integer(_) => size_of::<i64>(),
+            Self::Text(text) => text.as_ref().map_or(0, String::len),
+            Self::Bytes(bytes) => bytes.as_ref().map_or(0, Vec::len),
+        }
+    }
+}
+
+/// The values that all writes have at one position.
+enum Column {
+    Integer(Vec<i64>),
+    Text(Vec<Option<String>>),
+    Bytes(Vec<Option<Vec<u8>>>),
+}
+
+impl Column {
+    fn parameter(&self) -> Parameter<'_> {
+        match self {
+            Self::Integer(values) => (values, Type::INT8_ARRAY),
+            Self::Text(values) => (values, Type::TEXT_ARRAY),
+            Self::Bytes(values) => (values, Type::BYTEA_ARRAY),
+        }
+    }
+}
+
+/// Adds the values of one write to the columns. The first write creates them.
+fn append(columns: &mut Vec<Column>, values: Vec<Value>) {
+    for (position, value) in values.into_iter().enumerate() {
+        match (columns.get_mut(position), value) {
+            (None, Value::Integer(value)) => columns.push(Column::Integer(vec![value])),
+            (None, Value::Text(value)) => columns.push(Column::Text(vec![value])),
+            (None, Value::Bytes(value)) => columns.push(Column::Bytes(vec![value])),
+            (Some(Column::Integer(column)), Value::Integer(value)) => column.push(value),
+            (Some(Column::Text(column)), Value::Text(value)) => column.push(value),
+            (Some(Column::Bytes(column)), Value::Bytes(value)) => column.push(value),
+            (Some(_), _) => unreachable!("writes of one kind have the same types"),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
