@@ -1,83 +1,221 @@
-//! The public routes. A gateway in front of them authenticates, and sets `x-customer`.
+//! The public routes and their stacks.
 
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use mainstay::ConfigError;
+use mainstay::bulkhead::BulkheadConfig;
 use mainstay::http::KeyHeader;
 use mainstay::idempotency::{Execution, IdempotencyConfig, IdempotencyLayer, Store};
 use mainstay::rate::{Rate, RateKey, RateLayer};
-use mainstay::stack::Stack;
+use mainstay::stack::{Registry, Stack};
 use mainstay_opentelemetry::WithOpenTelemetry as _;
-use mainstay_saga::{Ended, Error, Runner, log::SagaLog};
-use serde_json::{Value, json};
-use tower::BoxError;
+use mainstay_saga::log::SagaLog;
+use serde::Deserialize;
+use serde_json::json;
 
-use crate::{checkout::Order, clients::Clients};
+use crate::checkout::{Books, Checkout, OrderError, OrderState};
+use crate::clients::{Clients, Provider};
+use crate::postgres::CONNECTIONS;
 
-type Sagas<L> = Runner<Order, L>;
-type Reply = Result<(StatusCode, Json<Value>), StatusCode>;
+const USAGE: &str = "\
+GET  /catalogue     lists the items
+POST /orders        orders {\"item\": \"tea\"}; needs x-customer and idempotency-key
+GET  /orders/{id}   returns the state of an order; needs x-customer
+";
 
-pub(crate) fn router<L: SagaLog>(
-    sagas: Sagas<L>,
-    clients: Clients,
+/// The most characters in the id of a customer, or in the name of an item.
+const NAME_MAX: usize = 200;
+
+/// Returns the routes that anyone may read. They need no database, so they have a stack of their
+/// own, and stay up during a burst of orders.
+pub(crate) fn storefront(
+    welcome: Option<&str>,
+    clients: &Clients,
+    registry: &Registry,
+) -> Result<Router, ConfigError> {
+    let stack = Stack::server("storefront")
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+    Ok(Router::new()
+        .route("/", get(welcome.unwrap_or(USAGE).to_owned()))
+        .route("/catalogue", get(list_items))
+        .route_layer(stack)
+        .with_state(clients.catalogue.clone()))
+}
+
+/// Returns the routes for orders.
+pub(crate) fn orders<B: Books, L: SagaLog>(
+    checkout: Checkout<B, L>,
     keys: impl Store,
-) -> Result<Router, BoxError> {
-    // A request may run again after a crash or an error, because it then finds its saga.
+    registry: &Registry,
+) -> Result<Router, ConfigError> {
+    // Each replica counts for itself. `stacks.toml` has the limit that applies.
+    let rate = RateLayer::http("orders", Rate::per_second(20))?
+        .key(|request: &Request| customer_id(request).map(RateKey::of));
+
+    // A request may run again after a crash or an error, because it then finds its saga. A handler
+    // without such a protection needs `at_most_once`. The name is part of each order's id: keep it.
     let once = IdempotencyLayer::http("orders", IdempotencyConfig::at_least_once(), keys)?
         .prepare(KeyHeader::new().required())
-        .scope(|request: &Request| customer(request.headers()));
-    let rate = RateLayer::http("orders", Rate::per_second(20))?
-        .key(|request: &Request| request.headers().get("x-customer").map(RateKey::of));
-    let stack = Stack::server("orders").rate(rate).idempotency(once);
-    let stack = stack.registry(&clients.registry).opentelemetry().build()?;
-    let json = [("content-type", "application/json")];
-    let catalogue = async move || clients.catalogue.get().await.map(|items| (json, items));
+        .scope(|request: &Request| customer_id(request).map(str::to_owned));
+
+    let stack = Stack::server("orders")
+        .rate(rate)
+        .bulkhead(bulkhead())
+        .idempotency(once)
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+
+    // The last layer is the outermost.
     Ok(Router::new()
-        .route("/catalogue", get(catalogue))
-        .route("/orders", post(place))
-        .route("/orders/{id}", get(outcome))
-        .layer(DefaultBodyLimit::max(1024))
-        .layer(stack)
-        .with_state(sagas))
+        .route("/orders", post(place_order))
+        .route("/orders/{id}", get(show_order))
+        .route_layer(DefaultBodyLimit::max(1024))
+        .route_layer(stack)
+        .route_layer(from_fn(authenticate))
+        .with_state(checkout))
 }
 
-async fn place<L: SagaLog>(
-    State(sagas): State<Sagas<L>>,
-    Extension(execution): Extension<Execution>,
-    headers: HeaderMap,
-    Json(mut order): Json<Order>,
-) -> Reply {
-    order.customer = customer(&headers).ok_or(StatusCode::UNAUTHORIZED)?;
-    let id = execution.key().to_string();
-    let saga = sagas.start(&id, order).await.map_err(status)?;
-    reply(&id, saga.outcome()).await
+/// Admits about as many requests as the pool can serve. Further ones would wait for connections,
+/// time out halfway, and be sent again. Here they wait briefly, or get a 503 that costs nothing.
+fn bulkhead() -> BulkheadConfig {
+    // More than the connections, because a request holds none while it waits for a provider.
+    let concurrency = CONNECTIONS * 3 / 2;
+    BulkheadConfig::from(concurrency)
+        .queue(2 * concurrency)
+        .max_wait(Duration::from_secs(3))
+        // One customer must leave room for the others.
+        .key_concurrency(CONNECTIONS)
 }
 
-async fn outcome<L: SagaLog>(State(sagas): State<Sagas<L>>, Path(id): Path<String>) -> Reply {
-    reply(&id, sagas.outcome(&id)).await
+#[derive(Clone)]
+struct Customer {
+    id: String,
 }
 
-async fn reply(id: &str, outcome: impl Future<Output = Result<Ended<Order>, Error>>) -> Reply {
-    let ended = tokio::time::timeout(Duration::from_secs(2), outcome).await;
-    let (code, state) = match ended.ok().transpose().map_err(status)? {
-        Some(Ended::Done(_)) => (StatusCode::OK, "booked"),
-        Some(Ended::Undone(_)) => (StatusCode::OK, "cancelled"),
-        Some(Ended::Stuck(_)) | None => (StatusCode::ACCEPTED, "pending"),
+/// Trusts a gateway in front of the service to set `x-customer`. Put your own check here.
+async fn authenticate(mut request: Request, next: Next) -> Result<Response, Problem> {
+    let Some(header) = request.headers().get("x-customer") else {
+        return Err(Problem::new(
+            StatusCode::UNAUTHORIZED,
+            "x-customer is missing",
+        ));
     };
-    Ok((code, Json(json!({ "id": id, "state": state }))))
+    // `HeaderValue::to_str` accepts only ASCII, and would reject "zoë".
+    let Ok(id) = String::from_utf8(header.as_bytes().to_vec()) else {
+        let message = format!("x-customer is {header:?}; use UTF-8");
+        return Err(Problem::new(StatusCode::BAD_REQUEST, message));
+    };
+    check_name("x-customer", &id)?;
+    request.extensions_mut().insert(Customer { id });
+    Ok(next.run(request).await)
 }
 
-fn customer(headers: &HeaderMap) -> Option<String> {
-    Some(headers.get("x-customer")?.to_str().ok()?.to_owned())
+fn customer_id(request: &Request) -> Option<&str> {
+    let customer = request.extensions().get::<Customer>()?;
+    Some(&customer.id)
 }
 
-fn status(error: Error) -> StatusCode {
-    match error {
-        Error::NotFound | Error::InvalidId(_) => StatusCode::NOT_FOUND,
-        Error::OtherInput => StatusCode::UNPROCESSABLE_ENTITY,
-        _ => StatusCode::SERVICE_UNAVAILABLE, // the runner logs the failures of its log
+/// Rejects a text that a later step could fail on. For example, PostgreSQL cannot store a NUL.
+fn check_name(field: &str, name: &str) -> Result<(), Problem> {
+    let length = name.chars().count();
+    if (1..=NAME_MAX).contains(&length) && !name.contains(char::is_control) {
+        return Ok(());
+    }
+    let message =
+        format!("{field} is {name:?}; use 1 to {NAME_MAX} characters, and no control characters");
+    Err(Problem::new(StatusCode::BAD_REQUEST, message))
+}
+
+async fn list_items(State(catalogue): State<Provider>) -> Response {
+    match catalogue.get().await {
+        Ok(items) => ([(header::CONTENT_TYPE, "application/json")], items).into_response(),
+        Err(error) => error.into_response(),
+    }
+}
+
+/// The body of `POST /orders`. It has no price, so a customer cannot choose one.
+#[derive(Deserialize)]
+struct NewOrder {
+    item: String,
+}
+
+async fn place_order<B: Books, L: SagaLog>(
+    State(checkout): State<Checkout<B, L>>,
+    Extension(customer): Extension<Customer>,
+    Extension(execution): Extension<Execution>,
+    Json(order): Json<NewOrder>,
+) -> Result<Response, Problem> {
+    check_name("item", &order.item)?;
+    // A hash of the customer and the idempotency key, so each duplicate gets the same id.
+    let id = execution.key().to_string();
+    let placed = checkout.place(&id, &customer.id, &order.item).await;
+    if let Err(OrderError::OtherItem) = placed {
+        // If this response were stored, a duplicate with the right item would be rejected too.
+        execution.release();
+    }
+    Ok(reply(&id, placed?))
+}
+
+async fn show_order<B: Books, L: SagaLog>(
+    State(checkout): State<Checkout<B, L>>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let state = checkout.state(&id).await?;
+    Ok(reply(&id, state))
+}
+
+fn reply(id: &str, state: OrderState) -> Response {
+    let status = match state {
+        OrderState::Booked | OrderState::Cancelled => StatusCode::OK,
+        OrderState::Pending => StatusCode::ACCEPTED,
+    };
+    (status, Json(json!({ "id": id, "state": state }))).into_response()
+}
+
+/// An error response. It has the form of the stacks' own rejections (RFC 9457).
+pub(crate) struct Problem {
+    status: StatusCode,
+    detail: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+        Self {
+            status,
+            detail: detail.into(),
+        }
+    }
+}
+
+impl From<OrderError> for Problem {
+    fn from(error: OrderError) -> Self {
+        match error {
+            OrderError::NotFound => Self::new(StatusCode::NOT_FOUND, "no order has this id"),
+            OrderError::OtherItem => Self::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "this idempotency key was used for another item; use a new key",
+            ),
+            OrderError::Unavailable => Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the state of the order is unknown; send the same request again",
+            ),
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+        let body = json!({ "status": self.status.as_u16(), "detail": self.detail });
+        (self.status, content_type, Json(body)).into_response()
     }
 }

@@ -1,67 +1,305 @@
-//! The saga of an order: reserve the stock, charge the customer, book the order.
+//! The saga of an order: reserve the item, charge the customer, book the order.
+//!
+//! An idempotency key expires after a day, and a saga is forgotten after a week. A very late
+//! duplicate then starts a second saga with the same id. Only the books last, so they decide:
+//!
+//! - No step runs for an order that is already booked, so it is never charged again.
+//! - No undo runs for a booked order, so it is never refunded.
+//! - A booked order is reported as booked, whatever has become of its saga.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay::ConfigError;
 use mainstay::coordination::FencingToken;
-use mainstay_saga::{Runner, Saga, SagaConfig, StepContext, StepError, log::SagaLog};
-use reqwest::{Method, StatusCode};
+use mainstay_saga::log::SagaLog;
+use mainstay_saga::{Ended, Error, Runner, Saga, SagaConfig, StepContext, StepError};
+use reqwest::{Response, StatusCode, header};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 use tower::BoxError;
 
-use crate::clients::{Clients, Remote};
+use crate::LEASE;
+use crate::clients::{Clients, Provider};
+use crate::postgres::CONNECTIONS;
+use crate::telemetry::with_causes;
 
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+/// The longest time for which a request waits for its saga. The order is then pending.
+const WAIT: Duration = Duration::from_secs(2);
+
+// The statuses with which a provider declines an order. Take them from your provider's manual.
+// List a status only if it proves that no request with this key has an effect, because no undo
+// follows. Any other failure is safe: the step is retried, and in the end undone.
+const STOCK_DECLINES: &[StatusCode] = &[
+    StatusCode::BAD_REQUEST,
+    StatusCode::NOT_FOUND,
+    StatusCode::CONFLICT,
+    StatusCode::UNPROCESSABLE_ENTITY,
+];
+const PAYMENT_DECLINES: &[StatusCode] = &[StatusCode::PAYMENT_REQUIRED, StatusCode::CONFLICT];
+
+/// The state of the saga. It is stored as JSON: if you change it, raise the saga's version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
-    #[serde(default)]
     pub(crate) customer: String,
     pub(crate) item: String,
-    /// The stock sets the price when it reserves the item.
-    #[serde(default)]
+    /// Zero until the stock has reserved the item, and named its price.
     pub(crate) cents: i64,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OrderState {
+    Booked,
+    Cancelled,
+    Pending,
+}
+
+pub(crate) enum OrderError {
+    NotFound,
+    /// The id belongs to an order for another item.
+    OtherItem,
+    /// The database has failed. The order may still have started.
+    Unavailable,
 }
 
 /// The shop's own data.
 pub(crate) trait Books: Clone + Send + Sync + 'static {
-    /// Stores the order and its message. A second call with the same id changes nothing.
-    fn book(&self, id: &str, order: &Order) -> impl Future<Output = Result<(), BoxError>> + Send;
+    /// Returns the item of the order, if it is booked.
+    fn booked_item(
+        &self,
+        id: &str,
+    ) -> impl Future<Output = Result<Option<String>, BoxError>> + Send;
+
+    /// Stores the order and its message. A second call with the same id changes nothing. Declines
+    /// an order that can never be stored.
+    fn book(&self, id: &str, order: &Order) -> impl Future<Output = Result<(), StepError>> + Send;
 
     /// Updates the sales of each day, unless a later leader has begun.
     fn sum_up(&self, token: FencingToken) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
-pub(crate) fn runner<L: SagaLog>(
-    clients: &Clients,
-    books: impl Books,
-    log: L,
-) -> Result<Runner<Order, L>, BoxError> {
-    let run = |remote: Remote| move |step, order| run(remote.clone(), step, order);
-    let undo = |remote: Remote| move |step, _| undo(remote.clone(), step);
-    let (stock, payments) = (&clients.stock, &clients.payments);
-    let saga = Saga::new("checkout", 1)
-        .step("reserve", run(stock.clone()), undo(stock.clone()))
-        .step("charge", run(payments.clone()), undo(payments.clone()))
-        .then("book", move |step, order| book(books.clone(), step, order));
-    // A customer waits, so a step that keeps failing is given up early.
-    let config = SagaConfig::default().give_up(Duration::from_secs(5));
-    let config = config.lease(crate::LEASE).max_delay(Duration::from_secs(2));
-    Ok(Runner::new(saga, log, config)?)
+/// Places orders, and reports their state.
+pub(crate) struct Checkout<B, L> {
+    sagas: Runner<Order, L>,
+    books: B,
 }
 
-async fn run(remote: Remote, step: StepContext, order: Order) -> Result<Order, StepError> {
-    let json = serde_json::to_vec(&order)?;
-    let response = remote.send(Method::PUT, step.key(), json).await?;
-    if response.status() == StatusCode::CONFLICT {
-        return Err(StepError::declined_for_good("declined"));
+impl<B: Books, L: SagaLog> Checkout<B, L> {
+    pub(crate) fn new(clients: &Clients, books: B, log: L) -> Result<Self, ConfigError> {
+        let steps = Arc::new(Steps {
+            stock: clients.stock.clone(),
+            payments: clients.payments.clone(),
+            books: books.clone(),
+        });
+        // The booking is last, because it cannot be undone. It is retried until it succeeds.
+        let saga = Saga::new("checkout", 1)
+            .step(
+                "reserve",
+                steps.call(Steps::reserve),
+                steps.call(Steps::release),
+            )
+            .step(
+                "charge",
+                steps.call(Steps::charge),
+                steps.call(Steps::refund),
+            )
+            .then("book", steps.call(Steps::book));
+        let config = SagaConfig::default()
+            .lease(LEASE)
+            // A saga outlasts its request, so the bulkhead does not limit it. With many more sagas
+            // than connections, they lose their leases and start over. The excess waits in the log.
+            .concurrency(3 * CONNECTIONS)
+            // A customer waits, so a failing provider cancels the order soon. Choose minutes if
+            // your customers prefer a late order to none.
+            .give_up(Duration::from_secs(5))
+            .max_delay(Duration::from_secs(2));
+        Ok(Self {
+            sagas: Runner::new(saga, log, config)?,
+            books,
+        })
     }
-    let json = response.error_for_status()?.bytes().await?;
-    Ok(serde_json::from_slice(&json)?)
+
+    pub(crate) fn sagas(&self) -> &Runner<Order, L> {
+        &self.sagas
+    }
+
+    /// Starts the order unless it has started before, and waits a short time for its end.
+    pub(crate) async fn place(
+        &self,
+        id: &str,
+        customer: &str,
+        item: &str,
+    ) -> Result<OrderState, OrderError> {
+        let order = Order {
+            customer: customer.to_owned(),
+            item: item.to_owned(),
+            cents: 0,
+        };
+        let of_saga = match self.sagas.start(id, order).await {
+            Ok(saga) => wait_for(saga.outcome()).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Ok(OrderState::Booked) | Err(OrderError::Unavailable) = of_saga {
+            return of_saga;
+        }
+        match self.booked_item(id).await? {
+            Some(booked) if booked == item => Ok(OrderState::Booked),
+            Some(_) => Err(OrderError::OtherItem),
+            None => of_saga,
+        }
+    }
+
+    /// Returns the state of an order. Waits a short time if it is pending.
+    pub(crate) async fn state(&self, id: &str) -> Result<OrderState, OrderError> {
+        // All ids are hexadecimal, and some other texts would fail the query.
+        if !id.chars().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(OrderError::NotFound);
+        }
+        let of_saga = wait_for(self.sagas.outcome(id)).await;
+        if let Ok(OrderState::Booked) = of_saga {
+            return of_saga;
+        }
+        match self.booked_item(id).await? {
+            Some(_) => Ok(OrderState::Booked),
+            None => of_saga,
+        }
+    }
+
+    async fn booked_item(&self, id: &str) -> Result<Option<String>, OrderError> {
+        self.books.booked_item(id).await.map_err(|error| {
+            tracing::warn!(id, error = with_causes(&*error), "the books cannot be read");
+            OrderError::Unavailable
+        })
+    }
 }
 
-async fn undo(remote: Remote, step: StepContext) -> Result<(), StepError> {
-    let response = remote.send(Method::DELETE, step.key(), Vec::new()).await?;
-    Ok(response.error_for_status().map(drop)?)
+/// Manual impl: the derived one would require `L: Clone`.
+impl<B: Clone, L> Clone for Checkout<B, L> {
+    fn clone(&self) -> Self {
+        Self {
+            sagas: self.sagas.clone(),
+            books: self.books.clone(),
+        }
+    }
 }
 
-async fn book(books: impl Books, step: StepContext, order: Order) -> Result<Order, StepError> {
-    books.book(step.id(), &order).await?;
-    Ok(order)
+/// Waits a short time for the end of a saga. The saga continues in its own task either way.
+async fn wait_for(
+    outcome: impl Future<Output = Result<Ended<Order>, Error>>,
+) -> Result<OrderState, OrderError> {
+    let Ok(ended) = timeout(WAIT, outcome).await else {
+        return Ok(OrderState::Pending);
+    };
+    match ended? {
+        Ended::Done(_) => Ok(OrderState::Booked),
+        Ended::Undone(_) => Ok(OrderState::Cancelled),
+        // It continues when an operator has repaired it.
+        Ended::Stuck(_) => Ok(OrderState::Pending),
+    }
+}
+
+impl From<Error> for OrderError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::NotFound | Error::InvalidId(_) => Self::NotFound,
+            Error::OtherInput => Self::OtherItem,
+            // The runner logs the failures of its log.
+            _ => Self::Unavailable,
+        }
+    }
+}
+
+/// The steps and their undos. Each may run more than once, always with the same `step.key()`.
+struct Steps<B> {
+    stock: Provider,
+    payments: Provider,
+    books: B,
+}
+
+/// The response of the stock.
+#[derive(Deserialize)]
+struct Reservation {
+    cents: i64,
+}
+
+impl<B: Books> Steps<B> {
+    /// Turns one of the methods below into the closure that a saga takes.
+    fn call<M, F>(self: &Arc<Self>, method: M) -> impl Fn(StepContext, Order) -> F + use<B, M, F>
+    where
+        M: Fn(Arc<Self>, StepContext, Order) -> F,
+    {
+        let steps = Arc::clone(self);
+        move |step, order| method(Arc::clone(&steps), step, order)
+    }
+
+    async fn reserve(self: Arc<Self>, step: StepContext, order: Order) -> Result<Order, StepError> {
+        // An id has one saga at a time, so no booking can come between this check and the charge.
+        // A check before the start of the saga could not promise that.
+        if self.is_booked(&step).await? {
+            return Err(StepError::declined_for_good("the order is already booked"));
+        }
+        let response = self
+            .stock
+            .put(step.key(), serde_json::to_vec(&order)?)
+            .await?;
+        let body = accepted(response, STOCK_DECLINES)?.bytes().await?;
+        let reservation: Reservation = serde_json::from_slice(&body)?;
+        Ok(Order {
+            cents: reservation.cents,
+            ..order
+        })
+    }
+
+    async fn release(self: Arc<Self>, step: StepContext, _: Order) -> Result<(), StepError> {
+        self.undo(&self.stock, &step).await
+    }
+
+    async fn charge(self: Arc<Self>, step: StepContext, order: Order) -> Result<Order, StepError> {
+        let response = self
+            .payments
+            .put(step.key(), serde_json::to_vec(&order)?)
+            .await?;
+        accepted(response, PAYMENT_DECLINES)?;
+        Ok(order)
+    }
+
+    async fn refund(self: Arc<Self>, step: StepContext, _: Order) -> Result<(), StepError> {
+        self.undo(&self.payments, &step).await
+    }
+
+    async fn book(self: Arc<Self>, step: StepContext, order: Order) -> Result<Order, StepError> {
+        self.books.book(step.id(), &order).await?;
+        Ok(order)
+    }
+
+    async fn undo(&self, provider: &Provider, step: &StepContext) -> Result<(), StepError> {
+        // A second saga is undone if it cannot read the books for too long. It has the keys of the
+        // first one, so it would undo that one's effects.
+        if self.is_booked(step).await? {
+            return Ok(());
+        }
+        provider.delete(step.key()).await?.error_for_status()?;
+        Ok(())
+    }
+
+    async fn is_booked(&self, step: &StepContext) -> Result<bool, BoxError> {
+        let item = self.books.booked_item(step.id()).await?;
+        Ok(item.is_some())
+    }
+}
+
+/// Returns a successful response. After a decline, the saga undoes its earlier steps at once.
+/// After any other error, it retries this step.
+fn accepted(response: Response, declines: &[StatusCode]) -> Result<Response, StepError> {
+    let status = response.status();
+    // Many providers also send a 409 while an earlier request with the key is still running.
+    let asks_for_retry = response.headers().contains_key(header::RETRY_AFTER);
+    if status.is_success() {
+        Ok(response)
+    } else if declines.contains(&status) && !asks_for_retry {
+        Err(StepError::declined(status))
+    } else {
+        Err(format!("the provider responded with {status}").into())
+    }
 }

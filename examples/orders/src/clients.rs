@@ -1,61 +1,142 @@
-//! The calls to other services. Their times are in `stacks.toml`.
+//! The calls to other services. Each has a stack of its own, so a service that fails does not
+//! affect the calls to the others. Their times are in `stacks.toml`.
 
 use axum::body::Bytes;
 use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::stack::{CallError, ClientStack, Registry, SendWith, Stack};
+use mainstay::{ConfigError, fallback};
 use mainstay_opentelemetry::WithOpenTelemetry as _;
-use reqwest::{Client, Method, Response};
-use tower::BoxError;
-
-type Reply<T> = Result<T, CallError<reqwest::Error>>;
+use reqwest::{Client, Response, header};
 
 #[derive(Clone)]
-pub(crate) struct Remote(Client, String, ClientStack);
+pub(crate) struct ProviderUrls {
+    /// The URL that has `/catalogue`, `/stock` and `/messages`.
+    pub(crate) services: String,
+    /// The endpoints of one payment provider. Each has `/charges`.
+    pub(crate) payments: Vec<String>,
+}
 
-#[derive(Clone)]
 pub(crate) struct Clients {
-    pub(crate) registry: Registry,
-    pub(crate) catalogue: Remote,
-    pub(crate) stock: Remote,
-    pub(crate) payments: Remote,
-    pub(crate) broker: Remote,
+    pub(crate) catalogue: Provider,
+    pub(crate) stock: Provider,
+    pub(crate) payments: Provider,
+    pub(crate) broker: Provider,
 }
 
 impl Clients {
-    pub(crate) fn new(url: &str, payments: &str) -> Result<Self, BoxError> {
-        let (registry, client) = (Registry::new(), Client::new());
-        let stack = |name| Stack::client(name).registry(&registry);
-        let cache = CacheLayer::http("catalogue", CacheConfig::default())?;
-        let empty = mainstay::fallback::value(axum::http::Response::new("[]"));
-        let catalogue = stack("catalogue").cache(cache).fallback(empty);
-        let catalogue = catalogue.opentelemetry().build()?;
-        let endpoints: Result<Vec<_>, _> = payments.split(',').map(Endpoint::url).collect();
-        let balancer = BalanceLayer::http("payments", endpoints?, BalanceConfig::default())?;
-        let payments = stack("payments").balance(balancer).opentelemetry();
-        let plain = |name| stack(name).opentelemetry().build();
-        let remote = |url, stack| Remote(client.clone(), url, stack);
+    pub(crate) fn new(urls: &ProviderUrls, registry: &Registry) -> Result<Self, ConfigError> {
+        let client = Client::new();
         Ok(Self {
-            catalogue: remote(format!("{url}/catalogue"), catalogue.into()),
-            stock: remote(format!("{url}/stock"), plain("stock")?.into()),
-            payments: remote("http://payments/charges".into(), payments.build()?.into()),
-            broker: remote(format!("{url}/messages"), plain("broker")?.into()),
-            registry,
+            catalogue: Provider {
+                client: client.clone(),
+                url: format!("{}/catalogue", urls.services),
+                stack: catalogue_stack(registry)?,
+            },
+            stock: Provider {
+                client: client.clone(),
+                url: format!("{}/stock", urls.services),
+                stack: stock_stack(registry)?,
+            },
+            payments: Provider {
+                client: client.clone(),
+                // The balancer replaces this host with one of the endpoints.
+                url: "http://payments/charges".to_owned(),
+                stack: payments_stack(&urls.payments, registry)?,
+            },
+            broker: Provider {
+                client,
+                url: format!("{}/messages", urls.services),
+                stack: broker_stack(registry)?,
+            },
         })
     }
 }
 
-impl Remote {
-    pub(crate) async fn get(&self) -> Reply<Bytes> {
-        let response = self.0.get(&self.1).send_with(&self.2).await?;
-        Ok(response.error_for_status()?.bytes().await?)
+/// An old catalogue is better than none, and an empty one is better than an error page.
+fn catalogue_stack(registry: &Registry) -> Result<ClientStack, ConfigError> {
+    let stack = Stack::client("catalogue")
+        .cache(CacheLayer::http("catalogue", CacheConfig::default())?)
+        .fallback(fallback::value(axum::http::Response::new("[]")))
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+    Ok(stack.into())
+}
+
+/// The default stack has a timeout, retries, a circuit breaker and a bulkhead. It gets no fallback,
+/// because the saga must learn whether the item is reserved.
+fn stock_stack(registry: &Registry) -> Result<ClientStack, ConfigError> {
+    let stack = Stack::client("stock")
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+    Ok(stack.into())
+}
+
+/// A retry may go to another endpoint, so all of them must share their idempotency keys. Never list
+/// two different providers here: each would charge the customer.
+fn payments_stack(urls: &[String], registry: &Registry) -> Result<ClientStack, ConfigError> {
+    let endpoints = urls
+        .iter()
+        .map(Endpoint::url)
+        .collect::<Result<Vec<_>, _>>()?;
+    let balancer = BalanceLayer::http("payments", endpoints, BalanceConfig::default())?;
+    let stack = Stack::client("payments")
+        .balance(balancer)
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+    Ok(stack.into())
+}
+
+/// The stack covers short faults. In a long outage, the messages wait in the outbox.
+fn broker_stack(registry: &Registry) -> Result<ClientStack, ConfigError> {
+    let stack = Stack::client("broker")
+        .opentelemetry()
+        .registry(registry)
+        .build()?;
+    Ok(stack.into())
+}
+
+/// One service that the shop calls. Clones share their connections and the state of their stack.
+#[derive(Clone)]
+pub(crate) struct Provider {
+    client: Client,
+    url: String,
+    stack: ClientStack,
+}
+
+impl Provider {
+    pub(crate) async fn get(&self) -> Result<Bytes, CallError<reqwest::Error>> {
+        let response = self.client.get(&self.url).send_with(&self.stack).await?;
+        let body = response.error_for_status()?.bytes().await?;
+        Ok(body)
     }
 
-    /// Sends a PUT or a DELETE. The stack retries it, because it has an idempotency key.
-    pub(crate) async fn send(&self, method: Method, key: &str, json: Vec<u8>) -> Reply<Response> {
-        let request = self.0.request(method.clone(), format!("{}/{key}", self.1));
-        let request = request.header("idempotency-key", format!("{method}-{key}"));
-        let request = request.header("content-type", "application/json");
-        request.body(json).send_with(&self.2).await
+    /// Creates the effect that has this key, such as a charge.
+    pub(crate) async fn put(
+        &self,
+        key: &str,
+        json: Vec<u8>,
+    ) -> Result<Response, CallError<reqwest::Error>> {
+        self.client
+            .put(format!("{}/{key}", self.url))
+            // The stack retries a write only if it has this header.
+            .header("idempotency-key", format!("PUT-{key}"))
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(json)
+            .send_with(&self.stack)
+            .await
+    }
+
+    /// Undoes the effect that has this key, if there is one.
+    pub(crate) async fn delete(&self, key: &str) -> Result<Response, CallError<reqwest::Error>> {
+        self.client
+            .delete(format!("{}/{key}", self.url))
+            // With the header of the PUT, a provider would take this request for a duplicate.
+            .header("idempotency-key", format!("DELETE-{key}"))
+            .send_with(&self.stack)
+            .await
     }
 }

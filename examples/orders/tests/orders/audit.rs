@@ -1,106 +1,154 @@
 //! Compares the customers' receipts with the database and with the ledgers of the providers.
 
-use std::collections::HashMap;
-
 use crate::cluster::Cluster;
 use crate::customers::Receipt;
-use crate::providers::Entry;
+use crate::providers::{Effect, Entry, Name};
 use crate::until;
+
+/// The number of running sagas, and of messages that are not delivered.
+const OPEN_WORK: &str = "SELECT (SELECT count(*) FROM mainstay.sagas WHERE status = 'running')
+    + (SELECT count(*) FROM mainstay.named_outbox_messages WHERE state <> 1)";
+const STUCK_SAGAS: &str = "SELECT count(*) FROM mainstay.sagas WHERE status = 'stuck'";
 
 /// All traces of one order.
 #[derive(Debug)]
 pub(crate) struct Trail {
     pub(crate) receipt: Receipt,
-    pub(crate) booked: usize,
-    bookings: usize,
-    stock: Vec<Entry>,
-    charges: Vec<Entry>,
-    messages: Vec<Entry>,
+    /// The customer's rows in the table of orders.
+    rows: usize,
+    booking_attempts: usize,
+    /// The customer's entries at all providers.
+    entries: Vec<Entry>,
 }
 
 /// Waits until no saga runs and no message waits, and then collects the trails.
 pub(crate) async fn trails(cluster: &Cluster, receipts: Vec<Receipt>) -> Vec<Trail> {
-    let count = async |sql: &'static str| -> i64 {
-        let count = sqlx::query_scalar(sql).fetch_one(&cluster.pool);
-        count.await.unwrap()
-    };
-    let open = "SELECT (SELECT count(*) FROM mainstay.sagas WHERE status = 'running')
-        + (SELECT count(*) FROM mainstay.named_outbox_messages WHERE state <> 1)";
-    until("all work is done", async || count(open).await == 0).await;
-    let left = count("SELECT count(*) FROM mainstay.sagas WHERE status = 'stuck'");
-    assert_eq!(left.await, 0, "sagas are stuck");
+    until("all work is done", async || {
+        count(cluster, OPEN_WORK).await == 0
+    })
+    .await;
+    assert_eq!(count(cluster, STUCK_SAGAS).await, 0, "sagas are stuck");
 
-    let rows = async |sql: &'static str| {
-        let customers = sqlx::query_scalar(sql).fetch_all(&cluster.pool).await;
-        let mut counts = HashMap::<String, usize>::new();
-        for customer in customers.unwrap() {
-            *counts.entry(customer).or_default() += 1;
-        }
-        counts
-    };
-    let orders = rows("SELECT customer FROM orders").await;
-    let bookings = rows("SELECT customer FROM bookings").await;
-    let mut entries = HashMap::<_, Vec<_>>::new();
-    for ((provider, _), entry) in &cluster.providers.ledger().entries {
-        let owner = (provider.clone(), entry.customer.clone());
-        entries.entry(owner).or_default().push(entry.clone());
-    }
+    let rows = customers(cluster, "SELECT customer FROM orders").await;
+    let attempts = customers(cluster, "SELECT customer FROM booking_attempts").await;
+    let ledger = cluster.providers.ledger();
     let trail = |receipt: Receipt| {
         let customer = &receipt.customer;
-        let [stock, charges, messages] = ["stock", "charges", "messages"].map(|provider| {
-            let own = entries.remove(&(provider.to_owned(), customer.clone()));
-            own.unwrap_or_default()
-        });
         Trail {
-            booked: orders.get(customer).copied().unwrap_or(0),
-            bookings: bookings.get(customer).copied().unwrap_or(0),
-            stock,
-            charges,
-            messages,
+            rows: rows.iter().filter(|name| *name == customer).count(),
+            booking_attempts: attempts.iter().filter(|name| *name == customer).count(),
+            entries: ledger
+                .entries
+                .values()
+                .filter(|entry| entry.customer == *customer)
+                .cloned()
+                .collect(),
             receipt,
         }
     };
     receipts.into_iter().map(trail).collect()
 }
 
+async fn count(cluster: &Cluster, sql: &'static str) -> i64 {
+    sqlx::query_scalar(sql)
+        .fetch_one(&cluster.pool)
+        .await
+        .unwrap()
+}
+
+async fn customers(cluster: &Cluster, sql: &'static str) -> Vec<String> {
+    sqlx::query_scalar(sql)
+        .fetch_all(&cluster.pool)
+        .await
+        .unwrap()
+}
+
 impl Trail {
-    /// Returns true if the order has each effect once or none, and its customer was not misled.
-    pub(crate) fn is_right(&self) -> bool {
-        let all = [&self.stock, &self.charges, &self.messages];
-        let is_whole = |entries: &&Vec<Entry>| {
-            let lasting = entries.iter().filter(|it| it.was_applied && !it.is_closed);
-            entries.len() <= 1 && lasting.count() == self.booked
+    pub(crate) fn is_booked(&self) -> bool {
+        self.rows > 0
+    }
+
+    /// Returns true unless the order has each effect once or none, and its customer has seen that.
+    pub(crate) fn is_wrong(&self) -> bool {
+        let state = match self.rows {
+            0 => "cancelled",
+            1 => "booked",
+            _ => return true,
         };
-        let state = ["cancelled", "booked"].get(self.booked).copied();
-        let seen = self.receipt.state.as_deref();
-        all.iter().all(is_whole) && (seen.is_none() || seen == state)
+        let was_misled = self.receipt.state().is_some_and(|seen| seen != state);
+        was_misled
+            || [Name::Stock, Name::Charges, Name::Messages]
+                .into_iter()
+                .any(|provider| !self.agrees_with(provider))
+    }
+
+    /// Returns true if the provider has an effect if and only if the order is booked.
+    fn agrees_with(&self, provider: Name) -> bool {
+        match self.effects_at(provider).as_slice() {
+            [Effect::Applied] => self.is_booked(),
+            [] | [Effect::Undone | Effect::NeverApplied] => !self.is_booked(),
+            // The order has used two keys.
+            _ => false,
+        }
+    }
+
+    fn effects_at(&self, provider: Name) -> Vec<Effect> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.provider == provider)
+            .map(|entry| entry.effect)
+            .collect()
     }
 
     pub(crate) fn was_refunded(&self) -> bool {
-        self.charges.iter().any(|it| it.was_applied && it.is_closed)
+        self.effects_at(Name::Charges).contains(&Effect::Undone)
+    }
+
+    pub(crate) fn was_abandoned(&self) -> bool {
+        self.receipt.outcome.is_none()
     }
 
     pub(crate) fn has_repeated_a_step(&self) -> bool {
-        let mut all = self.stock.iter().chain(&self.charges).chain(&self.messages);
-        self.bookings > 1 || all.any(|entry| entry.requests > 1 || entry.undos > 1)
+        let is_repeated = |entry: &Entry| entry.requests > 1 || entry.undos > 1;
+        self.booking_attempts > 1 || self.entries.iter().any(is_repeated)
     }
 
-    /// Returns true if a request failed, or if an order was cancelled without a reason.
+    /// Returns true if a request failed, or if the order was cancelled without a reason.
     pub(crate) fn has_failed(&self) -> bool {
-        let has_arrived = self.receipt.state.is_some() || !self.stock.is_empty();
-        let is_due = has_arrived && ["tea", "piano"].contains(&self.receipt.item);
-        !self.receipt.failures.is_empty() || (is_due && self.booked == 0)
+        let has_arrived = !self.was_abandoned() || !self.entries.is_empty();
+        let is_for_sale = ["tea", "piano"].contains(&self.receipt.item);
+        let was_lost = has_arrived && is_for_sale && !self.is_booked();
+        was_lost || !self.receipt.failures.is_empty()
     }
 }
 
-/// Returns the term of each election and of each run of the job, in the order of time.
-pub(crate) fn terms(log: &str) -> Vec<(u64, &'static str)> {
-    let term = |line: &str| {
-        let event = ["elected", "summing up"];
-        let event = event.into_iter().find(|event| line.contains(event))?;
-        let (_, number) = line.rsplit_once("term").unwrap();
-        let number = number.trim_matches(|letter: char| !letter.is_ascii_digit());
-        Some((number.parse().unwrap(), event))
-    };
-    log.lines().filter_map(term).collect()
+#[track_caller]
+pub(crate) fn assert_none(trails: &[Trail], fault: &str, has_fault: fn(&Trail) -> bool) {
+    let found: Vec<&Trail> = trails.iter().filter(|trail| has_fault(trail)).collect();
+    if let Some(first) = found.first() {
+        panic!("{} orders {fault}: {first:#?}", found.len());
+    }
+}
+
+pub(crate) fn report(part: &str, trails: &[Trail]) {
+    let count = |is_so: fn(&Trail) -> bool| trails.iter().filter(|trail| is_so(trail)).count();
+    println!(
+        "{part}: {} orders, {} booked, {} refunded, {} left by their customers, \
+         {} with a failure, {} with a repeated step",
+        trails.len(),
+        count(Trail::is_booked),
+        count(Trail::was_refunded),
+        count(Trail::was_abandoned),
+        count(Trail::has_failed),
+        count(Trail::has_repeated_a_step),
+    );
+}
+
+/// Returns the term of each line of the log that contains `text`, in the order of time.
+pub(crate) fn terms(log: &str, text: &str) -> Vec<u64> {
+    log.lines()
+        .filter(|line| line.contains(text))
+        .filter_map(|line| line.rsplit_once(" term="))
+        .map(|(_, number)| number.parse().unwrap())
+        .collect()
 }

@@ -1,18 +1,16 @@
-//! A steady stream of orders. Each customer places one, and a third of them is impatient.
+//! The customers of the shop. Each has one order, so all use the same idempotency key.
 
-use std::iter::from_fn;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::fmt::Display;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mainstay::Rng;
 use reqwest::{Client, RequestBuilder};
-use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::{PATIENCE, client};
+use crate::{PATIENCE, client, json};
 
 const BETWEEN_ORDERS: Duration = Duration::from_millis(125);
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(500);
@@ -22,101 +20,163 @@ const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(500);
 pub(crate) struct Receipt {
     pub(crate) customer: String,
     pub(crate) item: &'static str,
-    /// `booked` or `cancelled`, or `None` if the customer has left for good.
-    pub(crate) state: Option<String>,
+    /// `None` if the customer has left for good.
+    pub(crate) outcome: Option<Outcome>,
     /// The requests that failed, without those that the customer gave up.
-    pub(crate) failures: Vec<String>,
+    pub(crate) failures: Vec<reqwest::Error>,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Outcome {
+    pub(crate) id: String,
+    /// `booked` or `cancelled`.
+    pub(crate) state: String,
+}
+
+impl Receipt {
+    pub(crate) fn state(&self) -> Option<&str> {
+        self.outcome.as_ref().map(|outcome| outcome.state.as_str())
+    }
+}
+
+/// A client for the public routes.
+#[derive(Clone)]
+pub(crate) struct Shop {
+    client: Client,
+    url: String,
+}
+
+impl Shop {
+    pub(crate) fn at(address: impl Display) -> Self {
+        Self {
+            client: client(),
+            url: format!("http://{address}"),
+        }
+    }
+
+    pub(crate) fn get(&self, path: &str) -> RequestBuilder {
+        self.client.get(format!("{}{path}", self.url))
+    }
+
+    pub(crate) fn post(&self, path: &str) -> RequestBuilder {
+        self.client.post(format!("{}{path}", self.url))
+    }
+
+    pub(crate) fn order(&self, customer: impl AsRef<[u8]>, item: &str) -> RequestBuilder {
+        self.post("/orders")
+            .header("x-customer", customer.as_ref())
+            .header("idempotency-key", "1")
+            .header("content-type", "application/json")
+            .body(serde_json::json!({ "item": item }).to_string())
+    }
+
+    pub(crate) fn look_up(&self, customer: &str, id: &str) -> RequestBuilder {
+        self.get(&format!("/orders/{id}"))
+            .header("x-customer", customer.as_bytes())
+    }
+
+    /// Orders, and asks again until the order has ended.
+    pub(crate) async fn buy(&self, customer: &str, item: &'static str) -> Receipt {
+        let began = Instant::now();
+        let mut request = self.order(customer, item);
+        let mut failures = Vec::new();
+        loop {
+            match json(request.try_clone().unwrap()).await {
+                Ok(reply) if reply["state"] == "pending" => {
+                    request = self.look_up(customer, reply["id"].as_str().unwrap());
+                }
+                Ok(reply) => {
+                    return Receipt {
+                        customer: customer.to_owned(),
+                        item,
+                        outcome: Some(Outcome {
+                            id: reply["id"].as_str().unwrap().to_owned(),
+                            state: reply["state"].as_str().unwrap().to_owned(),
+                        }),
+                        failures,
+                    };
+                }
+                Err(error) => failures.push(error),
+            }
+            assert!(
+                began.elapsed() < 2 * PATIENCE,
+                "{customer} got no outcome: {failures:?}"
+            );
+            sleep(BETWEEN_ATTEMPTS).await;
+        }
+    }
+}
+
+/// Returns a name that no other customer has.
+pub(crate) fn new_customer() -> String {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    format!("customer-{}", NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// A steady stream of new customers.
 pub(crate) struct Customers {
-    stop: oneshot::Sender<()>,
+    close: oneshot::Sender<()>,
     task: JoinHandle<Vec<Receipt>>,
 }
 
 impl Customers {
     /// No customer arrives while `crowd` others wait. So a busy machine causes no overload.
-    pub(crate) fn arrive(address: SocketAddr, crowd: usize, seed: u64) -> Self {
-        let (stop, mut stopped) = oneshot::channel();
+    pub(crate) fn arrive(shop: Shop, crowd: usize, seed: u64) -> Self {
+        let (close, mut closed) = oneshot::channel();
         let task = tokio::spawn(async move {
-            let (rng, client, mut orders) = (Rng::seeded(seed), client(), JoinSet::new());
+            let rng = Rng::seeded(seed);
             let mut ticks = interval(BETWEEN_ORDERS);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            let mut visits = JoinSet::new();
             let mut receipts = Vec::new();
-            while stopped.try_recv().is_err() {
+            while closed.try_recv().is_err() {
                 ticks.tick().await;
-                receipts.extend(from_fn(|| orders.try_join_next()).map(Result::unwrap));
-                if orders.len() < crowd {
-                    orders.spawn(shop_once(client.clone(), address, Rng::seeded(rng.bits())));
+                while let Some(receipt) = visits.try_join_next() {
+                    receipts.push(receipt.unwrap());
+                }
+                if visits.len() < crowd {
+                    visits.spawn(visit(shop.clone(), Rng::seeded(rng.bits())));
                 }
             }
-            receipts.extend(orders.join_all().await);
+            receipts.extend(visits.join_all().await);
             receipts
         });
-        Self { stop, task }
+        Self { close, task }
     }
 
     /// Lets no more customers arrive, and waits for those that are still there.
     pub(crate) async fn leave(self) -> Vec<Receipt> {
-        self.stop.send(()).unwrap();
+        self.close.send(()).unwrap();
         self.task.await.unwrap()
     }
 }
 
-/// Returns the request for an order. All customers use the same key.
-pub(crate) fn order(client: &Client, shop: &str, customer: &str, item: &str) -> RequestBuilder {
-    client
-        .post(format!("http://{shop}/orders"))
-        .header("x-customer", customer)
-        .header("idempotency-key", "1")
-        .header("content-type", "application/json")
-        .body(json!({ "item": item }).to_string())
-}
-
-pub(crate) async fn read(request: RequestBuilder) -> reqwest::Result<Value> {
-    let body = request.send().await?.error_for_status()?.bytes().await?;
-    Ok(serde_json::from_slice(&body).unwrap())
-}
-
-async fn shop_once(client: Client, shop: SocketAddr, rng: Rng) -> Receipt {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let customer = format!("customer-{}", NEXT.fetch_add(1, Relaxed));
+/// A third of the customers give up their first request, and half of those never return.
+async fn visit(shop: Shop, rng: Rng) -> Receipt {
+    let customer = new_customer();
     let item = match rng.bits() % 20 {
         0 => "piano",
         1 => "gold",
         2 => "unicorn",
         _ => "tea",
     };
-    let mut request = order(&client, &shop.to_string(), &customer, item);
-    let mut receipt = Receipt {
-        customer,
-        item,
-        state: None,
-        failures: Vec::new(),
-    };
+    let mut failures = Vec::new();
     if rng.bits().is_multiple_of(3) {
-        let limit = rng.duration(Duration::from_millis(20)..=Duration::from_millis(300));
-        let first = read(request.try_clone().unwrap().timeout(limit)).await;
-        let failure = first.err().filter(|error| !error.is_timeout());
-        receipt.failures.extend(failure.map(|it| it.to_string()));
+        let patience = rng.duration(Duration::from_millis(20)..=Duration::from_millis(300));
+        match json(shop.order(&customer, item).timeout(patience)).await {
+            Err(error) if !error.is_timeout() => failures.push(error),
+            _ => {}
+        }
         if rng.bits().is_multiple_of(2) {
-            return receipt;
+            return Receipt {
+                customer,
+                item,
+                outcome: None,
+                failures,
+            };
         }
     }
-    let began = Instant::now();
-    loop {
-        match read(request.try_clone().unwrap()).await {
-            Ok(reply) if reply["state"] == "pending" => {
-                let id = reply["id"].as_str().unwrap();
-                let again = client.get(format!("http://{shop}/orders/{id}"));
-                request = again.header("x-customer", &receipt.customer);
-            }
-            Ok(reply) => {
-                receipt.state = reply["state"].as_str().map(Into::into);
-                return receipt;
-            }
-            Err(error) => receipt.failures.push(error.to_string()),
-        }
-        assert!(began.elapsed() < 2 * PATIENCE, "no outcome: {receipt:?}");
-        sleep(BETWEEN_ATTEMPTS).await;
-    }
+    let mut receipt = shop.buy(&customer, item).await;
+    receipt.failures.extend(failures);
+    receipt
 }

@@ -5,9 +5,11 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 
 use mainstay_store_tests::free_port;
-use reqwest::Client;
+use reqwest::{Client, RequestBuilder};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 
+use crate::customers::Shop;
 use crate::{client, until};
 
 /// Dropping this kills the process.
@@ -20,29 +22,42 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Starts a process with these variables, and waits until it is ready. It appends to `log`.
-    pub(crate) async fn start(variables: &[(&str, &str)], log: &Path) -> Self {
-        let [public, private] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    /// Starts a process with these variables. It appends its output to `log`.
+    pub(crate) fn spawn(variables: &[(&str, &str)], log: &Path) -> Self {
+        let public = format!("127.0.0.1:{}", free_port());
+        let private = format!("127.0.0.1:{}", free_port());
         let log = File::options().create(true).append(true).open(log).unwrap();
         // The kernel ends the replica with the test, for whatever reason.
         let mut command = Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", env!("CARGO_BIN_EXE_mainstay-orders")])
             .env_clear()
-            .envs([("LISTEN", &public), ("LISTEN_PRIVATE", &private)])
+            .env("LISTEN", &public)
+            .env("LISTEN_PRIVATE", &private)
             .env("NO_COLOR", "1")
             .envs(variables.iter().copied())
             .stdout(log.try_clone().unwrap())
             .stderr(log);
-        let mut replica = Self {
+        Self {
             public,
             private,
             process: command.spawn().unwrap(),
             command,
             client: client(),
-        };
-        replica.ready().await;
-        replica
+        }
+    }
+
+    /// Starts a new process after [`stop`](Self::stop), on the same ports.
+    pub(crate) fn respawn(&mut self) {
+        self.process = self.command.spawn().unwrap();
+    }
+
+    pub(crate) async fn wait_until_ready(&mut self) {
+        until("the replica is ready", async || {
+            assert_eq!(self.process.try_wait().unwrap(), None, "it did not start");
+            self.read("/health/ready").await == r#"{"status":"ready"}"#
+        })
+        .await;
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -52,29 +67,39 @@ impl Replica {
     /// Sends a signal, and waits for the end of the process.
     pub(crate) async fn stop(&mut self, signal: Signal) -> ExitStatus {
         self.signal(signal);
-        let has_ended = async || self.process.try_wait().unwrap().is_some();
-        until("the replica has ended", has_ended).await;
+        until("the replica has ended", async || {
+            self.process.try_wait().unwrap().is_some()
+        })
+        .await;
         self.process.wait().unwrap()
     }
 
-    pub(crate) async fn restart(&mut self) {
-        self.process = self.command.spawn().unwrap();
-        self.ready().await;
+    /// Returns a client for the public port.
+    pub(crate) fn shop(&self) -> Shop {
+        Shop::at(&self.public)
     }
 
     /// Returns the text of a route of the private port, or an empty text without a response.
     pub(crate) async fn read(&self, path: &str) -> String {
-        let request = self.client.get(format!("http://{}{path}", self.private));
-        let text = async { request.send().await?.text().await };
-        text.await.unwrap_or_default()
+        let url = format!("http://{}{path}", self.private);
+        match self.client.get(url).send().await {
+            Ok(response) => response.text().await.unwrap_or_default(),
+            Err(_) => String::new(),
+        }
     }
 
-    async fn ready(&mut self) {
-        let is_ready = async || {
-            assert_eq!(self.process.try_wait().unwrap(), None, "it did not start");
-            self.read("/health/ready").await == r#"{"status":"ready"}"#
-        };
-        until("the replica is ready", is_ready).await;
+    /// Returns a POST to the private port.
+    pub(crate) fn post(&self, path: &str, body: &Value) -> RequestBuilder {
+        self.client
+            .post(format!("http://{}{path}", self.private))
+            .header("content-type", "application/json")
+            .body(body.to_string())
+    }
+
+    /// Returns the sagas that are `stuck` or `running`, as an operator sees them.
+    pub(crate) async fn sagas(&self, status: &str) -> Vec<Value> {
+        let lists: Value = serde_json::from_str(&self.read("/sagas").await).unwrap();
+        lists[status].as_array().unwrap().clone()
     }
 }
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::mpsc;
 
-use axum::{Router, body::Bytes, routing::post};
+use axum::Router;
+use axum::body::Bytes;
+use axum::routing::post;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -11,10 +13,9 @@ use prost::Message as _;
 use rustix::process::Signal;
 use tokio::net::TcpListener;
 
-use crate::cluster::Cluster;
-use crate::customers::{order, read};
-use crate::providers::Mode;
-use crate::{client, until};
+use crate::cluster::{Cluster, Setup};
+use crate::providers::{Mode, Name};
+use crate::{json, until};
 
 const TRACE: u128 = 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c;
 const CALLER: u64 = 0xb7ad_6b71_6920_3331;
@@ -31,11 +32,12 @@ async fn collector() -> (String, mpsc::Receiver<Bytes>) {
 }
 
 fn decode(body: Bytes) -> impl Iterator<Item = Span> {
-    let request = ExportTraceServiceRequest::decode(body).unwrap();
-    let resources = request.resource_spans.into_iter();
-    resources
-        .flat_map(|it| it.scope_spans)
-        .flat_map(|it| it.spans)
+    ExportTraceServiceRequest::decode(body)
+        .unwrap()
+        .resource_spans
+        .into_iter()
+        .flat_map(|resource| resource.scope_spans)
+        .flat_map(|scope| scope.spans)
 }
 
 /// Returns the names of the span's ancestors and its own.
@@ -43,13 +45,15 @@ fn path(span: &Span, all: &[Span]) -> String {
     if span.parent_span_id == CALLER.to_be_bytes() {
         return span.name.clone();
     }
-    let parent = all.iter().find(|it| it.span_id == span.parent_span_id);
-    let parent = parent.unwrap_or_else(|| panic!("the parent is missing: {span:?}"));
+    let parent = all
+        .iter()
+        .find(|other| other.span_id == span.parent_span_id)
+        .unwrap_or_else(|| panic!("the parent is missing: {span:?}"));
     format!("{} > {}", path(parent, all), span.name)
 }
 
 fn number(span: &Span, key: &str) -> Option<i64> {
-    let attribute = span.attributes.iter().find(|it| it.key == key)?;
+    let attribute = span.attributes.iter().find(|pair| pair.key == key)?;
     match attribute.value.as_ref()?.value.as_ref()? {
         Value::IntValue(number) => Some(*number),
         other => panic!("{key} is {other:?}"),
@@ -59,32 +63,42 @@ fn number(span: &Span, key: &str) -> Option<i64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn order_with_a_retried_payment_is_one_trace() {
     let (url, bodies) = collector().await;
-    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", url.as_str())];
-    let Some(mut cluster) = Cluster::start(1, &variables).await else {
+    let setup = Setup {
+        // A quiet log must not take spans away.
+        variables: &[("OTEL_EXPORTER_OTLP_ENDPOINT", &url), ("RUST_LOG", "warn")],
+        ..Setup::default()
+    };
+    let Some(mut cluster) = Cluster::start(setup).await else {
         return;
     };
-    let providers = cluster.providers.clone();
-    let failure = ("charges".to_owned(), Mode::FailsOnce);
-    providers.ledger().modes.extend([failure]);
-    let request = order(&client(), &cluster.replicas[0].public, "ada", "tea");
-    let request = request.header("traceparent", format!("00-{TRACE:032x}-{CALLER:016x}-01"));
-    read(request).await.unwrap();
-    let has_message = async || {
-        providers
-            .ledger()
+    cluster.providers.set_mode(Name::Charges, Mode::FailsOnce);
+
+    let order = cluster.replicas[0]
+        .shop()
+        .order("ada", "tea")
+        .header("traceparent", format!("00-{TRACE:032x}-{CALLER:016x}-01"));
+    json(order).await.unwrap();
+    until("the broker has the message", async || {
+        let ledger = cluster.providers.ledger();
+        ledger
             .entries
-            .keys()
-            .any(|it| it.0 == "messages")
-    };
-    until("the broker has the message", has_message).await;
+            .values()
+            .any(|entry| entry.provider == Name::Messages)
+    })
+    .await;
+    // Each replica exports its last spans when it ends.
     for replica in &mut cluster.replicas {
         assert!(replica.stop(Signal::TERM).await.success());
     }
 
-    let mut spans: Vec<_> = bodies.try_iter().flat_map(decode).collect();
+    let mut spans: Vec<Span> = bodies.try_iter().flat_map(decode).collect();
     spans.sort_by_key(|span| span.start_time_unix_nano);
-    assert!(spans.iter().all(|it| it.trace_id == TRACE.to_be_bytes()));
-    let paths: BTreeSet<_> = spans.iter().map(|span| path(span, &spans)).collect();
+    assert!(
+        spans
+            .iter()
+            .all(|span| span.trace_id == TRACE.to_be_bytes())
+    );
+    let paths: BTreeSet<String> = spans.iter().map(|span| path(span, &spans)).collect();
     let expected = [
         "POST /orders",
         "POST /orders > checkout reserve",
@@ -97,10 +111,15 @@ async fn order_with_a_retried_payment_is_one_trace() {
     ];
     assert_eq!(paths, expected.map(str::to_owned).into());
 
-    let is_payment = |span: &&Span| path(span, &spans).ends_with("charge > PUT");
-    let keys = ["http.response.status_code", "http.request.resend_count"];
-    let payments = spans.iter().filter(is_payment);
-    let payments = payments.map(|span| keys.map(|key| number(span, key)));
-    let expected = [[Some(503), None], [Some(200), Some(1)]];
-    assert_eq!(payments.collect::<Vec<_>>(), expected);
+    let payments: Vec<&Span> = spans
+        .iter()
+        .filter(|span| path(span, &spans).ends_with("charge > PUT"))
+        .collect();
+    let [first, retry] = payments[..] else {
+        panic!("the payment did not have two attempts: {payments:#?}");
+    };
+    assert_eq!(number(first, "http.response.status_code"), Some(503));
+    assert_eq!(number(first, "http.request.resend_count"), None);
+    assert_eq!(number(retry, "http.response.status_code"), Some(200));
+    assert_eq!(number(retry, "http.request.resend_count"), Some(1));
 }

@@ -1,0 +1,74 @@
+//! Logs, traces and metrics.
+
+use std::error::Error;
+use std::iter;
+use std::time::Duration;
+
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use opentelemetry::trace::TracerProvider as _;
+use opentelemetry_otlp::SpanExporter;
+use opentelemetry_sdk::trace::SdkTracerProvider;
+use tokio::time::sleep;
+use tower::BoxError;
+use tracing::Level;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::prelude::*;
+
+use crate::environment::Environment;
+
+pub(crate) struct Telemetry {
+    pub(crate) metrics: PrometheusHandle,
+    traces: SdkTracerProvider,
+}
+
+impl Telemetry {
+    pub(crate) fn install(environment: &Environment) -> Result<Self, BoxError> {
+        let traces = if environment.exports_traces {
+            let exporter = SpanExporter::builder().with_http().build()?;
+            SdkTracerProvider::builder()
+                .with_batch_exporter(exporter)
+                .build()
+        } else {
+            // Without a collector, the providers still get the caller's trace context.
+            SdkTracerProvider::builder().build()
+        };
+        // Each has its own filter, so that a quieter log takes no spans out of the traces.
+        let logs = tracing_subscriber::fmt::layer().with_filter(environment.log_levels.clone());
+        let spans = tracing_opentelemetry::layer()
+            .with_tracer(traces.tracer("orders"))
+            .with_filter(LevelFilter::INFO);
+        tracing_subscriber::registry().with(logs).with(spans).init();
+
+        let metrics = PrometheusBuilder::new().install_recorder()?;
+        Ok(Self { metrics, traces })
+    }
+
+    /// Exports the last spans.
+    pub(crate) fn flush(self) {
+        if let Err(error) = self.traces.shutdown() {
+            tracing::warn!(%error, "the last spans were not exported");
+        }
+    }
+}
+
+/// Without this task, samples pile up while no scraper reads them.
+pub(crate) async fn drain_samples(metrics: PrometheusHandle) {
+    loop {
+        metrics.run_upkeep();
+        sleep(Duration::from_secs(5)).await;
+    }
+}
+
+/// Runs `work`, and logs only its warnings and errors.
+pub(crate) fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    let warnings = tracing_subscriber::fmt().with_max_level(Level::WARN);
+    tracing::subscriber::with_default(warnings.finish(), work)
+}
+
+/// Returns the text of an error and of all its causes.
+pub(crate) fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let texts: Vec<String> = iter::successors(Some(error), |&error| error.source())
+        .map(ToString::to_string)
+        .collect();
+    texts.join(": ")
+}
