@@ -7,6 +7,7 @@
 #![expect(clippy::missing_panics_doc, reason = "a failed check of a test panics")]
 
 mod claims;
+pub mod comeback;
 mod engines;
 mod faults;
 mod proxy;

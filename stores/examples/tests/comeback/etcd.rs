@@ -10,13 +10,9 @@ use mainstay::coordination::{ElectionConfig, LeaderElection, NodeId};
 use mainstay::stack::{Registry, Stack};
 use mainstay::switch::Switch;
 use mainstay_etcd::{EtcdConfig, EtcdLease, SettingsWatch};
+use mainstay_store_tests::comeback::{self, Fault, Part, Report, SetUp, Situation, until};
 use mainstay_store_tests::{Command, Engine, Route, etcd_with, program};
 use tokio::time::{sleep, timeout};
-
-use crate::law::{self, Report, SetUp, until};
-use crate::load::Part;
-use crate::parts;
-use crate::situation::{Fault, Situation};
 
 const KEY: &str = "mainstay/settings/shop";
 /// The time in which a new setting must apply.
@@ -54,7 +50,7 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let _watch = watch.await.unwrap();
     let set_up = SetUp {
         parts: vec![
-            parts::leases([1, 2].map(|node| election(&client, node))),
+            Part::leases([1, 2].map(|node| election(&client, node))),
             settings(switch, survivor, has_password),
         ],
         route: &route,
@@ -65,13 +61,13 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let listed = admin.member_list().await.unwrap();
     let peer = listed.members()[0].peer_urls()[0].clone();
     let fault = async {
-        law::begin(situation, &mut member.server, &route);
+        comeback::begin(situation, &mut member.server, &route);
         sleep(situation.length).await;
         if situation.fault == Fault::Restore {
             restore(member, &peer).await;
         }
         route.redirect(survivor);
-        law::end(situation, &mut member.server, &route).await;
+        comeback::end(situation, &mut member.server, &route).await;
         until(async || put(survivor, has_password, "other", "").await.is_ok()).await;
     };
     Some(set_up.endure(situation, Box::pin(fault)).await)

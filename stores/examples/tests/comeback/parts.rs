@@ -1,22 +1,18 @@
 //! The parts that several engines have.
 
 use std::collections::VecDeque;
-use std::future::pending;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::routing::post;
-use mainstay::coordination::{LeaderElection, Term};
 use mainstay::http::RespondLayer;
 use mainstay::idempotency::{
     Claim, Claimed, Fenced, IdempotencyConfig, IdempotencyLayer, Store, StoreKey, Stored,
 };
+use mainstay_store_tests::comeback::Part;
 use tower::{ServiceBuilder, ServiceExt as _};
-
-use crate::load::Part;
 
 /// Keyed requests with the default settings. Every other call sends a request again that was
 /// rejected in the outage, as its client would.
@@ -48,24 +44,6 @@ pub(crate) fn keys(store: impl Store, operations: &Arc<AtomicU64>) -> Part {
             if text == "paid" { Ok(()) } else { Err(text) }
         }
     })
-}
-
-/// Two candidates, one of which must lead.
-pub(crate) fn leases(elections: [LeaderElection; 2]) -> Part {
-    for election in elections.clone() {
-        tokio::spawn(async move {
-            loop {
-                election.lead(|_| pending::<()>()).await.ok();
-            }
-        });
-    }
-    let leads =
-        |election: &LeaderElection| election.leadership().term().is_some_and(Term::is_valid);
-    let part = Part::new("leases", move |_| {
-        let has_leader = elections.iter().any(leads);
-        async move { has_leader.then_some(()).ok_or("no node leads".into()) }
-    });
-    part.watched_every(Duration::from_millis(50))
 }
 
 /// A store that counts its operations.

@@ -13,6 +13,7 @@ use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
 use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, PostgresLease, PostgresStore};
 use mainstay_saga::{Ended, Runner, Saga, SagaConfig};
+use mainstay_store_tests::comeback::{self, Fault, Part, Report, SetUp, Situation, until};
 use mainstay_store_tests::{Engine, Route};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -20,11 +21,9 @@ use tokio::time::sleep;
 use tokio_postgres::{Client, NoTls};
 use tower::{BoxError, service_fn};
 
+use crate::case::Use;
 use crate::drivers::UserPool;
-use crate::law::{self, Report, SetUp, until};
-use crate::load::Part;
 use crate::parts;
-use crate::situation::{Fault, Situation, Use};
 
 /// The checks of SCRAM take too long in a build without optimisations.
 const SETTINGS: &[&str] = &["password_encryption=md5", "wal_keep_size=64MB"];
@@ -37,7 +36,7 @@ struct Reader {
     route: Route,
 }
 
-pub(crate) async fn run<P: UserPool>(situation: &Situation) -> Option<Report> {
+pub(crate) async fn run<P: UserPool>(situation: &Situation, uses: &[Use]) -> Option<Report> {
     let mut primary = mainstay_store_tests::postgres(SETTINGS).await?;
     prepare::<P>(&primary, situation.has_password).await;
     let route = Route::new(primary.server.address(), situation.distance).await;
@@ -49,7 +48,7 @@ pub(crate) async fn run<P: UserPool>(situation: &Situation) -> Option<Report> {
         backup.server.kill();
     }
     let mut reader = None;
-    if situation.uses.contains(&Use::Replicas) {
+    if uses.contains(&Use::Replicas) {
         let engine = primary.replica(SETTINGS).await;
         let route = Route::new(engine.server.address(), situation.distance).await;
         reader = Some(Reader { engine, route });
@@ -60,17 +59,17 @@ pub(crate) async fn run<P: UserPool>(situation: &Situation) -> Option<Report> {
     let replica = reader.as_ref().map(|reader| open(&reader.route));
     let key_operations = Arc::default();
     let has_reserve = |part: &&Use| matches!(part, Use::Leases | Use::Sagas | Use::Replicas);
-    let reserves = situation.uses.iter().filter(has_reserve).count();
+    let reserves = uses.iter().filter(has_reserve).count();
     let set_up = SetUp {
-        parts: parts(situation, &pool, replica, &key_operations),
+        parts: parts(situation, uses, &pool, replica, &key_operations),
         route: &route,
         key_operations: &key_operations,
         places: Some(situation.pool_size as usize + reserves),
     };
     let fault = async {
-        law::begin(situation, &mut primary.server, &route);
+        comeback::begin(situation, &mut primary.server, &route);
         if let Some(Reader { engine, route }) = &mut reader {
-            law::begin(situation, &mut engine.server, route);
+            comeback::begin(situation, &mut engine.server, route);
         }
         let mut queries = JoinSet::new();
         if situation.fault == Fault::FullPool {
@@ -92,9 +91,9 @@ pub(crate) async fn run<P: UserPool>(situation: &Situation) -> Option<Report> {
             route.redirect(spare.server.address());
         }
         if let Some(Reader { engine, route }) = &mut reader {
-            law::end(situation, &mut engine.server, route).await;
+            comeback::end(situation, &mut engine.server, route).await;
         }
-        law::end(situation, &mut primary.server, &route).await;
+        comeback::end(situation, &mut primary.server, &route).await;
         admin(spare.as_ref().unwrap_or(&primary)).await;
     };
     Some(set_up.endure(situation, fault).await)
@@ -102,6 +101,7 @@ pub(crate) async fn run<P: UserPool>(situation: &Situation) -> Option<Report> {
 
 fn parts<P: UserPool>(
     situation: &Situation,
+    uses: &[Use],
     pool: &P,
     replica: Option<P>,
     key_operations: &Arc<std::sync::atomic::AtomicU64>,
@@ -114,9 +114,9 @@ fn parts<P: UserPool>(
     let wait = Duration::from_millis(100) + 4 * situation.distance.round_trip;
     let config = ReplicasConfig::default().wait(wait);
     let servers = Replicas::new(pool.clone(), replica, config).unwrap();
-    let parts = situation.uses.iter().flat_map(|part| match part {
+    let parts = uses.iter().flat_map(|part| match part {
         Use::Keys => vec![parts::keys(PostgresStore::new(&database), key_operations)],
-        Use::Leases => vec![parts::leases([1, 2].map(|node| election(&database, node)))],
+        Use::Leases => vec![Part::leases([1, 2].map(|node| election(&database, node)))],
         Use::Outbox => vec![outbox(&database, servers.clone())],
         Use::Sagas => vec![sagas(&database)],
         Use::Replicas => replicas(&database, servers.clone()),

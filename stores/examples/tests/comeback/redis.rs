@@ -8,14 +8,12 @@ use futures::TryFutureExt as _;
 use mainstay::coordination::{ElectionConfig, LeaderElection, NodeId};
 use mainstay::rate::{Rate, RateLayer, Sharing};
 use mainstay_redis::{RedisConfig, RedisConnection, RedisLease, RedisStore};
+use mainstay_store_tests::comeback::{self, Fault, Part, Report, SetUp, Situation, until};
 use mainstay_store_tests::{Engine, Route};
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::law::{self, Report, SetUp, until};
-use crate::load::Part;
 use crate::parts;
-use crate::situation::{Fault, Situation};
 
 pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let password = if situation.has_password { "secret" } else { "" };
@@ -57,7 +55,7 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let set_up = SetUp {
         parts: vec![
             parts::keys(store.clone(), &key_operations),
-            parts::leases([1, 2].map(|node| election(&connection, node))),
+            Part::leases([1, 2].map(|node| election(&connection, node))),
             shared_limit(store, situation),
         ],
         route: &route,
@@ -65,14 +63,14 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
         places: None,
     };
     let fault = async {
-        law::begin(situation, &mut primary.server, &route);
+        comeback::begin(situation, &mut primary.server, &route);
         sleep(situation.length).await;
         let is_replaced = matches!(situation.fault, Fault::Failover | Fault::Restore);
         if is_replaced {
             command(&spare, &["REPLICAOF", "NO", "ONE"]).await.unwrap();
             route.redirect(spare.server.address());
         }
-        law::end(situation, &mut primary.server, &route).await;
+        comeback::end(situation, &mut primary.server, &route).await;
         let serving = if is_replaced { &spare } else { &primary };
         until(async || command(serving, &["PING"]).await.is_ok()).await;
     };

@@ -1,21 +1,25 @@
 //! Steady load on the parts, and the record of its calls.
 
+use std::fmt;
+use std::future::pending;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use mainstay::coordination::{LeaderElection, Term};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
 /// The time after which a caller gives up.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+const DEADLINE: Duration = Duration::from_secs(5);
 
-type Call = dyn Fn(u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+type Reply = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+type Call = dyn Fn(u64) -> Reply + Send + Sync;
 
 /// One way to use a store. Each call gets a number of its own.
 #[derive(Clone)]
-pub(crate) struct Part {
+pub struct Part {
     pub(crate) name: &'static str,
     call: Arc<Call>,
     /// The time between the calls of a part that is only watched. The other parts share the load.
@@ -23,10 +27,8 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn new<F>(
-        name: &'static str,
-        call: impl Fn(u64) -> F + Send + Sync + 'static,
-    ) -> Self
+    /// Creates a part that shares the load.
+    pub fn new<F>(name: &'static str, call: impl Fn(u64) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
@@ -37,7 +39,34 @@ impl Part {
         }
     }
 
-    pub(crate) const fn watched_every(mut self, pause: Duration) -> Self {
+    /// Two candidates, one of which must lead.
+    pub fn leases(elections: [LeaderElection; 2]) -> Self {
+        for election in elections.clone() {
+            tokio::spawn(async move {
+                loop {
+                    election.lead(|_| pending::<()>()).await.ok();
+                }
+            });
+        }
+        let leads =
+            |election: &LeaderElection| election.leadership().term().is_some_and(Term::is_valid);
+        let part = Self::new("leases", move |_| {
+            let has_leader = elections.iter().any(leads);
+            async move { has_leader.then_some(()).ok_or("no node leads".into()) }
+        });
+        part.watched_every(Duration::from_millis(50))
+    }
+
+    /// Renames the part. Each part of a set-up needs a name of its own.
+    #[must_use]
+    pub const fn named(mut self, name: &'static str) -> Self {
+        self.name = name;
+        self
+    }
+
+    /// Calls the part at this interval, whatever the load is.
+    #[must_use]
+    pub const fn watched_every(mut self, pause: Duration) -> Self {
         self.watched_every = Some(pause);
         self
     }
@@ -47,6 +76,14 @@ impl Part {
         let call = (self.call)(NUMBERS.fetch_add(1, Relaxed));
         let ended = timeout(DEADLINE, call).await;
         ended.unwrap_or_else(|_| Err("the caller gave up".into()))
+    }
+}
+
+impl fmt::Debug for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Part")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
@@ -85,7 +122,7 @@ async fn throughput(loaded: &[Part], callers: u32, most: f64) -> f64 {
     let callers = (0..callers).map(|caller| {
         let loaded = loaded.to_vec();
         let mut clock = interval(Duration::from_secs_f64(f64::from(callers) / most));
-        tokio::spawn(async move {
+        async move {
             let mut served = 0_u32;
             for part in loaded.iter().cycle().skip(caller as usize) {
                 if clock.tick().await.max(Instant::now()) >= end {
@@ -94,11 +131,11 @@ async fn throughput(loaded: &[Part], callers: u32, most: f64) -> f64 {
                 served += u32::from(part.call().await.is_ok());
             }
             served
-        })
+        }
     });
     let began = Instant::now();
-    let served = join_all(callers).await.into_iter().map(Result::unwrap);
-    f64::from(served.sum::<u32>()) / began.elapsed().as_secs_f64()
+    let served = callers.collect::<JoinSet<_>>().join_all().await;
+    f64::from(served.iter().sum::<u32>()) / began.elapsed().as_secs_f64()
 }
 
 /// Calls that arrive at a steady rate, whether or not the earlier ones have ended.

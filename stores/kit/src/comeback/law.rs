@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mainstay_store_tests::{Route, Server, Weather};
 use tokio::time::{Instant, sleep};
 
-use crate::load::{Load, Part, Record, capacity};
-use crate::situation::{Fault, Situation};
+use super::load::{Load, Part, Record, capacity};
+use super::situation::{Fault, Situation};
+use crate::{Route, Server, Weather};
 
 /// The time that the parts get after the end of the fault.
 const SETTLING: Duration = Duration::from_secs(10);
@@ -23,16 +23,21 @@ const WORK: f64 = 2.0;
 const CAPACITY_MAX: f64 = 100.0;
 
 /// The parts of a situation, and the instruments that watch them.
-pub(crate) struct SetUp<'a> {
-    pub(crate) parts: Vec<Part>,
-    pub(crate) route: &'a Route,
+#[derive(Debug)]
+pub struct SetUp<'a> {
+    /// The uses of the store.
+    pub parts: Vec<Part>,
+    /// The way from the parts to the server.
+    pub route: &'a Route,
     /// The operations that the layer for keys has asked of its store.
-    pub(crate) key_operations: &'a AtomicU64,
+    pub key_operations: &'a AtomicU64,
     /// The most logins that may be under way. `None` for a client without a pool.
-    pub(crate) places: Option<usize>,
+    pub places: Option<usize>,
 }
 
-pub(crate) struct Report {
+/// The service and the work of a set-up before, during and after its fault.
+#[derive(Debug)]
+pub struct Report {
     per_second: f64,
     parts: Vec<PartReport>,
     /// The work during the fault as a multiple of the usual work, by its kind.
@@ -41,6 +46,7 @@ pub(crate) struct Report {
     places: Option<usize>,
 }
 
+#[derive(Debug)]
 struct PartReport {
     name: &'static str,
     before: f64,
@@ -59,12 +65,8 @@ struct Reading {
 }
 
 impl SetUp<'_> {
-    /// `fault` returns when the fault has ended.
-    pub(crate) async fn endure(
-        self,
-        situation: &Situation,
-        fault: impl Future<Output = ()>,
-    ) -> Report {
+    /// Runs the load through the fault. `fault` returns when the fault has ended.
+    pub async fn endure(self, situation: &Situation, fault: impl Future<Output = ()>) -> Report {
         for part in &self.parts {
             until(async || part.call().await.is_ok()).await;
         }
@@ -144,7 +146,7 @@ impl PartReport {
 }
 
 impl Report {
-    pub(crate) fn violations(&self) -> Vec<String> {
+    pub(super) fn violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         for part in &self.parts {
             // A part without calls has no share, and that is a violation too.
@@ -189,7 +191,7 @@ impl fmt::Display for PartReport {
 }
 
 /// Causes the beginning of a fault that every engine can have.
-pub(crate) fn begin(situation: &Situation, server: &mut Server, route: &Route) {
+pub fn begin(situation: &Situation, server: &mut Server, route: &Route) {
     match situation.fault {
         Fault::Hang | Fault::Failover => server.pause(),
         Fault::BlackHole => route.set(Weather::BlackHole),
@@ -205,7 +207,7 @@ pub(crate) fn begin(situation: &Situation, server: &mut Server, route: &Route) {
 }
 
 /// Ends that fault. After a failover or a restore, the route must lead to the new server already.
-pub(crate) async fn end(situation: &Situation, server: &mut Server, route: &Route) {
+pub async fn end(situation: &Situation, server: &mut Server, route: &Route) {
     match situation.fault {
         Fault::Hang => server.resume(),
         Fault::Crash => server.restart().await,
@@ -215,7 +217,7 @@ pub(crate) async fn end(situation: &Situation, server: &mut Server, route: &Rout
 }
 
 /// Waits until `condition` is true.
-pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
+pub async fn until(mut condition: impl AsyncFnMut() -> bool) {
     let latest = Instant::now() + Duration::from_secs(60);
     while !condition().await {
         assert!(Instant::now() < latest, "it did not happen in time");

@@ -1,0 +1,83 @@
+//! The engine, the parts and the situation of a seed.
+
+use mainstay_store_tests::comeback::{Fault, Situation};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Engine {
+    Deadpool0_14,
+    Deadpool0_15,
+    Sqlx0_8,
+    Sqlx0_9,
+    Redis,
+    Etcd,
+}
+
+/// The parts that share a pool of PostgreSQL. Each is drawn alone, and all are drawn together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Use {
+    Keys,
+    Leases,
+    Outbox,
+    Sagas,
+    Replicas,
+}
+
+#[derive(Debug)]
+pub(crate) struct Case {
+    pub(crate) engine: Engine,
+    pub(crate) uses: Vec<Use>,
+    pub(crate) situation: Situation,
+}
+
+impl Case {
+    /// Engines and faults take turns, so that any 42 consecutive seeds have each pair.
+    pub(crate) fn draw(seed: u64) -> Self {
+        const ENGINES: [Engine; 6] = [
+            Engine::Sqlx0_9,
+            Engine::Deadpool0_15,
+            Engine::Redis,
+            Engine::Sqlx0_8,
+            Engine::Etcd,
+            Engine::Deadpool0_14,
+        ];
+        const FAULTS: [Fault; 7] = [
+            Fault::Hang,
+            Fault::BlackHole,
+            Fault::Failover,
+            Fault::FullPool,
+            Fault::Restore,
+            Fault::SlowReplies,
+            Fault::Crash,
+        ];
+        let turn = usize::try_from(seed).unwrap();
+        let engine = ENGINES[turn % ENGINES.len()];
+        let fault = match (FAULTS[turn % FAULTS.len()], engine) {
+            // These clients have no pool.
+            (Fault::FullPool, Engine::Redis | Engine::Etcd) => Fault::BlackHole,
+            (fault, _) => fault,
+        };
+        let mut rng = StdRng::seed_from_u64(seed);
+        Self {
+            engine,
+            uses: draw_uses(&mut rng),
+            situation: Situation::draw(fault, &mut rng),
+        }
+    }
+}
+
+fn draw_uses(rng: &mut StdRng) -> Vec<Use> {
+    let all = [
+        Use::Keys,
+        Use::Leases,
+        Use::Outbox,
+        Use::Sagas,
+        Use::Replicas,
+    ];
+    match rng.random_range(0..10) {
+        alone @ 0..5 => vec![all[alone]],
+        5 => vec![Use::Keys],
+        _ => all.to_vec(),
+    }
+}

@@ -1,0 +1,60 @@
+//! The law of the stores: under steady load, a fault begins and ends, and the load goes on. Soon
+//! afterwards, with no restart, each part serves as well as before.
+//!
+//! Each seed draws a situation. `MAINSTAY_SEED` sets the first seed, and `MAINSTAY_ROUNDS` the
+//! number of situations. `--nocapture` prints a line for each.
+
+mod law;
+mod load;
+mod situation;
+
+use std::sync::Mutex;
+use std::thread;
+
+use tokio::runtime;
+
+use crate::rounds;
+
+pub use law::{Report, SetUp, begin, end, until};
+pub use load::Part;
+pub use situation::{Fault, Situation};
+
+/// Checks the law for `situations` seeds, of which `side_by_side` run at the same time.
+///
+/// `run` returns a description of its seed's situation and the report, or `None` if the server is
+/// not installed. It has a thread of its own, and may block it. Its tasks run on a worker.
+pub fn check(
+    situations: usize,
+    side_by_side: usize,
+    run: impl AsyncFn(u64) -> Option<(String, Report)> + Sync,
+) {
+    let first = std::env::var("MAINSTAY_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let seeds = Mutex::new((first..).take(rounds(situations)));
+    let next = || seeds.lock().unwrap().next();
+    let violations = Mutex::new(Vec::new());
+    thread::scope(|scope| {
+        for _ in 0..side_by_side {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    let runtime = runtime::Builder::new_multi_thread()
+                        .worker_threads(1)
+                        .enable_all()
+                        .build()
+                        .unwrap();
+                    let Some((situation, report)) = runtime.block_on(run(seed)) else {
+                        continue;
+                    };
+                    println!("seed {seed}: {situation}\n{report}");
+                    for text in report.violations() {
+                        violations
+                            .lock()
+                            .unwrap()
+                            .push(format!("seed {seed}: {text}"));
+                    }
+                }
+            });
+        }
+    });
+    let violations = violations.into_inner().unwrap();
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
