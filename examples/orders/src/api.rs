@@ -85,13 +85,15 @@ pub(crate) fn orders<B: Books, L: SagaLog>(
 }
 
 /// Admits about as many requests as the pool can serve. Further ones would wait for connections,
-/// time out halfway, and be sent again. Here they wait briefly, or get a 503 that costs nothing.
+/// time out halfway, and be sent again. Here they wait before any work is done, or get a 503.
 fn bulkhead() -> BulkheadConfig {
     // More than the connections, because a request holds none while it waits for a provider.
     let concurrency = CONNECTIONS * 3 / 2;
     BulkheadConfig::from(concurrency)
-        .queue(2 * concurrency)
-        .max_wait(Duration::from_secs(3))
+        // Waiting costs less than rejections and their retries. Size the queue for your bursts, and
+        // keep the wait below the timeout of your clients.
+        .queue(300)
+        .max_wait(Duration::from_secs(8))
         // One customer must leave room for the others.
         .key_concurrency(CONNECTIONS)
 }

@@ -7,6 +7,7 @@ use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
 use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, Fence, PostgresLease, PostgresStore};
 use mainstay_saga::StepError;
+use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
 use tokio::time::{sleep, timeout};
@@ -165,7 +166,7 @@ impl Books for Tables {
 /// Declines an order whose values PostgreSQL cannot store (SQLSTATE class 22). No attempt can book
 /// it, so the customer gets a refund. Any other error may pass, and the booking is retried.
 fn decline_invalid_values(error: sqlx::Error) -> StepError {
-    let code = error.as_database_error().and_then(|error| error.code());
+    let code = error.as_database_error().and_then(DatabaseError::code);
     if code.is_some_and(|code| code.starts_with("22")) {
         StepError::declined_for_good(error)
     } else {

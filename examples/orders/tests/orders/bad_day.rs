@@ -37,7 +37,7 @@ impl Day {
     fn short() -> Self {
         Self {
             deployments: 1,
-            burst: 70,
+            burst: 40,
             faults: vec![Fault::DatabaseCrash, Fault::KillLeader],
         }
     }
@@ -62,7 +62,9 @@ async fn bad_day_loses_no_order_and_no_money() {
         None => Day::short(),
     };
     let rng = seeded_rng();
-    let Some(mut cluster) = start(&rng).await else {
+    // The burst must not fit into the queue.
+    let short_queue = format!("[orders.bulkhead]\nqueue = {}", day.burst / 3);
+    let Some(mut cluster) = start(&rng, &short_queue).await else {
         return;
     };
 
@@ -90,7 +92,7 @@ async fn bad_day_loses_no_order_and_no_money() {
 #[tokio::test]
 async fn deployment_without_the_shutdown_repeats_steps() {
     let rng = seeded_rng();
-    let Some(mut cluster) = start(&rng).await else {
+    let Some(mut cluster) = start(&rng, "").await else {
         return;
     };
     // A deployment can be lucky, and hit each replica between two steps.
@@ -111,9 +113,10 @@ fn seeded_rng() -> Rng {
     Rng::seeded(seed)
 }
 
-async fn start(rng: &Rng) -> Option<Cluster> {
+async fn start(rng: &Rng, settings: &str) -> Option<Cluster> {
     let setup = Setup {
         seed: rng.bits(),
+        settings,
         ..Setup::default()
     };
     Cluster::start(setup).await

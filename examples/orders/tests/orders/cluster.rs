@@ -29,6 +29,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) seed: u64,
     /// Further variables for the replicas.
     pub(crate) variables: &'a [(&'a str, &'a str)],
+    /// Further tables for the settings file.
+    pub(crate) settings: &'a str,
 }
 
 impl Default for Setup<'_> {
@@ -37,6 +39,7 @@ impl Default for Setup<'_> {
             replicas: 3,
             seed: 1,
             variables: &[],
+            settings: "",
         }
     }
 }
@@ -67,7 +70,11 @@ impl Cluster {
 
         let folder = tempfile::tempdir().unwrap();
         let settings = folder.path().join("stacks.toml");
-        fs::copy(SETTINGS, &settings).unwrap();
+        fs::write(
+            &settings,
+            fs::read_to_string(SETTINGS).unwrap() + setup.settings,
+        )
+        .unwrap();
         let mut variables = vec![
             ("DATABASE_URL", url.as_str()),
             ("SERVICES_URL", &services_url),

@@ -16,9 +16,32 @@ const SAMPLE: &str = concat!(
     "/tests/orders/release-3685f7a6.sql"
 );
 
+// The cases of a test share a cluster, whose start takes longer than a case.
+
+#[tokio::test]
+async fn operator_repairs_stuck_sagas() {
+    let Some(cluster) = one_replica().await else {
+        return;
+    };
+    stuck_booking_can_be_retried_but_not_refunded(&cluster).await;
+    stuck_refund_can_be_skipped_or_retried(&cluster).await;
+}
+
+#[tokio::test]
+async fn service_copes_with_old_rows_and_a_failing_database() {
+    let Some(mut cluster) = one_replica().await else {
+        return;
+    };
+    released_orders_stay_booked_or_are_refunded(&cluster).await;
+    start_without_the_database_warns_and_waits(&mut cluster).await;
+    second_saga_that_is_given_up_undoes_nothing(&cluster).await;
+}
+
 async fn one_replica() -> Option<Cluster> {
     let setup = Setup {
         replicas: 1,
+        // The saga still retries, and no time is spent on the waits of the stack.
+        settings: "[payments.retry]\nattempts = 1",
         ..Setup::default()
     };
     Cluster::start(setup).await
@@ -48,70 +71,58 @@ async fn retry_all(cluster: &Cluster) -> Value {
     json(request).await.unwrap()["retried"].clone()
 }
 
-#[tokio::test]
-async fn operator_skips_or_retries_a_stuck_refund() {
-    let Some(cluster) = one_replica().await else {
-        return;
-    };
+async fn stuck_refund_can_be_skipped_or_retried(cluster: &Cluster) {
     let shop = cluster.shop();
     cluster.providers.set_mode(Name::Charges, Mode::Fails);
 
     let operator = async {
-        let stuck = stuck_sagas(&cluster, 2).await;
+        let stuck = stuck_sagas(cluster, 2).await;
         assert_eq!(stuck[0]["step"], "charge");
         let path = format!("/sagas/{}", stuck[0]["id"].as_str().unwrap());
         let inspected = cluster.replicas[0].read(&path).await;
         assert_eq!(serde_json::from_str::<Value>(&inspected).unwrap(), stuck[0]);
 
-        assert_eq!(skip_undo(&cluster, &stuck[0]).await, 204);
-        assert_eq!(skip_undo(&cluster, &stuck[0]).await, 409);
+        assert_eq!(skip_undo(cluster, &stuck[0]).await, 204);
+        assert_eq!(skip_undo(cluster, &stuck[0]).await, 409);
         cluster.providers.set_mode(Name::Charges, Mode::Works);
-        assert_eq!(retry_all(&cluster).await, 1);
+        assert_eq!(retry_all(cluster).await, 1);
     };
     let (ada, bob, ()) = tokio::join!(shop.buy("ada", "tea"), shop.buy("bob", "tea"), operator);
 
-    let trails = trails(&cluster, vec![ada, bob]).await;
+    let trails = trails(cluster, vec![ada, bob]).await;
     assert_none(&trails, "are wrong", Trail::is_wrong);
     assert_none(&trails, "are booked", Trail::is_booked);
 }
 
-#[tokio::test]
-async fn stuck_booking_can_be_retried_but_not_refunded() {
-    let Some(cluster) = one_replica().await else {
-        return;
-    };
+async fn stuck_booking_can_be_retried_but_not_refunded(cluster: &Cluster) {
     let shop = cluster.shop();
     cluster
         .execute("ALTER TABLE orders ADD CONSTRAINT mistake CHECK (false)")
         .await;
 
     let operator = async {
-        let stuck = stuck_sagas(&cluster, 1).await;
+        let stuck = stuck_sagas(cluster, 1).await;
         assert_eq!(stuck[0]["step"], "book");
         assert!(stuck[0]["reason"].as_str().unwrap().contains("mistake"));
-        assert_eq!(skip_undo(&cluster, &stuck[0]).await, 409);
+        assert_eq!(skip_undo(cluster, &stuck[0]).await, 409);
 
         cluster
             .execute("ALTER TABLE orders DROP CONSTRAINT mistake")
             .await;
-        assert_eq!(retry_all(&cluster).await, 1);
+        assert_eq!(retry_all(cluster).await, 1);
     };
-    let (receipt, ()) = tokio::join!(shop.buy("ada", "tea"), operator);
+    let (receipt, ()) = tokio::join!(shop.buy("eve", "tea"), operator);
 
     assert_eq!(receipt.state(), Some("booked"));
-    let trails = trails(&cluster, vec![receipt]).await;
+    let trails = trails(cluster, vec![receipt]).await;
     assert_none(&trails, "are wrong", Trail::is_wrong);
 }
 
-#[tokio::test]
-async fn second_saga_that_is_given_up_undoes_nothing() {
-    let Some(cluster) = one_replica().await else {
-        return;
-    };
+async fn second_saga_that_is_given_up_undoes_nothing(cluster: &Cluster) {
     let shop = cluster.shop();
-    let first = shop.buy("ada", "tea").await;
+    let first = shop.buy("joe", "tea").await;
     assert_eq!(first.state(), Some("booked"));
-    trails(&cluster, Vec::new()).await;
+    trails(cluster, Vec::new()).await;
     cluster.forget_booked_orders().await;
     cluster.execute("ALTER TABLE orders RENAME TO hidden").await;
 
@@ -124,24 +135,20 @@ async fn second_saga_that_is_given_up_undoes_nothing() {
         .await;
         cluster.execute("ALTER TABLE hidden RENAME TO orders").await;
     };
-    let (second, ()) = tokio::join!(shop.buy("ada", "tea"), outage);
+    let (second, ()) = tokio::join!(shop.buy("joe", "tea"), outage);
 
     assert_eq!(second.outcome, first.outcome);
-    let trails = trails(&cluster, vec![second]).await;
+    let trails = trails(cluster, vec![second]).await;
     assert_none(&trails, "are wrong", Trail::is_wrong);
 }
 
 /// The sample has a booked order, and a paid order whose item PostgreSQL cannot store.
-#[tokio::test]
-async fn released_orders_stay_booked_or_are_refunded() {
-    let Some(cluster) = one_replica().await else {
-        return;
-    };
+async fn released_orders_stay_booked_or_are_refunded(cluster: &Cluster) {
     cluster.execute(&fs::read_to_string(SAMPLE).unwrap()).await;
 
     let again = cluster.shop().buy("ada", "tea").await;
     assert_eq!(again.state(), Some("booked"));
-    trails(&cluster, Vec::new()).await;
+    trails(cluster, Vec::new()).await;
 
     // These providers are new, so they have seen only the two undos.
     let ledger = cluster.providers.ledger();
@@ -153,11 +160,7 @@ async fn released_orders_stay_booked_or_are_refunded() {
     assert_eq!(calls, [(Name::Stock, 0, 1), (Name::Charges, 0, 1)]);
 }
 
-#[tokio::test]
-async fn start_without_the_database_warns_and_waits() {
-    let Some(mut cluster) = one_replica().await else {
-        return;
-    };
+async fn start_without_the_database_warns_and_waits(cluster: &mut Cluster) {
     cluster.replicas[0].stop(Signal::KILL).await;
     cluster.database.server.kill();
 
@@ -169,6 +172,5 @@ async fn start_without_the_database_warns_and_waits() {
 
     cluster.restart_database().await;
     cluster.replicas[0].wait_until_ready().await;
-    let receipt = cluster.shop().buy("ada", "tea").await;
-    assert_eq!(receipt.state(), Some("booked"));
+    assert_eq!(status(cluster.shop().look_up("ada", "7")).await, 404);
 }
