@@ -78,7 +78,7 @@ impl<B: Books> Shop<B> {
             fingerprint: Fingerprint::from_bytes([7; 32]),
             owner: Owner::random(&Rng::thread()),
             lease: Duration::from_secs(30),
-            retention: Duration::from_secs(3600),
+            retention: Duration::from_hours(1),
             on_lapse: OnLeaseExpired::TakeOver,
         };
         if self.keys.claim(&claim).await? != (Claimed::Acquired { attempt: 1 }) {

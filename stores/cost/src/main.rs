@@ -19,7 +19,7 @@ use tower::BoxError;
 
 #[derive(Clone)]
 enum Way<B> {
-    Safe(Shop<B>),
+    Safe(Arc<Shop<B>>),
     Plain(B),
 }
 
@@ -55,7 +55,7 @@ async fn route(server: SocketAddr, distance: &str) -> Result<Option<Route>, BoxE
 
 async fn serve<B: Books>(books: B, way: &str, route: Option<Route>) -> Result<(), BoxError> {
     let way = match way {
-        "safe" => Way::Safe(Shop::open(books).await?),
+        "safe" => Way::Safe(Arc::new(Shop::open(books).await?)),
         "plain" => {
             books.create_table().await?;
             Way::Plain(books)

@@ -144,7 +144,7 @@ async fn idle_replica_sends_20_statements_a_second() {
     let pool = sqlx::PgPool::pool_for(counter.address(), "shop").unwrap();
     let shop = Shop::open(pool).await.unwrap();
     let lease = |database: &Database<_>| PostgresLease::new(database, "sales").unwrap();
-    let hour = TimingConfig::default().ttl(Duration::from_secs(3600));
+    let hour = TimingConfig::default().ttl(Duration::from_hours(1));
     let mut leader = lease(shop.database()).timing(Timing::new(hour).unwrap());
     leader.acquire(None).await.unwrap();
     let mut follower = lease(shop.database());

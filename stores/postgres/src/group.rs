@@ -99,8 +99,8 @@ impl Groups {
         let operation = server.operation(self.operation);
         let alone = &alone;
         let write = async {
-            let (led, seat) = self.join(values);
-            if let Some(group) = &led {
+            let (own_group, seat) = self.join(values);
+            if let Some(group) = &own_group {
                 let lead = |connection| self.lead(group, connection, alone);
                 if let Some(result) = server.attempts(&operation, lead).await? {
                     return Ok(result);
@@ -186,11 +186,11 @@ impl Groups {
 
 impl Member {
     fn new(values: Vec<Value>) -> (Self, Seat) {
-        let (send, sent) = oneshot::channel();
+        let (notice, sent) = oneshot::channel();
         let (reply, written) = oneshot::channel();
         let member = Self {
             values,
-            sent: send,
+            sent: notice,
             written: reply,
         };
         (member, Seat { sent, written })

@@ -98,7 +98,9 @@ async fn blocked_key_does_not_stop_others() {
     let received = Received::default();
     let message = |key: &str| Message::new("t", key.to_owned()).with_key(key);
     fixture.commit((0..100).map(|_| message("blocked"))).await;
-    let _relay = received.relay(&fixture.outbox, quick(), |delivery| async move {
+    // The blocked delivery must not time out meanwhile, even on a busy machine.
+    let config = quick().lease(std::time::Duration::from_secs(600));
+    let _relay = received.relay(&fixture.outbox, config, |delivery| async move {
         match delivery.message().key() {
             Some("blocked") => std::future::pending().await,
             _ => Ok(()),

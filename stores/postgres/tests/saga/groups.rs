@@ -129,8 +129,8 @@ async fn locked_row_and_dropped_leader_stop_no_other_write() {
         }
         locker.batch_execute("COMMIT").await.unwrap();
     };
-    let (locked, ()) = join(log.save(&records[0], HOUR), others).await;
-    assert!(locked.unwrap());
+    let (waited, ()) = join(log.save(&records[0], HOUR), others).await;
+    assert!(waited.unwrap());
 
     let mut leader = Box::pin(log.save(&records[0], HOUR));
     let mut members = Box::pin(save_all(&log, &records[1..]));
