@@ -1,6 +1,6 @@
 //! The settings of this crate's transactions.
 //!
-//! All are local to the transaction, so they work behind a pooler and leave nothing on a connection.
+//! All are local to the transaction. So they work behind a pooler, and none stays on a connection.
 
 use std::time::Duration;
 

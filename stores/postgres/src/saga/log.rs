@@ -127,8 +127,9 @@ impl PostgresLog {
         Ok(self.durable(committed).await?.pop())
     }
 
-    /// Returns the rows of a write on which a step may depend. After `pg_cancel_backend`, the server
-    /// reports a commit that its synchronous standby lacks. So a second commit follows a slow one.
+    /// Returns the rows of a write on which a step may depend. After `pg_cancel_backend`, the
+    /// server reports a commit that its synchronous standby lacks. So a second commit follows a
+    /// slow one.
     async fn durable(&self, committed: Committed) -> Result<Vec<Row>, Error> {
         if let Some(row) = committed.rows.first().filter(|_| committed.took >= SLOW) {
             self.confirm(row).await?;
