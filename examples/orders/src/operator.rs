@@ -49,7 +49,7 @@ async fn retry<L: SagaLog>(State(sagas): State<Runner<Order, L>>) -> Result<Json
     Ok(Json(json!({ "retried": retried })))
 }
 
-/// The saga as the operator has seen it. With it, a duplicate request cannot skip the next undo too.
+/// The revision that the operator has seen. It keeps a duplicate from skipping the next undo too.
 #[derive(Deserialize)]
 struct Seen {
     revision: Revision,
