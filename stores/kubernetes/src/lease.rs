@@ -105,6 +105,14 @@ impl KubernetesLease {
                 }));
             }
 
+            // If only the replies to writes are lost, each attempt looks like a renewal to other
+            // processes. Without this release, no process would ever lead.
+            if self.is_failing && record::holder(&lease) == Some(self.identity()) {
+                self.written = Some(lease);
+                self.free().await?;
+                continue;
+            }
+
             let last = record::token(&lease)?.max(floor).max(self.high);
             let Some(token) = last.map_or(Some(FencingToken::FIRST), FencingToken::next) else {
                 return Ok(Err(AcquireError::Exhausted));
@@ -160,6 +168,15 @@ impl KubernetesLease {
             self.written = Some(found);
         }
         Err(Error::Contended)
+    }
+
+    /// Frees the Lease that this store has written.
+    async fn free(&mut self) -> Result<(), Error> {
+        // A write that is still on its way replaces the same version as this one. If it arrives
+        // later, it fails.
+        self.change(|lease, _| record::free(lease)).await?;
+        self.written = None;
+        Ok(())
     }
 
     /// Sends the first write of a term. Returns false after a conflict.
@@ -257,11 +274,7 @@ impl LeaseStore for KubernetesLease {
     /// If the API server does not respond, the lease ends by itself.
     async fn release(&mut self) {
         self.held = None;
-        // A write that is still on its way replaces the same version as this one. If it arrives
-        // later, it fails.
-        if self.change(|lease, _| record::free(lease)).await.is_ok() {
-            self.written = None;
-        }
+        _ = self.free().await;
     }
 
     /// A name in the Lease is not enough, because the Lease keeps the name of a dead holder.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{ObjectMeta, PostParams};
+use kube::core::Status;
 use kube::{Api, Client};
 use mainstay::Name;
 use metrics::{Unit, counter, describe_counter};
@@ -39,7 +40,13 @@ impl Requests {
 
     /// Returns the Lease. If it does not exist, returns an empty one without a version.
     pub(crate) async fn read(&self) -> Result<Lease, Error> {
-        let found = self.send("get", &[], self.api.get_opt(&self.name)).await?;
+        let request = async {
+            match self.api.get(&self.name).await {
+                Err(kube::Error::Api(status)) if self.is_missing(&status) => Ok(None),
+                result => result.map(Some),
+            }
+        };
+        let found = self.send("get", &[], request).await?;
         Ok(found.flatten().unwrap_or_else(|| Lease {
             metadata: ObjectMeta {
                 name: Some(self.name.to_string()),
@@ -47,6 +54,13 @@ impl Requests {
             },
             spec: None,
         }))
+    }
+
+    /// Returns true if the API server reports this Lease as missing. A proxy without a route also
+    /// responds with 404, which must not end a term.
+    fn is_missing(&self, status: &Status) -> bool {
+        let details = status.details.as_ref();
+        status.code == NOT_FOUND && details.is_some_and(|details| details.name == *self.name)
     }
 
     /// Stores `lease` if nothing has changed since it was read. Returns the stored Lease, or `None`

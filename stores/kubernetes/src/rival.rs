@@ -5,7 +5,8 @@
 //!   the present `spec`. Labels and annotations do not count, or a program that changes them would
 //!   keep a dead holder alive.
 //! - I3: a deletion is not a release. The holder may have renewed the Lease just before, and still
-//!   leads. So the deletion counts as one last renewal.
+//!   leads. So the deletion counts as one last renewal. A release keeps the token, so a free Lease
+//!   with a smaller token was replaced or restored. That counts as a deletion.
 //! - I4: a holder is alive only if this process has watched it write. A campaign that does not wait
 //!   ends then. If it ended at the first read, short-lived processes would never replace a dead
 //!   holder.
@@ -13,7 +14,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
-use mainstay::coordination::Moment;
+use mainstay::coordination::{FencingToken, Moment};
 
 use crate::config::Settings;
 use crate::record;
@@ -42,6 +43,7 @@ enum State {
 struct Sighting {
     uid: Option<String>,
     spec: Option<LeaseSpec>,
+    token: Option<FencingToken>,
     duration: Duration,
     since: Moment,
     is_alive: bool,
@@ -101,6 +103,7 @@ impl State {
             _ => Self::Holding(Box::new(Sighting {
                 uid: found.metadata.uid.clone(),
                 spec: found.spec.clone(),
+                token: record::token(found).unwrap_or_default(),
                 duration: record::duration(found).unwrap_or_else(|| settings.lease_duration()),
                 since: now,
                 is_alive: is_watching,
@@ -111,13 +114,20 @@ impl State {
     /// I3, I4.
     fn freed(self, found: &Lease, now: Moment, is_watching: bool) -> Self {
         match self {
-            Self::Holding(seen) if seen.uid != found.metadata.uid => Self::Deleted {
+            Self::Holding(seen) if seen.is_erased_in(found) => Self::Deleted {
                 until: now.after(seen.duration),
             },
             Self::Holding(seen) if is_watching && !seen.is_alive => Self::Released,
             Self::Deleted { until } => Self::Deleted { until },
             Self::None | Self::Holding(_) | Self::Released => Self::None,
         }
+    }
+}
+
+impl Sighting {
+    /// I3.
+    fn is_erased_in(&self, found: &Lease) -> bool {
+        self.uid != found.metadata.uid || record::token(found).is_ok_and(|token| token < self.token)
     }
 }
 
@@ -243,6 +253,27 @@ mod tests {
             assert_eq!(process.sees(&after, 10), Some(15));
             assert_eq!(process.sees(&lease("c", ""), 24), Some(1));
             assert_eq!(process.sees(&after, 25), None);
+        }
+    }
+
+    #[test]
+    fn free_lease_with_a_smaller_token_is_not_a_release() {
+        let with_token = |holder, token: &str| {
+            let mut lease = lease("a", holder);
+            let annotations = lease.annotations_mut();
+            annotations.insert(record::TOKEN.into(), token.into());
+            lease
+        };
+        for (after, wait) in [
+            (lease("a", ""), Some(15)),
+            (with_token("", "6"), Some(15)),
+            (with_token("", "7"), None),
+            (with_token("", "8"), None),
+        ] {
+            let mut process = Process::new();
+            process.sees(&lease("a", ""), 0);
+            process.sees(&with_token("other", "7"), 1);
+            assert_eq!(process.sees(&after, 2), wait);
         }
     }
 

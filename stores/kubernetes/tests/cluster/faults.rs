@@ -28,6 +28,40 @@ async fn lost_reply_to_an_acquisition_costs_no_wait() {
 }
 
 #[tokio::test]
+async fn process_that_loses_every_reply_lets_another_lead() {
+    let Some(cluster) = Shared::get() else { return };
+    let clock = ManualClock::default();
+    let link = Link::new(cluster.client());
+    let mut broken = store("lost-always", link.client(), &clock);
+    let mut healthy = store("lost-always", cluster.client(), &clock);
+    assert_eq!(acquire(&mut healthy).await, 1);
+    healthy.release().await;
+
+    link.set(Trouble::LostReplies);
+    broken.acquire(None).await.unwrap_err();
+    assert_taken(&mut healthy).await;
+    clock.advance(2 * SECOND);
+    broken.acquire(None).await.unwrap_err();
+    assert_eq!(acquire(&mut healthy).await, 3);
+}
+
+#[tokio::test]
+async fn term_survives_a_404_of_a_proxy() {
+    let Some(cluster) = Shared::get() else { return };
+    let clock = ManualClock::default();
+    let link = Link::new(cluster.client());
+    let mut lease = store("no-route", link.client(), &clock);
+    acquire(&mut lease).await;
+    link.set(Trouble::NoRoute);
+    let failed = lease.renew().await;
+    let is_unknown = matches!(failed, Err(RenewError::Unknown { .. }));
+    assert!(is_unknown, "{failed:?}");
+    clock.advance(2 * SECOND);
+    link.set(Trouble::None);
+    assert_eq!(lease.renew().await.unwrap().token.number(), 1);
+}
+
+#[tokio::test]
 async fn lease_is_released_after_a_lost_reply() {
     let Some(cluster) = Shared::get() else { return };
     let leases = cluster.leases();

@@ -173,6 +173,44 @@ async fn follower_waits_after_a_deletion_and_keeps_tokens_rising() {
     assert_eq!(acquire(&mut follower).await, 3);
 }
 
+#[tokio::test]
+async fn follower_waits_after_a_tool_replaces_the_lease() {
+    let Some(cluster) = Shared::get() else { return };
+    let clock = ManualClock::default();
+    let mut leader = store("replaced", cluster.client(), &clock);
+    let mut follower = store("replaced", cluster.client(), &clock);
+    acquire(&mut leader).await;
+    assert_taken(&mut follower).await;
+
+    let manifest = json!({
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": "replaced"},
+    });
+    let replaced = cluster.kubectl("replace -f -", &manifest.to_string());
+    if replaced.is_none() {
+        return;
+    }
+    assert_taken(&mut follower).await;
+    clock.advance(13 * SECOND);
+    assert_taken(&mut follower).await;
+    clock.advance(SECOND);
+    assert_eq!(acquire(&mut follower).await, 2);
+}
+
+#[tokio::test]
+async fn manifest_of_the_page_continues_above_its_token() {
+    let Some(cluster) = Shared::get() else { return };
+    let page = include_str!("../../README.md");
+    let (_, rest) = page.split_once("<<EOF\n").unwrap();
+    let (manifest, _) = rest.split_once("EOF").unwrap();
+    if cluster.kubectl("create -f -", manifest).is_none() {
+        return;
+    }
+    let mut lease = store("invoices", cluster.client(), &ManualClock::default());
+    assert_eq!(acquire(&mut lease).await, 1001);
+}
+
 /// The limit of the token, as the page states it.
 #[tokio::test]
 async fn new_process_starts_at_one_after_a_deletion() {

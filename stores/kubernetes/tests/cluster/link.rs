@@ -21,6 +21,8 @@ pub(crate) enum Trouble {
     Labels(&'static str),
     /// Each request gets the API server's response to overload.
     Overload,
+    /// Each request gets the 404 of a proxy that has no route to the API server.
+    NoRoute,
     /// Each request goes through another client.
     Detour(Client),
 }
@@ -87,6 +89,10 @@ impl Link {
                 let text = b"Too many requests, please try again later.\n".to_vec();
                 let response = Response::builder().status(429).header("retry-after", 1);
                 Ok(response.body(text.into())?)
+            }
+            Trouble::NoRoute => {
+                let text = b"404 page not found\n".to_vec();
+                Ok(Response::builder().status(404).body(text.into())?)
             }
             Trouble::Detour(other) => Ok(other.send(request).await?),
             _ => Ok(self.server.send(request).await?),
