@@ -21,6 +21,10 @@ use crate::{Error, StepContext, telemetry};
 
 /// The first pause before an operation of the log is retried.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// The time between the retries of all sagas in an outage of the log. With 100 ms, a quiet runner
+/// sent a failing log a quarter more operations than a healthy one (`tests/saga/outages.rs`).
+const RETRY_TURN: Duration = Duration::from_millis(125);
 /// A saga with more claims may be the one that ends its runners.
 const SUSPECT: u32 = 3;
 
@@ -204,12 +208,12 @@ impl<L: SagaLog> Worker<L> {
         }
     }
 
-    /// In an outage of the log, lets one retry of all sagas pass in each pause.
+    /// In an outage of the log, lets the retries of all sagas pass one at a time.
     async fn pace(&self, operation: &str) {
         if self.is_in_outage(operation) {
             let _turn = self.retry_turn.lock().await;
             if self.is_in_outage(operation) {
-                sleep(PAUSE).await;
+                sleep(RETRY_TURN).await;
             }
         }
     }
