@@ -284,9 +284,8 @@ async fn keys_outside_of_a_router_notice_a_second_router() {
 #[tokio::test(start_paused = true)]
 async fn limit_at_the_root_of_a_nested_service_frees_the_key() {
     let orders = Router::new().route("/", post(()).layer(route(open_circuit())));
-    let app = Router::new()
-        .nest_service("/orders", orders)
-        .layer(route(layer().single_tenant()));
+    let router = Router::new().nest_service("/orders", orders);
+    let app = Router::new().fallback_service(route(layer().single_tenant()).layer(router));
     for path in ["/orders", "/orders/"] {
         for _ in 0..2 {
             assert_eq!(send(&app, with_key(path, path, "")).await.status, 503);
