@@ -1,4 +1,4 @@
-use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 use axum::routing::get;
 use mainstay::shutdown::{Shutdown, ShutdownConfig, ShutdownError};
@@ -65,6 +65,37 @@ async fn stalled_clients_hold_their_places_until_the_timeout() {
             .is_ok();
         assert!(closed);
     }
+}
+
+#[tokio::test]
+async fn handler_gets_the_address_of_the_client() {
+    let handler = get(async |ConnectInfo(peer): ConnectInfo<SocketAddr>| peer.to_string());
+    let server = start(Router::new().route("/", handler), 1).await;
+    let request = "GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+    let mut client = send(server.address, request).await;
+    let address = client.local_addr().unwrap().to_string();
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with(&address), "{response}");
+}
+
+/// A layer such as tower's `ConcurrencyLimitLayer` has new permits each time it is built.
+#[tokio::test]
+async fn layers_are_not_built_again_for_each_request() {
+    let builds = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&builds);
+    let layer = tower::layer::layer_fn(move |route: axum::routing::Route| {
+        counted.fetch_add(1, SeqCst);
+        route
+    });
+    let server = start(Router::new().route("/", get(async || ())).layer(layer), 2).await;
+    let builds_after_a_request = async || {
+        let mut client = send(server.address, REQUEST).await;
+        assert_eq!(status_line(&mut client).await, "HTTP/1.1 200");
+        builds.load(SeqCst)
+    };
+    let first = builds_after_a_request().await;
+    assert_eq!(builds_after_a_request().await, first);
 }
 
 #[tokio::test]
