@@ -81,7 +81,8 @@ impl<'a> Connection<'a> {
         let look = self.server.lookout.begin(condition, self.server.limit());
         self.is_open = true;
         let digits = self.link().last_text(&look.sql).await;
-        let digits = digits.map_err(|error| self.failed(error))?;
+        // A look that fails ends its own transaction, so it leaves no failed one.
+        let digits = digits.map_err(found_transaction)?;
         self.is_open = false;
         Ok(look.end(&digits.unwrap_or_default()))
     }

@@ -16,7 +16,6 @@ use tokio_postgres::types::Type;
 use crate::Error;
 use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
-use crate::operation::Operation;
 use crate::server::{Server, within};
 
 /// The most writes of a group, and the most bytes of each. So a statement has at most 1 MiB.
@@ -106,9 +105,14 @@ impl Groups {
                     return Ok(result);
                 }
             }
-            match seat.wait(&operation).await {
-                Some(written) => Ok(confirmed(written)),
-                None => server.attempts(&operation, alone).await,
+            let was_sent = operation.in_pool(seat.sent).await.is_ok();
+            if let Ok(Ok(written)) = timeout(PATIENCE, seat.written).await {
+                return Ok(confirmed(written));
+            }
+            match server.attempts(&operation, alone).await {
+                // That error promises that nothing was sent, but the group may still commit.
+                Err(Error::Stalled) if was_sent => Err(Error::TimedOut(PATIENCE)),
+                result => result,
             }
         };
         let result = within(server.limit(), write).await;
@@ -194,14 +198,6 @@ impl Member {
             written: reply,
         };
         (member, Seat { sent, written })
-    }
-}
-
-impl Seat {
-    /// Returns `None` if the group has not confirmed this write.
-    async fn wait(self, operation: &Operation<'_>) -> Option<Written> {
-        operation.in_pool(self.sent).await.ok()?;
-        timeout(PATIENCE, self.written).await.ok()?.ok()
     }
 }
 

@@ -16,7 +16,7 @@ use mainstay_postgres::{Database, Error, PostgresStore};
 use mainstay_saga::log::{Record, SagaLog as _};
 use mainstay_saga::{Runner, Status};
 
-use super::{config, count, empty, server, sqlx_pool};
+use super::{config, count, empty, eventually, server, sqlx_pool};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -140,6 +140,45 @@ async fn locked_row_and_dropped_leader_stop_no_other_write() {
     for saved in members.await {
         assert!(saved.unwrap());
     }
+}
+
+/// `Error::Stalled` means that nothing was written.
+#[tokio::test]
+async fn member_whose_group_waits_for_a_standby_times_out() {
+    const WAITING: &str = "pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let settings = [
+        "synchronous_standby_names=absent",
+        "synchronous_commit=local",
+    ];
+    let Some((postgres, _)) = server(&settings).await else {
+        return;
+    };
+    let admin = postgres.pool().get().await.unwrap();
+    let wait = "ALTER ROLE postgres SET synchronous_commit = on";
+    admin.batch_execute(wait).await.unwrap();
+    let database = Database::new(postgres.pool()).time_limit(Duration::from_secs(60));
+    let log = PostgresLog::new(&database);
+    let records = records(&log, "order", 3);
+
+    let mut leader = Box::pin(log.create(&records[0], HOUR));
+    let mut member = Box::pin(log.create(&records[1], HOUR));
+    assert!(poll!(&mut leader).is_pending());
+    assert!(poll!(&mut member).is_pending());
+    // A write that is given up lets the log notice the stall.
+    let given_up = async {
+        eventually(async || count(&admin, WAITING).await == 1).await;
+        tokio::select! {
+            created = log.create(&records[2], HOUR) => panic!("{created:?}"),
+            () = eventually(async || count(&admin, WAITING).await == 2) => {}
+        }
+    };
+    let (created, ()) = tokio::select! {
+        created = leader => panic!("{created:?}"),
+        ended = join(member, given_up) => ended,
+    };
+    assert!(matches!(created, Err(Error::TimedOut(_))), "{created:?}");
+    let later = log.create(&records[2], HOUR).await;
+    assert!(matches!(later, Err(Error::Stalled)), "{later:?}");
 }
 
 #[tokio::test]

@@ -187,3 +187,22 @@ async fn dropped_operations_cause_no_warning_of_sqlx() {
     }
     assert_eq!(events.warnings("transaction"), 0, "{:?}", events.fields());
 }
+
+#[tokio::test]
+async fn failed_look_causes_no_warning_of_sqlx() {
+    let Some((postgres, _)) = server(&[]).await else {
+        return;
+    };
+    let admin = postgres.pool().get().await.unwrap();
+    let url = format!("postgres://postgres@{}/postgres", postgres.server.address());
+    let pool = PgPoolOptions::new().max_connections(1);
+    let pool = pool.connect_lazy(&url).unwrap();
+    let log = idle_log(pool.clone()).await;
+    let events = Events::capture();
+    let hide = "ALTER TABLE mainstay.sagas RENAME TO hidden";
+    admin.batch_execute(hide).await.unwrap();
+    claim(&log).await.unwrap_err();
+    // The connection returns after its rollback.
+    pool.acquire().await.unwrap();
+    assert_eq!(events.warnings("transaction"), 0, "{:?}", events.fields());
+}
