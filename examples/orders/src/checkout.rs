@@ -28,8 +28,8 @@ use crate::telemetry::with_causes;
 const WAIT: Duration = Duration::from_secs(2);
 
 // The statuses with which a provider declines an order. Take them from your provider's manual.
-// List a status only if it proves that no request with this key has an effect, because no undo
-// follows. Any other failure is safe: the step is retried, and in the end undone.
+// List a status only if it proves that no request with this key has an effect, because the undo
+// may be skipped. Any other failure is safe: the step is retried, and in the end undone.
 const STOCK_DECLINES: &[StatusCode] = &[
     StatusCode::BAD_REQUEST,
     StatusCode::NOT_FOUND,
@@ -140,6 +140,7 @@ impl<B: Books, L: SagaLog> Checkout<B, L> {
             Ok(saga) => wait_for(saga.outcome()).await,
             Err(error) => Err(error.into()),
         };
+        // After a failure, the client sends the order again. A second query would only add load.
         if let Ok(OrderState::Booked) | Err(OrderError::Unavailable) = of_saga {
             return of_saga;
         }
@@ -160,6 +161,7 @@ impl<B: Books, L: SagaLog> Checkout<B, L> {
         if let Ok(OrderState::Booked) = of_saga {
             return of_saga;
         }
+        // Also after a failure: the books still have an old order whose saga cannot be read.
         match self.booked_item(id).await? {
             Some(_) => Ok(OrderState::Booked),
             None => of_saga,
@@ -237,6 +239,7 @@ impl<B: Books> Steps<B> {
         // An id has one saga at a time, so no booking can come between this check and the charge.
         // A check before the start of the saga could not promise that.
         if self.is_booked(&step).await? {
+            // "For good" skips this step's undo. `declined` would run it after a failed attempt.
             return Err(StepError::declined_for_good("the order is already booked"));
         }
         let response = self
@@ -298,6 +301,7 @@ fn accepted(response: Response, declines: &[StatusCode]) -> Result<Response, Ste
     if status.is_success() {
         Ok(response)
     } else if declines.contains(&status) && !asks_for_retry {
+        // Not "for good": if an earlier attempt has failed, this step's undo runs too.
         Err(StepError::declined(status))
     } else {
         Err(format!("the provider responded with {status}").into())

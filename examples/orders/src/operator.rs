@@ -66,6 +66,7 @@ async fn skip_undo<L: SagaLog>(
         let message = "the saga is not being undone; remove the cause of its error, and retry it";
         return Err(Problem::new(StatusCode::CONFLICT, message));
     }
+    // The operator has removed the effect of the step, so the step has none now.
     if !sagas.confirm_no_effect(&id, seen.revision).await? {
         let message = "the saga has changed since this revision; look at it again";
         return Err(Problem::new(StatusCode::CONFLICT, message));

@@ -8,8 +8,9 @@ use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, Fence, PostgresLease, PostgresStore};
 use mainstay_saga::StepError;
 use sqlx::error::DatabaseError;
+use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
-use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
+use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, Postgres};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, service_fn};
 
@@ -25,10 +26,14 @@ pub(crate) const CONNECTIONS: u32 = 10;
 /// The longest wait for a connection. A much shorter one would throw slow logins away.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The longest time for a query or a transaction of the books. Without a limit, a connection that
+/// has gone silent would keep its locks and its place in the pool.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Runs the service until SIGTERM or Ctrl-C.
 pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
     let pool = connect(url).await?;
-    // Remove `prepared` behind a pooler that has no prepared statements, such as an old PgBouncer.
+    // sqlx prepares the queries below too, so a pooler must support prepared statements anyway.
     let database = Database::new(pool.clone()).prepared();
     database.migrate().await?;
     database.migrate_sagas().await?;
@@ -73,6 +78,12 @@ async fn connect(url: &str) -> Result<PgPool, BoxError> {
     let options: PgConnectOptions = url
         .parse()
         .map_err(|error| format!("DATABASE_URL is invalid: {error}"))?;
+    // The server ends its side too. Otherwise, a retried booking would wait for the silent one.
+    let limit = QUERY_TIMEOUT.as_millis();
+    let options = options.options([
+        ("statement_timeout", limit),
+        ("idle_in_transaction_session_timeout", limit),
+    ]);
     // The pool would retry too, but silently, and its timeout would hide the cause.
     while let Err(error) = log_in(&options).await {
         tracing::warn!(
@@ -115,15 +126,34 @@ struct Tables {
 impl Books for Tables {
     async fn booked_item(&self, id: &str) -> Result<Option<String>, BoxError> {
         // Always on the primary: a read replica may not have the booking yet.
+        let mut borrowed = Borrowed::acquire(&self.pool).await?;
         let item = sqlx::query_scalar("SELECT item FROM orders WHERE id = $1")
             .bind(id)
-            .fetch_optional(&self.pool)
-            .await?;
-        Ok(item)
+            .fetch_optional(&mut *borrowed.connection);
+        Ok(timeout(QUERY_TIMEOUT, item).await??)
     }
 
     async fn book(&self, id: &str, order: &Order) -> Result<(), StepError> {
-        let mut transaction = self.pool.begin().await?;
+        let mut borrowed = Borrowed::acquire(&self.pool).await?;
+        let booking = self.book_on(&mut borrowed.connection, id, order);
+        timeout(QUERY_TIMEOUT, booking).await?
+    }
+
+    async fn sum_up(&self, token: FencingToken) -> Result<(), BoxError> {
+        let mut borrowed = Borrowed::acquire(&self.pool).await?;
+        let summing = self.sum_up_on(&mut borrowed.connection, token);
+        timeout(QUERY_TIMEOUT, summing).await?
+    }
+}
+
+impl Tables {
+    async fn book_on(
+        &self,
+        connection: &mut PgConnection,
+        id: &str,
+        order: &Order,
+    ) -> Result<(), StepError> {
+        let mut transaction = connection.begin().await?;
         let inserted = sqlx::query(
             "INSERT INTO orders (id, customer, item, cents) VALUES ($1, $2, $3, $4)
              ON CONFLICT (id) DO NOTHING",
@@ -139,6 +169,7 @@ impl Books for Tables {
         // In the same transaction, so that the message is sent if and only if the order is booked.
         if inserted.rows_affected() == 1 {
             let message = Message::new("booked", serde_json::to_vec(order)?);
+            // The suffix is the version of sqlx. Each driver has its own method.
             self.outbox
                 .stage_sqlx_0_9(&mut transaction, message)
                 .await?;
@@ -147,8 +178,12 @@ impl Books for Tables {
         Ok(())
     }
 
-    async fn sum_up(&self, token: FencingToken) -> Result<(), BoxError> {
-        let mut transaction = self.pool.begin().await?;
+    async fn sum_up_on(
+        &self,
+        connection: &mut PgConnection,
+        token: FencingToken,
+    ) -> Result<(), BoxError> {
+        let mut transaction = connection.begin().await?;
         // A former leader that has hung must not overwrite the sums of its successor.
         self.fence.check_sqlx_0_9(&mut transaction, token).await?;
         sqlx::query(
@@ -163,11 +198,32 @@ impl Books for Tables {
     }
 }
 
+/// A connection that returns to the pool, or is closed if it has gone silent.
+struct Borrowed {
+    connection: PoolConnection<Postgres>,
+}
+
+impl Borrowed {
+    async fn acquire(pool: &PgPool) -> Result<Self, sqlx::Error> {
+        let connection = pool.acquire().await?;
+        Ok(Self { connection })
+    }
+}
+
+/// sqlx tests a returning connection with no time limit, so each silent one would shrink the pool.
+impl Drop for Borrowed {
+    fn drop(&mut self) {
+        let returning = self.connection.return_to_pool();
+        tokio::spawn(timeout(QUERY_TIMEOUT, returning));
+    }
+}
+
 /// Declines an order whose values PostgreSQL cannot store (SQLSTATE class 22). No attempt can book
 /// it, so the customer gets a refund. Any other error may pass, and the booking is retried.
 fn decline_invalid_values(error: sqlx::Error) -> StepError {
     let code = error.as_database_error().and_then(DatabaseError::code);
     if code.is_some_and(|code| code.starts_with("22")) {
+        // "For good" also rules out a booking by an earlier attempt, which had the same values.
         StepError::declined_for_good(error)
     } else {
         error.into()

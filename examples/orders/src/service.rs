@@ -94,7 +94,7 @@ impl Service {
             .merge(metrics_route(self.metrics.clone()));
 
         // All stacks exist now. A mistake in the file ends the program here. Later it is only
-        // reported, and each change is logged.
+        // reported. A load logs each value that it changes, which the first time is the whole file.
         telemetry::quietly(|| self.registry.load(&environment.settings))?;
         let watch = self.registry.watch(environment.settings);
 

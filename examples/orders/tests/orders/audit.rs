@@ -49,7 +49,7 @@ pub(crate) async fn trails(cluster: &Cluster, receipts: Vec<Receipt>) -> Vec<Tra
     receipts.into_iter().map(trail).collect()
 }
 
-async fn count(cluster: &Cluster, sql: &'static str) -> i64 {
+pub(crate) async fn count(cluster: &Cluster, sql: &'static str) -> i64 {
     sqlx::query_scalar(sql)
         .fetch_one(&cluster.pool)
         .await

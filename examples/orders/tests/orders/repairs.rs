@@ -3,11 +3,15 @@
 use std::fs;
 use std::time::Duration;
 
+use mainstay_store_tests::{Distance, Route, Weather};
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use crate::audit::{Trail, assert_none, trails};
+use crate::audit::{Trail, assert_none, count, trails};
 use crate::cluster::{Cluster, Setup};
+use crate::customers::new_customer;
 use crate::providers::{Mode, Name};
 use crate::{json, status, until};
 
@@ -35,6 +39,56 @@ async fn service_copes_with_old_rows_and_a_failing_database() {
     released_orders_stay_booked_or_are_refunded(&cluster).await;
     start_without_the_database_warns_and_waits(&mut cluster).await;
     second_saga_that_is_given_up_undoes_nothing(&cluster).await;
+    start_does_not_wait_for_a_vacuum(&mut cluster).await;
+}
+
+/// Each connection of the pool goes silent in a booking, and the server keeps its transaction.
+#[tokio::test]
+async fn orders_end_after_all_connections_go_silent() {
+    const WAITING: &str = "SELECT count(*) FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' AND query LIKE 'INSERT INTO orders%'";
+    const CONNECTIONS: i64 = 10;
+    let Some(mut cluster) = one_replica().await else {
+        return;
+    };
+    let route = Route::new(cluster.database.server.address(), Distance::default()).await;
+    let url = format!("postgres://postgres@{}/postgres", route.address());
+    cluster.replicas[0].set_variable("DATABASE_URL", &url);
+    restart(&mut cluster).await;
+
+    let lock = "BEGIN; LOCK booking_attempts";
+    let locker = cluster.pool.begin_with(lock).await.unwrap();
+    let mut customers = JoinSet::new();
+    until("bookings use the whole pool", async || {
+        if customers.len() < 30 {
+            let shop = cluster.shop();
+            customers.spawn(async move { shop.buy(&new_customer(), "tea").await });
+        }
+        count(&cluster, WAITING).await >= CONNECTIONS
+    })
+    .await;
+    route.set(Weather::BlackHole);
+    sleep(Duration::from_millis(100)).await;
+    locker.commit().await.unwrap();
+    route.set(Weather::Clear);
+
+    let trails = trails(&cluster, customers.join_all().await).await;
+    assert_none(&trails, "are wrong", Trail::is_wrong);
+    assert!(trails.iter().any(Trail::is_booked));
+}
+
+async fn restart(cluster: &mut Cluster) {
+    let replica = &mut cluster.replicas[0];
+    replica.stop(Signal::KILL).await;
+    replica.respawn();
+    replica.wait_until_ready().await;
+}
+
+async fn start_does_not_wait_for_a_vacuum(cluster: &mut Cluster) {
+    let lock = "BEGIN; LOCK orders IN SHARE UPDATE EXCLUSIVE MODE";
+    let vacuum = cluster.pool.begin_with(lock).await.unwrap();
+    restart(cluster).await;
+    vacuum.commit().await.unwrap();
 }
 
 async fn one_replica() -> Option<Cluster> {

@@ -52,6 +52,11 @@ impl Replica {
         self.process = self.command.spawn().unwrap();
     }
 
+    /// Sets a variable for the next process.
+    pub(crate) fn set_variable(&mut self, name: &str, value: &str) {
+        self.command.env(name, value);
+    }
+
     pub(crate) async fn wait_until_ready(&mut self) {
         until("the replica is ready", async || {
             assert_eq!(self.process.try_wait().unwrap(), None, "it did not start");
