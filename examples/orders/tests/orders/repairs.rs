@@ -7,7 +7,6 @@ use mainstay_store_tests::{Distance, Route, Weather};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use crate::audit::{Trail, assert_none, count, trails};
 use crate::cluster::{Cluster, Setup};
@@ -68,7 +67,8 @@ async fn orders_end_after_all_connections_go_silent() {
     })
     .await;
     route.set(Weather::BlackHole);
-    sleep(Duration::from_millis(100)).await;
+    let before = route.requests();
+    until("a request is lost", async || route.requests() > before).await;
     locker.commit().await.unwrap();
     route.set(Weather::Clear);
 
