@@ -20,12 +20,6 @@ const ABORT: &str = "ROLLBACK; BEGIN; DO $$ BEGIN RAISE 'mainstay: transaction a
 pub struct Call {
     function: String,
     arguments: Vec<Argument>,
-    /// Only `sqlx` has a cache of statements that a transaction can reach.
-    #[cfg_attr(
-        not(any(feature = "sqlx", feature = "sqlx-0_9")),
-        expect(dead_code, reason = "no other driver uses it")
-    )]
-    is_prepared: bool,
 }
 
 #[derive(Clone)]
@@ -39,15 +33,10 @@ pub(crate) enum Argument {
 
 impl Call {
     /// `function` is the quoted name, with its schema.
-    pub(crate) fn new(
-        function: &str,
-        arguments: impl Into<Vec<Argument>>,
-        is_prepared: bool,
-    ) -> Self {
+    pub(crate) fn new(function: &str, arguments: impl Into<Vec<Argument>>) -> Self {
         Self {
             function: function.to_owned(),
             arguments: arguments.into(),
-            is_prepared,
         }
     }
 
@@ -85,9 +74,8 @@ impl Call {
         &self,
         transaction: &mut impl SqlxTransaction,
     ) -> Result<String, Error> {
-        let sql = self.statement(|_| "");
-        let parameters = self.parameters();
-        let row = transaction.run(&sql, &parameters, self.is_prepared).await;
+        let (sql, parameters) = (self.statement(|_| ""), self.parameters());
+        let row = transaction.run(&sql, &parameters).await;
         row.map_err(Error::raised)?.get("result")
     }
 

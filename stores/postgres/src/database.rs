@@ -21,7 +21,7 @@ pub struct Database<P = deadpool_postgres::Pool> {
     stall: Stall,
     lookout: Arc<Lookout>,
     time_limit: Duration,
-    pub(crate) is_prepared: bool,
+    is_prepared: bool,
     pool: PhantomData<P>,
 }
 
@@ -61,7 +61,8 @@ impl<P: Driver> Database<P> {
     }
 
     /// Prepares the statements of all parts once for each connection, so that the server need not
-    /// plan them again. With `sqlx`, that includes the calls in your own transactions.
+    /// plan them again. Calls in your own transactions are not prepared, because those may come
+    /// from another pool.
     ///
     /// Default: off, because it fails behind poolers that do not know prepared statements, such as
     /// `PgBouncer` before 1.21.

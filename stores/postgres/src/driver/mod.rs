@@ -93,12 +93,7 @@ pub(crate) trait Link: Send + 'static {
 #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
 pub(crate) trait SqlxTransaction {
     /// Runs a statement, and returns its first row.
-    async fn run(
-        &mut self,
-        sql: &str,
-        parameters: &[Parameter<'_>],
-        is_prepared: bool,
-    ) -> Result<Row, Error>;
+    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error>;
 
     /// Runs statements without parameters.
     async fn batch(&mut self, sql: &'static str) -> Result<(), Error>;

@@ -163,13 +163,8 @@ impl Link for Lent {
 }
 
 impl SqlxTransaction for PgTransaction<'_> {
-    async fn run(
-        &mut self,
-        sql: &str,
-        parameters: &[Parameter<'_>],
-        is_prepared: bool,
-    ) -> Result<Row, Error> {
-        let rows = query(self, sql, parameters, is_prepared).await?;
+    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
+        let rows = query(self, sql, parameters, false).await?;
         Ok(rows.into_iter().next().ok_or(sqlx::Error::RowNotFound)?)
     }
 

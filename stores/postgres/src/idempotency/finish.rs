@@ -88,11 +88,7 @@ impl<P: Driver> PostgresStore<P> {
             Argument::Integer(micros(claim.retention)),
             Argument::Integer(millis(self.server.limit())),
         ];
-        Call::new(
-            &self.statements.finish_in,
-            arguments,
-            self.server.is_prepared,
-        )
+        Call::new(&self.statements.finish_in, arguments)
     }
 
     /// Returns the result that is stored for the request of `claim`, if its key is finished. Use it

@@ -31,7 +31,6 @@ pub struct Fence {
     name: String,
     function: String,
     idle: Duration,
-    is_prepared: bool,
 }
 
 impl Fence {
@@ -42,7 +41,6 @@ impl Fence {
             name: name.into(),
             function: database.tables.sql("mainstay.fence"),
             idle: Duration::from_secs(5),
-            is_prepared: database.is_prepared,
         }
     }
 
@@ -117,6 +115,6 @@ impl Fence {
             Argument::Integer(token),
             Argument::Integer(millis(self.idle)),
         ];
-        Call::new(&self.function, arguments, self.is_prepared)
+        Call::new(&self.function, arguments)
     }
 }

@@ -140,11 +140,7 @@ impl<P: Driver> Outbox<P> {
             Argument::TextArray(names),
             Argument::BytesArray(values),
         ];
-        Call::new(
-            &self.queues.statements.stage,
-            arguments,
-            self.database.is_prepared,
-        )
+        Call::new(&self.queues.statements.stage, arguments)
     }
 }
 

@@ -106,7 +106,7 @@ impl Barrier {
     fn call(&self, key: &str, call: &str) -> Call {
         let texts = [&*self.participant, key, call];
         let arguments = texts.map(|text| Argument::Text(Some(text.to_owned())));
-        Call::new(&self.function, arguments, self.server.is_prepared)
+        Call::new(&self.function, arguments)
     }
 }
 

@@ -106,7 +106,7 @@ impl PostgresLog {
             Argument::Text(Some(saga.step)),
             Argument::Bytes(Some(saga.data)),
         ];
-        Call::new(&self.statements.stage, arguments, self.server.is_prepared)
+        Call::new(&self.statements.stage, arguments)
     }
 
     /// Writes a whole record, in a group or with the statement `alone`. Returns the written row.
