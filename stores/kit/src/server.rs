@@ -45,7 +45,8 @@ pub fn rounds(default: usize) -> usize {
 /// Returns a free port on the loopback interface. No other call returns it while this process runs.
 pub fn free_port() -> u16 {
     // Below the ports that the system gives to connections, which could take one before its server.
-    const PORTS: Range<u16> = 10_000..32_000;
+    // A node of Redis Cluster also listens 10,000 higher, so that range is left free too.
+    const PORTS: Range<u16> = 10_000..20_000;
     // A UDP socket with the same number reserves the port among all test processes.
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let first = rand::random_range(PORTS);
