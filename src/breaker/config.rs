@@ -59,7 +59,7 @@ pub struct BreakerConfig {
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_false")
     )]
-    pub(super) trial: bool,
+    pub(crate) trial: bool,
 }
 
 /// The evidence that opens a circuit once its [`failure_ratio`](BreakerConfig::failure_ratio) is

@@ -41,6 +41,10 @@ macro_rules! defaulted {
                 if let (Self::Retry(code), Self::Retry(cleared)) = (self, &mut cleared) {
                     keep_limits_on_sending(code, cleared);
                 }
+                // A preset chooses numbers. It must not turn a trial into a protection.
+                if let (Self::Breaker(code), Self::Breaker(cleared)) = (self, &mut cleared) {
+                    cleared.trial = code.trial;
+                }
                 cleared
             }
 

@@ -115,6 +115,33 @@ fn settings_that_need_a_wait_contradict_a_trial() {
 }
 
 #[test]
+fn preset_in_a_file_keeps_the_trial_of_the_code() {
+    let folder = Folder::new();
+    let registry = Registry::new();
+    let breaker = BreakerLayer::http("bank", BreakerConfig::default().trial(true)).unwrap();
+    let handle = breaker.handle();
+    let _bank = Stack::client("bank")
+        .map_breaker(|_| breaker)
+        .registry(&registry)
+        .build()
+        .unwrap();
+    for (file, is_trial) in [
+        ("bank.preset = 'critical'", true),
+        (
+            "bank = { preset = 'critical', breaker.trial = false }",
+            false,
+        ),
+    ] {
+        registry.load(folder.write(file)).unwrap();
+        assert_eq!(
+            handle.snapshot().trial_state().is_some(),
+            is_trial,
+            "{file}"
+        );
+    }
+}
+
+#[test]
 fn settings_without_a_trial_are_written_as_before() {
     let all: [PartConfig; 3] = [
         RateConfig::default().into(),
