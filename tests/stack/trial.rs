@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 use tracing::Level;
 
-use crate::file::Folder;
+use crate::file::{Folder, settings};
 use crate::support::{Events, MS, Metrics, SECOND, rejection};
 
 const OPEN: Duration = Duration::from_secs(100);
@@ -118,10 +118,8 @@ fn settings_that_need_a_wait_contradict_a_trial() {
 fn preset_in_a_file_keeps_the_trial_of_the_code() {
     let folder = Folder::new();
     let registry = Registry::new();
-    let breaker = BreakerLayer::http("bank", BreakerConfig::default().trial(true)).unwrap();
-    let handle = breaker.handle();
-    let _bank = Stack::client("bank")
-        .map_breaker(|_| breaker)
+    let bank = Stack::client("bank")
+        .breaker(BreakerConfig::default().trial(true))
         .registry(&registry)
         .build()
         .unwrap();
@@ -133,11 +131,10 @@ fn preset_in_a_file_keeps_the_trial_of_the_code() {
         ),
     ] {
         registry.load(folder.write(file)).unwrap();
-        assert_eq!(
-            handle.snapshot().trial_state().is_some(),
-            is_trial,
-            "{file}"
-        );
+        let PartConfig::Breaker(config) = settings(bank.handle(), "breaker") else {
+            panic!("a client has a breaker");
+        };
+        assert_eq!(config.clone().trial(is_trial), config, "{file}");
     }
 }
 
