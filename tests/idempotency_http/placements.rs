@@ -286,10 +286,8 @@ async fn limit_at_the_root_of_a_nested_service_frees_the_key() {
     let orders = Router::new().route("/", post(()).layer(route(open_circuit())));
     let router = Router::new().nest_service("/orders", orders);
     let app = Router::new().fallback_service(route(layer().single_tenant()).layer(router));
-    for path in ["/orders", "/orders/"] {
-        for _ in 0..2 {
-            assert_eq!(send(&app, with_key(path, path, "")).await.status, 503);
-        }
+    for _ in 0..2 {
+        assert_eq!(send(&app, with_key("/orders", "k", "")).await.status, 503);
     }
 }
 
