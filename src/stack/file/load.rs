@@ -32,8 +32,8 @@ impl Registry {
     ///   off. If a later stack contradicts its table, the stack keeps the settings of its code, and
     ///   the source is reported as rejected.
     /// - `preset` replaces the code's settings of timeout, retry, breaker and deadline. Retries
-    ///   that the code turned off stay off, and its `resend` and a breaker's `trial` stay, unless the
-    ///   file sets them.
+    ///   that the code turned off stay off, and its `resend` and a breaker's `trial` stay, unless
+    ///   the file sets them.
     /// - `"off"` is `enabled = false`, so a later source turns the part on only with
     ///   `enabled = true`. For a switch, `"off"` is `on = false`, which rejects all calls. A share
     ///   in the place of a switch sets `share` and `on = true`.
