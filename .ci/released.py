@@ -44,6 +44,9 @@ SAMPLES = re.compile(
     r"(.*/)?tests/(.*/)?(samples/.*|first_release\.\w+|release-\w+\.\w+|sample-1\.sql|(\w+_)?v1\.txt)$|stores/\w+/sql/"
 )
 
+# No release has these packages, and they need the present kits of the tests.
+NEWER_PACKAGES = ["--exclude=mainstay-rigs", "--exclude=mainstay-postgres-cost"]
+
 # Examples that are servers, and the body of a request to each.
 SERVERS = {"axum_server": None, "trace_service": b"[]"}
 # These serve until they are stopped. They are only compiled.
@@ -240,7 +243,7 @@ def check(commit: str) -> None:
     flags = targets(taken, r"(?:(?:stores|crates)/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
     bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
-    cargo(commit, copy, "check", "--workspace", "--exclude", "mainstay-rigs", "--all-features", *bins, *flags)
+    cargo(commit, copy, "check", "--workspace", *NEWER_PACKAGES, "--all-features", *bins, *flags)
     print(f"{len(flags)} test binaries and examples of {commit} compile")
 
 
@@ -255,7 +258,7 @@ def run_all(commit: str) -> list[str]:
     if commit == COMMITS[-1]:
         programs += cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
         stores = targets(taken, r"(?:stores|crates)/\w+/", "test")
-        others = ["--workspace", "--exclude", "mainstay", "--all-features"]
+        others = ["--workspace", "--exclude=mainstay", *NEWER_PACKAGES, "--all-features"]
         programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
     examples = [program for program in programs if program.is_example and program.name not in ENDLESS]
     passes: dict[str, bool] = {}
