@@ -142,7 +142,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             })
     }
 
-    /// Returns the key by which the call is counted. A rate limit in trial must not start the
+    /// Returns the key that the call counts against. A rate limit in trial must not start the
     /// default limit for each key, which would reject calls.
     #[inline]
     fn take_key(&self, is_trial: bool) -> Option<CallerKey> {

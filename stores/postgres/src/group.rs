@@ -110,7 +110,7 @@ impl Groups {
                 return Ok(confirmed(written));
             }
             match server.attempts(&operation, alone).await {
-                // That error promises that nothing was sent, but the group may still commit.
+                // `Stalled` promises that nothing was sent, but the group may still commit.
                 Err(Error::Stalled) if was_sent => Err(Error::TimedOut(PATIENCE)),
                 result => result,
             }

@@ -39,7 +39,7 @@ impl Part {
         }
     }
 
-    /// Two candidates, one of which must lead.
+    /// Starts two candidates. One of them must lead.
     pub fn leases(elections: [LeaderElection; 2]) -> Self {
         for election in elections.clone() {
             tokio::spawn(async move {

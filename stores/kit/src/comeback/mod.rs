@@ -19,7 +19,7 @@ pub use law::{Report, SetUp, begin, end, until};
 pub use load::Part;
 pub use situation::{Fault, Situation};
 
-/// Checks the law for `situations` seeds, of which `side_by_side` run at the same time.
+/// Checks the law for `situations` seeds. It runs `side_by_side` seeds at the same time.
 ///
 /// `run` returns a description of its seed's situation and the report, or `None` if the server is
 /// not installed. It has a thread of its own, and may block it. Its tasks run on a worker.

@@ -1,4 +1,4 @@
-//! Three worker processes, of which one leads and writes to a file. The rig pauses, isolates
+//! Three worker processes run. The leader writes to a file. The rig pauses, isolates
 //! and kills the leader in turn.
 //!
 //! ```text
