@@ -1,8 +1,9 @@
 //! All guesses about private details of other crates.
 //!
 //! Any release of such a crate can make a guess wrong. So each guess has a test against the real
-//! crate, and `.ci/run newest` runs these tests with the newest versions. A guess that no longer
-//! matches takes the safe side:
+//! crate, and `.ci/run newest` runs these tests with the newest versions. Most guesses take the
+//! safe side if they no longer match. The two that recognise a handler's own request do not: a
+//! rejection could then free its key.
 //!
 //! | Guess | It decides | If it no longer matches | Test |
 //! |---|---|---|---|
