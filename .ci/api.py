@@ -116,7 +116,7 @@ def write(commit: str) -> None:
     copy.mkdir(parents=True)
     subprocess.run(["tar", "xm"], cwd=copy, input=git("archive", commit), check=True)
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
-    apart = "--config=profile.dev.package.mainstay.codegen-units=9"
+    apart = "--config=profile.dev.package.mainstay.codegen-units=2"
     # The JSON is not stable yet.
     os.environ["RUSTC_BOOTSTRAP"] = "1"
     flags = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow"

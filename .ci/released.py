@@ -2,7 +2,7 @@
 """Tries the examples and public tests of the released commits with the present crates.
 
     released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
-    released.py run [commit]     runs the examples of each commit, and the tests of the newest
+    released.py run [commit]     runs the examples of each commit, and the tests of the two newest
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
@@ -26,7 +26,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6"]
+COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969"]
+# The tests of these have grown out of the earlier ones, and each set takes a quarter of an hour.
+WITH_TESTS = COMMITS[-2:]
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -254,8 +256,7 @@ def run_all(commit: str) -> list[str]:
     copy, taken = take_out(commit)
     mend(copy)
     programs = cargo(commit, copy, "build", *targets(taken, "", "example"))
-    # The tests of the newest release have grown out of the earlier ones, and each set takes a quarter of an hour.
-    if commit == COMMITS[-1]:
+    if commit in WITH_TESTS:
         programs += cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
         stores = targets(taken, r"(?:stores|crates)/\w+/", "test")
         others = ["--workspace", "--exclude=mainstay", *NEWER_PACKAGES, "--all-features"]

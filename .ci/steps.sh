@@ -175,7 +175,7 @@ step_status() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
-# The tests of the newer releases are nearly the present ones. `released-tests` runs those of the newest.
+# The tests of the newer releases are nearly the present ones. `released-tests` runs those of the two newest.
 step_released() {
     need git git ca-certificates
     need_protoc
