@@ -141,6 +141,11 @@ step_stores() {
     tested cargo test "${others[@]}" "$@"
 }
 
+# `stores` runs the same tests, with the features of all members.
+step_keys() {
+    tested cargo test --locked --quiet --package mainstay-key-tests
+}
+
 step_interop() {
     need_python_packages
     need_programs nginx

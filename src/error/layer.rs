@@ -1,6 +1,5 @@
 //! The innermost layer of a stack.
 
-use std::cell::Cell;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -8,11 +7,6 @@ use pin_project::pin_project;
 use tower::{Layer, Service};
 
 use super::Error;
-
-thread_local! {
-    /// The calls that this thread has passed through an [`ErrorService`].
-    static CALLS: Cell<u32> = const { Cell::new(0) };
-}
 
 /// Wraps the error of a service so that it can hold rejections: `E` becomes [`Error<E>`].
 ///
@@ -41,15 +35,6 @@ impl ErrorLayer {
     /// Returns the same as [`layer()`].
     pub const fn new() -> Self {
         Self { _private: () }
-    }
-
-    /// Runs `work`, and returns whether it has called a service below such a layer.
-    ///
-    /// A rejection is about the last attempt only. A retry may have reached the service before.
-    pub(crate) fn watch<T>(work: impl FnOnce() -> T) -> (T, bool) {
-        let before = CALLS.get();
-        let output = work();
-        (output, CALLS.get() != before)
     }
 }
 
@@ -84,7 +69,6 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        CALLS.set(CALLS.get().wrapping_add(1));
         ResponseFuture {
             inner: self.inner.call(request),
         }

@@ -37,12 +37,14 @@
 //!
 #![doc = include_str!("../../docs/troubleshooting.md")]
 
+mod boxed;
 mod kind;
 mod layer;
 mod rejection;
 mod stack;
 
 pub use crate::value::ConfigError;
+pub(crate) use boxed::boxed_rejection;
 pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};

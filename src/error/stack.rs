@@ -6,7 +6,7 @@ use std::iter::successors;
 
 use tower::BoxError;
 
-use super::Rejection;
+use super::{Rejection, boxed};
 
 /// An error type that can hold a [`Rejection`].
 ///
@@ -177,6 +177,7 @@ impl<E: fmt::Display> fmt::Display for Error<E> {
     message = "`{Self}` is not a `std::error::Error`; add `.map_err(|error| error.merge())` to the call, or `.own_error()` to the stack",
     label = "the call needs `.map_err(|error| error.merge())`",
     note = "`merge` is for `anyhow::Error` and boxed errors, and `own_error` for a tower service that fails with `BoxError`",
+    note = "the stack of a tonic client takes `.boxed_errors()` instead of `.own_error()`",
     note = "for an error type of your own, implement `std::error::Error`"
 )]
 pub trait Cause: StdError {}
@@ -186,7 +187,10 @@ impl<E: StdError> Cause for E {}
 
 impl<E: Cause> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        let is_asked_for_rejection = boxed::take_question();
         match self {
+            Self::Rejected(rejection) if is_asked_for_rejection => Some(rejection),
+            Self::Inner(_) if is_asked_for_rejection => None,
             Self::Rejected(rejection) => rejection.source(),
             Self::Inner(error) => error.source(),
         }

@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
 use crate::error::StackError;
-use crate::http::retry_after;
+use crate::http::{key_status, retry_after};
 use crate::transport;
 
 use super::pushback::retry_same_call_after;
@@ -24,6 +24,7 @@ use super::{Code, pushback};
 /// | `UNIMPLEMENTED` | success | the service is reachable and does not have the method |
 /// | `ABORTED` | success | the call lost a conflict; the caller must retry more than this call (`code.proto`) |
 /// | `ABORTED` with a wait in `grpc-retry-pushback-ms` | transient failure, not counted by a breaker | the server allows a retry of this same call, for example a duplicate of a request that is still running |
+/// | `FAILED_PRECONDITION` with `idempotency-status` | transient failure, not retried; a breaker counts `outcome_unknown`, and not `result_unavailable` | the first call with the key may have run, so this is not a decision of the handler |
 /// | `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `PERMISSION_DENIED`, `FAILED_PRECONDITION`, `OUT_OF_RANGE`, `UNAUTHENTICATED` | success | the service processed the request and rejected it, as with an HTTP 4xx |
 ///
 /// [`transient`](Self::transient), [`answers`](Self::answers) and [`uncounted`](Self::uncounted)
@@ -146,6 +147,11 @@ impl ByCode {
     }
 
     fn of_code(self, code: Code, metadata: &HeaderMap) -> Outcome {
+        if code != Code::Ok && self.answers & bit(code) == 0 {
+            if let Some(failure) = key_status::failure(metadata) {
+                return Outcome::Failure(failure.with_code(code.number().into()));
+            }
+        }
         match self.outcome(code) {
             Outcome::Failure(failure) => {
                 Outcome::Failure(failure.with_pushback(pushback(metadata)))

@@ -1,11 +1,12 @@
 //! Decides by status code which results the idempotency layer stores.
 
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use crate::http::{Ending, Judge, Verdict, Verdicts};
 use crate::idempotency::OnError;
 
 use super::Code;
+use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 
 /// Decides by status code, in the head or in the trailers, what the idempotency layer does with a
 /// result. For [`RecordResponse`](crate::http::RecordResponse).
@@ -18,8 +19,11 @@ use super::Code;
 /// | none: the response broke off | unknown | release |
 /// | all others | keep: the call completed | keep |
 /// | a rejection by an inner layer | by its [`Executed`](crate::Executed) | by its `Executed` |
-/// | the response of an inner [`RespondLayer`](super::RespondLayer) to a call that did not reach the handler | release | release |
+/// | a rejection with `Executed::No`, below a layer that declares [`frees_key`](super::RespondLayer::frees_key) | release | release |
 /// | another error | tombstone | release |
+///
+/// If no retry can get a result, a status that asks for one gets `grpc-retry-pushback-ms: -1`. The
+/// client then keeps the handler's own code, instead of `FAILED_PRECONDITION` for its retry.
 ///
 /// # No code proves that nothing ran
 /// A client library reports `UNAVAILABLE` if a connection breaks during a call, and
@@ -95,15 +99,32 @@ impl ResultPolicy {
     }
 }
 
+/// Returns `None` if the code is in the trailers.
+fn code_of_head(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
+    let of_http = (status != StatusCode::OK).then(|| Code::of_http(status));
+    Code::of_metadata(headers).or(of_http)
+}
+
 impl Judge for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
     }
 
+    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
+        self.0.chosen(&code_of_head(status, headers)?)
+    }
+
+    fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
+        let code = code_of_head(status, headers);
+        if matches!(code, Some(Code::Unavailable | Code::ResourceExhausted))
+            || headers.contains_key(GRPC_RETRY_PUSHBACK_MS)
+        {
+            drop(headers.try_insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(-1)));
+        }
+    }
+
     fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        let grpc = Code::of_metadata(headers);
-        let http = (status != StatusCode::OK).then(|| Code::of_http(status));
-        grpc.or(http).map(|code| self.of_code(code))
+        code_of_head(status, headers).map(|code| self.of_code(code))
     }
 
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict {

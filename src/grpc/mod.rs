@@ -233,6 +233,8 @@ mod respond;
 mod settle;
 
 #[cfg(all(feature = "tonic", feature = "deadline"))]
+pub(crate) use channel::BoxedErrorsLayer;
+#[cfg(all(feature = "tonic", feature = "deadline"))]
 pub use channel::{
     ChannelFuture, ChannelLayer, ChannelService, StatusFuture, StatusLayer, StatusService,
     rejection, status,

@@ -9,7 +9,7 @@ use http::{HeaderMap, Response};
 use tower::Layer;
 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::http::{Answer, Answers, Respond, hint};
+use crate::http::{Answer, Answers, Respond, hint, key_status};
 
 use super::Code;
 use super::code::GRPC_STATUS;
@@ -43,14 +43,15 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// | Header | Present if |
 /// |---|---|
 /// | `grpc-retry-pushback-ms` | the layer has a time for a retry, and the call did not run ([`Executed::No`]): the header asks clients to retry. Rounded up to whole milliseconds, at most 2³¹ − 1 |
+/// | `idempotency-status` | `OutcomeUnknown` and `ResultUnavailable`: the label of the kind, so that a client does not take the code for a decision of the handler |
 /// | `fencing-token-high` | the fencing token was stale: the highest token seen |
 /// | `leader-node` | the node is not the leader: the id of the leader |
 ///
 /// Put the layer outermost. The body of a response is `B::default()`, which must be empty. An error
 /// other than a rejection is counted in `mainstay_respond_errors_total`, and emits an event.
 ///
-/// Inside an idempotency layer, a rejection of the keyed call with [`Executed::No`] frees its key,
-/// if the layers end with `error::layer()`.
+/// Inside an idempotency layer, the key of a rejected call stays claimed, unless you declare
+/// [`frees_key`](Self::frees_key).
 ///
 /// The layer also works in a client's stack: the generated client then gets rejections as a
 /// `Status`.
@@ -90,6 +91,18 @@ impl RespondLayer {
     #[must_use]
     pub fn name_layers(mut self) -> Self {
         Arc::make_mut(&mut self.answers).name_layers();
+        self
+    }
+
+    /// Declares that **nothing between the idempotency layer and a rejection of this layer has an
+    /// effect,** also no interceptor. A rejection with [`Executed::No`] then frees the key.
+    /// [The method for HTTP](crate::http::RespondLayer::frees_key) lists the cases in which that is
+    /// wrong.
+    ///
+    /// For the stack of one service, write `.map_respond(RespondLayer::frees_key)`.
+    #[must_use]
+    pub fn frees_key(mut self) -> Self {
+        Arc::make_mut(&mut self.answers).free_key();
         self
     }
 }
@@ -140,6 +153,7 @@ pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) ->
     if let Some(wait) = pushback(rejection) {
         headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(wait));
     }
+    key_status::write(rejection.kind(), &mut headers);
     if let Some((name, value)) = hint(rejection) {
         headers.insert(name, value);
     }
@@ -247,7 +261,10 @@ mod tests {
             let encoded = message("", Some(kind.entry().detail));
             let expected = format!(" ({})", kind.entry().detail);
             assert_eq!(encoded, expected, "the message needs no encoding");
-            assert_eq!(response.headers().len(), 3);
+            let has_no_result = matches!(kind, Kind::OutcomeUnknown | Kind::ResultUnavailable);
+            let key_status = header(&response, "idempotency-status");
+            assert_eq!(key_status, has_no_result.then(|| kind.label()));
+            assert_eq!(response.headers().len(), 3 + usize::from(has_no_result));
         }
     }
 

@@ -1,11 +1,10 @@
 //! Recognises types by their names, where no bound can.
 
 use std::any::type_name;
-use std::convert::Infallible;
 
 use tower::layer::util::Identity;
 
-use crate::error::{Error, ErrorService};
+use crate::error::ErrorService;
 
 /// The layers of tower that forward errors of their inner service, or fail before they call it.
 const FORWARDING_TOWER_LAYERS: [&str; 4] = [
@@ -20,7 +19,7 @@ const FORWARDING_TOWER_LAYERS: [&str; 4] = [
 ///
 /// Rust shows nothing but the name of an unknown type. That name is meant for people, and its
 /// format may change with the compiler. Then nothing is recognised, no rejection is trusted, and a
-/// test fails. No other format can make the layer trust a wrong rejection.
+/// test fails.
 pub(crate) fn is_above_error_layer<S>() -> bool {
     let wrapper = type_name::<ErrorService<()>>();
     let wrapper = wrapper.trim_end_matches("<()>");
@@ -34,38 +33,14 @@ pub(crate) fn is_above_error_layer<S>() -> bool {
         if outer == wrapper {
             return true;
         }
-        if module != ours && module != "tower_http" && !FORWARDING_TOWER_LAYERS.contains(&outer) {
+        // After a redirect, a rejection is about the second request.
+        let is_of_tower_http = module == "tower_http" && !outer.contains("::follow_redirect::");
+        if module != ours && !is_of_tower_http && !FORWARDING_TOWER_LAYERS.contains(&outer) {
             return false;
         }
         name = inner;
     }
     false
-}
-
-/// Returns true if each rejection of the service `S`, which fails with `E`, comes from one of its
-/// layers and never from its handler.
-pub(crate) fn rejects_only_in_layers<S, E>() -> bool {
-    is_above_infallible_handler::<S, E>() || is_above_error_layer::<S>()
-}
-
-/// Returns true if `S` contains `error::layer()` around a handler that cannot fail, as in axum and
-/// tonic. Unknown layers may stand between, because there is no error that they could unwrap.
-fn is_above_infallible_handler<S, E>() -> bool {
-    let wrapper = type_name::<ErrorService<()>>().trim_end_matches("()>");
-    type_name::<E>() == type_name::<Error<Infallible>>() && type_name::<S>().contains(wrapper)
-}
-
-/// Returns true if `S` contains a client of tonic or hyper-util, and so calls another service.
-pub(crate) fn contains_client<S>() -> bool {
-    let clients = ["tonic::transport::channel::", "hyper_util::client::"];
-    clients.iter().any(|path| type_name::<S>().contains(path))
-}
-
-/// Returns true if `S` contains a route, a router or a handler of axum. If the names change, no
-/// rejection of a route frees a key, and a test fails.
-pub(crate) fn contains_axum_route<S>() -> bool {
-    let routes = ["axum::routing::", "axum::handler::"];
-    routes.iter().any(|path| type_name::<S>().contains(path))
 }
 
 /// Returns true for a request type whose clones are known to read from one body, so that a retry
@@ -121,23 +96,6 @@ mod tests {
         assert!(!is_above_error_layer::<Ours<u8>>());
         assert!(!is_above_error_layer::<(Wrapped, u8)>());
         assert!(!is_above_error_layer::<&Wrapped>());
-    }
-
-    #[test]
-    fn any_layer_may_stand_above_a_handler_that_cannot_fail() {
-        type Unknown = MapErr<Wrapped, fn(u8) -> u8>;
-        assert!(rejects_only_in_layers::<Unknown, Error<Infallible>>());
-        assert!(!rejects_only_in_layers::<Unknown, Error<u8>>());
-        assert!(!rejects_only_in_layers::<Unknown, tower::BoxError>());
-        assert!(!rejects_only_in_layers::<Ours<u8>, Error<Infallible>>());
-    }
-
-    #[test]
-    fn clients_are_found_below_layers() {
-        type Hyper = hyper_util::client::legacy::Client<(), ()>;
-        assert!(contains_client::<ErrorService<tonic::transport::Channel>>());
-        assert!(contains_client::<ErrorService<Hyper>>());
-        assert!(!contains_client::<ErrorService<tonic::service::Routes>>());
     }
 
     #[test]

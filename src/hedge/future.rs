@@ -9,7 +9,7 @@ use tower::Service;
 
 use crate::classify::{Classify, Outcome};
 use crate::context::{Tried, enter_deadline, supersede};
-use crate::error::{Kind, Rejection, StackError};
+use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
 use crate::telemetry::End;
 use crate::time::{self, Instant, Timer};
@@ -214,7 +214,8 @@ impl<T, E: StackError> Ended<T, E> {
     }
 
     fn rejection(&self) -> Option<&Rejection> {
-        self.result.as_ref().err()?.rejection()
+        let error = self.result.as_ref().err()?;
+        error.rejection().or_else(|| boxed_rejection(error))
     }
 
     fn timed_out(&self) -> bool {

@@ -6,8 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use http::{HeaderMap, Response};
 
-use crate::classify::Declined;
+use crate::classify::{Declined, Failure};
 
+use super::key_status;
 use super::retry_after::{retry_after, wait_until};
 
 /// The advice in a response with a status of 400 or above.
@@ -17,6 +18,8 @@ pub(super) struct Advice {
     /// The wait that the service asks for, which may be zero.
     pub(super) wait: Option<Duration>,
     pub(super) should_retry: Option<bool>,
+    /// The failure of a duplicate request that gets no result.
+    pub(super) without_result: Option<Failure>,
 }
 
 impl Advice {
@@ -46,6 +49,7 @@ impl Advice {
             declined,
             wait,
             should_retry,
+            without_result: key_status::failure(headers),
         }
     }
 }

@@ -290,6 +290,7 @@ mod fencing;
 mod hold;
 #[cfg(feature = "idempotency")]
 mod idempotency;
+pub(crate) mod key_status;
 #[cfg(feature = "quota")]
 mod quota;
 #[cfg(feature = "rate")]
@@ -326,7 +327,7 @@ pub(crate) use hold::limit_permits;
 #[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
-pub(crate) use idempotency::{Ending, Judge, Passage, Verdicts};
+pub(crate) use idempotency::{Ending, Judge, Verdicts};
 #[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, RecordResponse, ResultPolicy, Verdict};
 #[cfg(feature = "quota")]

@@ -7,9 +7,10 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use bytes::Bytes;
+use tower::timeout::error::Elapsed;
 
 use crate::context::{CurrentValue, Entered};
-use crate::error::{Executed, StackError};
+use crate::error::{Executed, StackError, boxed_rejection};
 
 use super::execution::Proof;
 use super::key::Redacted;
@@ -71,7 +72,8 @@ impl Disposition {
     /// - [`Executed::Unknown`] is [`Unknown`](Self::Unknown).
     /// - [`Executed::Yes`] keeps the fact that the request ran.
     ///
-    /// `otherwise` applies to all other errors.
+    /// That also holds if a layer of tower has boxed the rejection. tower's own `timeout` never frees
+    /// the key. `otherwise` applies to all other errors.
     ///
     /// The handler may also have forwarded a rejection from one of its own clients. Such a
     /// rejection frees the key only if `otherwise` does. See
@@ -86,8 +88,14 @@ impl Disposition {
         }
         // A boxed `CallError` is an error of the handler.
         let of_layer = error.rejection().filter(|found| !found.is_forwarded());
-        let executed = of_layer.map(crate::Rejection::executed);
+        // Only the proof above can show that a boxed rejection is about this request.
+        let boxed = || boxed_rejection(error).filter(|found| found.executed() != Executed::No);
+        let executed = of_layer.or_else(boxed).map(crate::Rejection::executed);
+        let has_elapsed = error
+            .service_error()
+            .is_some_and(<dyn StdError>::is::<Elapsed>);
         match (executed, otherwise) {
+            (None, OnError::Release) if has_elapsed => Self::Unknown,
             (Some(Executed::No), _) | (None, OnError::Release) => Self::Release,
             (Some(Executed::Unknown), _) | (None, OnError::Unknown) => Self::Unknown,
             (Some(Executed::Yes), _) | (None, OnError::Tombstone) => {

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use tower::{Layer, Service};
 
-use crate::context::{Carrier, Field};
+use crate::context::{Attempt, Carrier, Field, enter_attempt};
 use crate::telemetry::{Counter, Scope};
 use crate::value::{Name, Rng};
 
@@ -18,6 +18,9 @@ use crate::value::{Name, Rng};
 /// # With retries
 /// Put this layer **outside** the retries, so that all attempts of a call have the same key. If it
 /// were inside, each attempt would be a new request to the server.
+///
+/// A retry below this layer sends such a request again, also inside the attempt of an outer retry.
+/// Each outer attempt gets a new key, so an outer retry needs a key that the caller has set.
 ///
 /// If an attempt times out, its request keeps running at the server. The next attempt then finds it
 /// in flight. The server either responds with 409 and `Retry-After: 1`, or lets the attempt wait
@@ -150,10 +153,19 @@ where
 
     fn call(&mut self, mut request: Req) -> S::Future {
         let has_key = request.get_all(self.field).next().is_some();
-        if !has_key && self.which.takes(&request) {
-            request.set(self.field, &generate_key(&self.rng));
-            self.generated.increment(1);
+        if has_key || !self.which.takes(&request) {
+            return self.inner.call(request);
         }
+        request.set(self.field, &generate_key(&self.rng));
+        self.generated.increment(1);
+        if Attempt::current().is_none() && request.attached::<Attempt>().is_none() {
+            return self.inner.call(request);
+        }
+        // The next attempt of an outer retry would get another key. So for this request there is
+        // no further outer attempt, and an inner retry must send it again itself.
+        let only = Attempt::first(1);
+        request.attach(only);
+        let _entered = enter_attempt(only);
         self.inner.call(request)
     }
 }

@@ -194,7 +194,8 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
     ///
     /// Otherwise, call this only **if** the handler forwards no errors of clients that use layers
     /// of this crate or tower's `load_shed`. That applies to boxed services, to your own layers,
-    /// and to handlers that fail with `BoxError`.
+    /// and to handlers that fail with `BoxError`. No layer before the rejection may have an effect,
+    /// or send the request twice as tower's `retry` does.
     pub fn trust_rejections(mut self) -> Self {
         self.trusts_rejections = true;
         self

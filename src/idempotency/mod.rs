@@ -140,12 +140,14 @@
 //! If the handler panics or its runtime ends, the outcome is unknown.
 //!
 //! # What frees a key
-//! Only proof that nothing ran:
+//! Only proof that nothing ran, or your declaration:
 //!
 //! - The handler was never called. Either it was not ready, or a layer in between rejected the
 //!   request with [`Executed::No`](crate::Executed). tower's `Overloaded` counts as well.
 //! - The handler declares it: with [`Execution::release`], or over HTTP with `Executed::No` in the
 //!   extensions of its response.
+//! - A limit on a route, in a nested router or around a service of tonic rejects the request, and
+//!   its `RespondLayer` declares `frees_key`. A limit outside of this layer needs no declaration.
 //!
 //! No HTTP status and no gRPC code is proof. A rejection that the handler forwards from one of its
 //! own clients is no proof either: it is about another request.
@@ -154,8 +156,9 @@
 //! rejection without the wrapper comes from a layer. The compiler does not ask for it if the
 //! handler fails with `BoxError`.
 //!
-//! Without `error::layer()`, or if a boxed service hides it, both kinds of rejection look the same.
-//! The request may then have run, so the key stays claimed. If your handler forwards no rejections,
+//! Without `error::layer()`, or if a boxed service, a `buffer` or a layer of your own hides it, both
+//! kinds of rejection look the same. The request may then have run, so the key stays claimed, and one
+//! warning is logged. If your handler forwards no rejections, and those layers have no effect,
 //! call [`IdempotencyLayer::trust_rejections`]: a rejection then frees the key.
 //!
 //! With [`IdempotencyConfig::at_least_once`], an error frees the key too, and so does a 5xx.

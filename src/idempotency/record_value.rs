@@ -59,11 +59,16 @@ const DEPTH_MAX: usize = 128;
 /// - The record is larger than [`record_max`](Self::record_max), or `Serialize` fails.
 /// - The record does not decode, because the type has changed, or because
 ///   [`DoneOnly`](super::DoneOnly) wrote it.
-/// - The value is nested 128 levels deep. Or an untagged enum, an internally tagged enum or a
-///   flattened field contains a 128-bit integer or a unit struct.
+/// - The value is nested 128 levels deep, or contains a `RawValue` of `serde_json`.
+/// - An untagged enum, an internally tagged enum or a flattened field contains a 128-bit integer or
+///   a unit struct.
 ///
 /// Each case logs a warning with the name of the type. [`record`](Self::record) and
 /// [`read`](Self::read) try your type in a test.
+///
+/// **An untagged enum can be replayed as another variant,** because serde takes the first variant
+/// that fits the record. A 128-bit integer is stored as 16 bytes, which also fit a `String` or a
+/// byte buffer. Give such an enum a tag.
 ///
 /// # The format
 /// A record is `MessagePack`, with the names of fields and variants. So a new release of your

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use tower::BoxError;
@@ -35,6 +35,8 @@ pub(super) struct Shared<T> {
     pub(super) results: Pace,
     pub(super) outages: OutageLog,
     last_failure: Lock<Option<Instant>>,
+    /// The warning about a rejection whose key stays claimed.
+    pub(super) kept_rejection: Once,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
     calls: Calls,
@@ -167,6 +169,7 @@ impl<T> Shared<T> {
             releases: Releases::new(),
             results: Pace::new(),
             outages: OutageLog::new(),
+            kept_rejection: Once::new(),
             last_failure: Lock::new(None),
             waiters: Waiters::default(),
             metrics: Metrics::new(&scope),

@@ -163,6 +163,9 @@
 //! Each forwarded call is counted ([`Stop::Nested`]). [`Nested::Retry`] turns forwarding off. An
 //! outer layer with only one attempt does not retry, so inner layers ignore it.
 //!
+//! A request whose idempotency key a layer has just generated is not forwarded. The outer layer's
+//! next attempt would get another key, so the inner layer retries it.
+//!
 //! # Budget
 //! Each layer has its own [`WindowedBudget`]. It allows retries for 20 % of the calls, or 2 a
 //! second if there are few calls. It also has a reserve of 100 retries, most of them for calls that

@@ -7,11 +7,12 @@ use std::task::{Context, Poll, ready};
 
 use pin_project::pin_project;
 use tokio::task::coop;
+use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Service};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
 use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_deadline};
-use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::error::{Executed, Kind, Rejection, StackError, boxed_rejection};
 use crate::layer::Cutoff;
 use crate::replay::Replay;
 use crate::telemetry::{Cause, End, earlier_failure};
@@ -299,10 +300,12 @@ where
     /// failure. The caller reads the rejection as a statement about the whole call.
     pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
         let was_retried = self.guard.state.attempt().number() > 1;
-        let last = error.rejection();
-        let Some(last) = last.filter(|last| was_retried && !last.is_forwarded()) else {
-            return error;
+        let Some(last) = error.rejection() else {
+            return self.hide_false_proof(error, was_retried);
         };
+        if !was_retried || last.is_forwarded() {
+            return error;
+        }
         let mut rejection = last.clone();
         if last.executed() == Executed::No && self.guard.state.may_have_run() {
             rejection = rejection.may_have_run();
@@ -316,6 +319,25 @@ where
             Some(failed) => rejection.with_source(earlier_failure(&*failed)).into(),
             None => rejection.into(),
         }
+    }
+
+    /// Replaces an error of tower's layers that reports that nothing ran, if an earlier attempt may
+    /// have run.
+    fn hide_false_proof(&mut self, error: S::Error, was_retried: bool) -> S::Error {
+        if !was_retried || !self.guard.state.may_have_run() {
+            return error;
+        }
+        if let Some(boxed) = boxed_rejection(&error).filter(|it| it.executed() == Executed::No) {
+            return boxed.clone().may_have_run().into();
+        }
+        if error
+            .service_error()
+            .is_some_and(<dyn StdError>::is::<Overloaded>)
+        {
+            let rejection = self.guard.reject(Kind::NotReady, Executed::Unknown);
+            return rejection.with_source(Arc::new(Overloaded::new())).into();
+        }
+        error
     }
 
     /// Ends the call with its last result because no retry can be sent.

@@ -14,18 +14,22 @@ use crate::deadline::{
 };
 use crate::error::{ErrorLayer, Executed, Kind};
 use crate::grpc::{
-    AtTrailers, ByCode, ChannelLayer, CoverStream, IdempotentMethods, RespondLayer, StatusLayer,
+    AtTrailers, BoxedErrorsLayer, ByCode, ChannelLayer, CoverStream, IdempotentMethods,
+    RespondLayer, StatusLayer,
 };
-use crate::http::{CoverBody, ReplayBodyLayer, RequestContext, UntilBodyEnd};
+use crate::http::{CoverBody, ReplayBodyLayer, RequestContext, UntilBodyEnd, key_status};
 use crate::retry::{RetryConfig, RetryLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceServerLayer;
 use crate::value::Name;
 
 use super::builder::valid;
-use super::client::{Client, Inner, Middle, Outer};
+use super::client::{Client, ClientBuilder, Inner, Middle, Outer};
 use super::server::Server;
 use super::{Outage, Part, Stack, StackBuilder};
+
+/// The largest message that a tonic server accepts by default, with its prefix of 5 bytes.
+const MESSAGE_MAX: usize = (4 << 20) + 5;
 
 /// A channel inside any stack of [`Stack::tonic_client`], whichever parts it has. A struct's field
 /// has a type such as `StockClient<TonicChannel>`.
@@ -67,6 +71,9 @@ impl Stack {
     ///
     /// tonic's `Request::set_timeout` limits the whole call, with its waits and retries.
     ///
+    /// For a retry, each call keeps a copy of its request until the reply begins. A request above
+    /// 4 MiB is sent only once.
+    ///
     /// ```no_run
     /// use mainstay::grpc::IdempotentMethods;
     /// use mainstay::stack::{Stack, TonicChannel};
@@ -103,7 +110,8 @@ impl Stack {
             Part::Timeout(timeout.handle()),
             Part::DeadlineClient(deadline.handle()),
         ];
-        let outer = (StatusLayer::new(), Identity::new(), ReplayBodyLayer::new());
+        let bodies = ReplayBodyLayer::new().cap(MESSAGE_MAX);
+        let outer = (StatusLayer::new(), Identity::new(), bodies);
         let inner = (Identity::new(), deadline, ChannelLayer::new());
         let has_wildcard_reads = idempotent.has_wildcard();
         let layers = Client {
@@ -153,6 +161,32 @@ impl Stack {
     }
 }
 
+impl<O, R, M, K, C, Y, T, Tr, D> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, ChannelLayer>> {
+    /// Lets a [tonic client](Stack::tonic_client) take a transport that fails with
+    /// [`BoxError`](tower::BoxError), such as a channel below tower's `timeout` or `buffer`. Call it
+    /// before [`around_attempt`](Self::around_attempt).
+    ///
+    /// ```no_run
+    /// use mainstay::{grpc::IdempotentMethods, stack::Stack};
+    /// use tonic::transport::Endpoint;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), mainstay::ConfigError> {
+    /// let channel = Endpoint::from_static("http://stock:50051").connect_lazy();
+    /// let transport = tower::ServiceBuilder::new().load_shed().service(channel);
+    /// let stack = Stack::tonic_client("stock", IdempotentMethods::default()).boxed_errors().build()?;
+    /// let stock = stack.boxed(transport);
+    /// # let _: mainstay::stack::TonicChannel = stock;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn boxed_errors(
+        self,
+    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, BoxedErrorsLayer>> {
+        self.map_inner(|(trace, deadline, _)| (trace, deadline, BoxedErrorsLayer))
+    }
+}
+
 /// For the errors of a tonic client, and of its streams.
 ///
 /// | Status | `outage()` |
@@ -161,6 +195,7 @@ impl Stack {
 /// | any other rejection; a connection that failed or broke | `Some(Executed::Unknown)` |
 /// | `UNAVAILABLE`, `RESOURCE_EXHAUSTED`, `DEADLINE_EXCEEDED` or `CANCELLED` from the server | `Some(Executed::Unknown)` |
 /// | `ABORTED` with a pushback: the first attempt of a keyed write still runs | `Some(Executed::Unknown)` |
+/// | `FAILED_PRECONDITION` for a duplicate of a keyed write that may have run | `Some(Executed::Unknown)` |
 /// | any other code from the server, also `INTERNAL`; a keyed write that is too large | `None` |
 impl Outage for Status {
     fn outage(&self) -> Option<Executed> {
@@ -176,7 +211,8 @@ impl Outage for Status {
             Code::Aborted => self.metadata().contains_key("grpc-retry-pushback-ms"),
             _ => false,
         };
-        (is_down || is_of_connection(self)).then_some(Executed::Unknown)
+        let has_no_result = key_status::failure(self.metadata().as_ref()).is_some();
+        (is_down || has_no_result || is_of_connection(self)).then_some(Executed::Unknown)
     }
 }
 

@@ -186,6 +186,9 @@ impl Adapter for Identity {}
 #[cfg(feature = "tonic")]
 impl Adapter for crate::grpc::ChannelLayer {}
 
+#[cfg(feature = "tonic")]
+impl Adapter for crate::grpc::BoxedErrorsLayer {}
+
 impl<N, E: Adapter> Innermost<N> for E {
     type Layers = (N, E);
 

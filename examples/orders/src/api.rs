@@ -94,7 +94,8 @@ fn bulkhead() -> BulkheadConfig {
         // keep the wait below the timeout of your clients.
         .queue(300)
         .max_wait(Duration::from_secs(8))
-        // One customer must leave room for the others.
+        // One customer must leave room for the others. The key is that of the rate limit, which
+        // stands outside of the bulkhead and passes its key on.
         .key_concurrency(CONNECTIONS)
 }
 

@@ -14,7 +14,7 @@ use mainstay::ConfigError;
 use mainstay::coordination::FencingToken;
 use mainstay_saga::log::SagaLog;
 use mainstay_saga::{Ended, Error, Runner, Saga, SagaConfig, StepContext, StepError};
-use reqwest::{Response, StatusCode, header};
+use reqwest::{Response, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tower::BoxError;
@@ -30,13 +30,16 @@ const WAIT: Duration = Duration::from_secs(2);
 // The statuses with which a provider declines an order. Take them from your provider's manual.
 // List a status only if it proves that no request with this key has an effect, because the undo
 // may be skipped. Any other failure is safe: the step is retried, and in the end undone.
+//
+// Do not list 409. Providers also send it if the first request with a key is still running, or if
+// its outcome is unknown.
 const STOCK_DECLINES: &[StatusCode] = &[
     StatusCode::BAD_REQUEST,
     StatusCode::NOT_FOUND,
-    StatusCode::CONFLICT,
+    StatusCode::GONE,
     StatusCode::UNPROCESSABLE_ENTITY,
 ];
-const PAYMENT_DECLINES: &[StatusCode] = &[StatusCode::PAYMENT_REQUIRED, StatusCode::CONFLICT];
+const PAYMENT_DECLINES: &[StatusCode] = &[StatusCode::PAYMENT_REQUIRED, StatusCode::GONE];
 
 /// The state of the saga. It is stored as JSON: if you change it, raise the saga's version.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -226,7 +229,8 @@ struct Reservation {
 }
 
 impl<B: Books> Steps<B> {
-    /// Turns one of the methods below into the closure that a saga takes.
+    /// Turns one of the methods below into the closure that a saga takes: the closure passes its
+    /// own clone of the `Arc` to `method`. `use<..>` states that it does not borrow `self`.
     fn call<M, F>(self: &Arc<Self>, method: M) -> impl Fn(StepContext, Order) -> F + use<B, M, F>
     where
         M: Fn(Arc<Self>, StepContext, Order) -> F,
@@ -277,8 +281,9 @@ impl<B: Books> Steps<B> {
     }
 
     async fn undo(&self, provider: &Provider, step: &StepContext) -> Result<(), StepError> {
-        // A second saga is undone if it cannot read the books for too long. It has the keys of the
-        // first one, so it would undo that one's effects.
+        // A late duplicate starts a second saga for an order that is already booked. If the books
+        // are down, that saga gives up and runs its undos, with the same keys as the first saga.
+        // Without this check, it would refund the booked order.
         if self.is_booked(step).await? {
             return Ok(());
         }
@@ -296,11 +301,9 @@ impl<B: Books> Steps<B> {
 /// After any other error, it retries this step.
 fn accepted(response: Response, declines: &[StatusCode]) -> Result<Response, StepError> {
     let status = response.status();
-    // Many providers also send a 409 while an earlier request with the key is still running.
-    let asks_for_retry = response.headers().contains_key(header::RETRY_AFTER);
     if status.is_success() {
         Ok(response)
-    } else if declines.contains(&status) && !asks_for_retry {
+    } else if declines.contains(&status) {
         // Not "for good": if an earlier attempt has failed, this step's undo runs too.
         Err(StepError::declined(status))
     } else {

@@ -1,5 +1,6 @@
 //! A stack around a tonic channel: converts failures to `tonic::Status` and back.
 
+mod boxed;
 mod caller;
 mod transport;
 
@@ -9,10 +10,11 @@ use std::sync::Arc;
 use tonic::Status;
 use tower::BoxError;
 
-use crate::error::{Rejection, StackError};
+use crate::error::{Rejection, StackError, boxed_rejection};
 use crate::grpc::respond;
 use crate::telemetry::without_secrets;
 
+pub(crate) use boxed::BoxedErrorsLayer;
 pub use caller::{StatusFuture, StatusLayer, StatusService};
 pub use transport::{ChannelFuture, ChannelLayer, ChannelService};
 
@@ -36,8 +38,9 @@ pub fn status<E>(error: E) -> Status
 where
     E: StackError + Into<BoxError>,
 {
-    match error.rejection() {
-        Some(rejection) => rejection.clone().into(),
+    let boxed = || boxed_rejection(&error).map(|found| found.clone().may_have_run());
+    match error.rejection().cloned().or_else(boxed) {
+        Some(rejection) => rejection.into(),
         None => foreign(error.into()),
     }
 }

@@ -9,6 +9,7 @@ use http::{HeaderMap, Request};
 use pin_project::pin_project;
 use tonic::TimeoutExpired;
 use tonic::body::Body;
+use tower::timeout::error::Elapsed;
 use tower::{BoxError, Layer, Service};
 
 use crate::context::Deadline;
@@ -85,7 +86,7 @@ where
 }
 
 /// Returns the time at which the request's `grpc-timeout` has passed.
-fn grpc_timeout(headers: &HeaderMap) -> Option<Deadline> {
+pub(super) fn grpc_timeout(headers: &HeaderMap) -> Option<Deadline> {
     let format = Format::GRPC_TIMEOUT;
     let value = headers.get(format.field().name())?;
     let left = format.parse(value.as_bytes())?;
@@ -111,27 +112,34 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let result = ready!(this.inner.poll(cx));
-        Poll::Ready(result.map_err(|error| {
-            if !is_timeout(&error) {
-                return Error::Inner(error);
-            }
-            let has_expired = this
-                .deadline
-                .is_some_and(|deadline| deadline.has_passed(time::now()));
-            let kind = if has_expired {
-                Kind::DeadlineExceeded
-            } else {
-                Kind::Timeout
-            };
-            Rejection::new(kind, Executed::Unknown, "channel".into()).into()
-        }))
+        let convert = |error| match timeout_of(&error, *this.deadline) {
+            Some(timeout) => timeout.into(),
+            None => Error::Inner(error),
+        };
+        Poll::Ready(result.map_err(convert))
     }
+}
+
+/// Returns the rejection if a time limit of the transport has ended the call.
+pub(super) fn timeout_of(
+    error: &(dyn StdError + 'static),
+    deadline: Option<Deadline>,
+) -> Option<Rejection> {
+    if !is_timeout(error) {
+        return None;
+    }
+    let kind = if deadline.is_some_and(|deadline| deadline.has_passed(time::now())) {
+        Kind::DeadlineExceeded
+    } else {
+        Kind::Timeout
+    };
+    Some(Rejection::new(kind, Executed::Unknown, "channel".into()))
 }
 
 fn is_timeout(error: &(dyn StdError + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
-        if error.is::<TimeoutExpired>() {
+        if error.is::<TimeoutExpired>() || error.is::<Elapsed>() {
             return true;
         }
         cause = error.source();

@@ -20,7 +20,6 @@ use crate::idempotency::{ClientKey, Execution, Fingerprint, Hasher, Prepare, Unf
 use super::ReadBody;
 use super::fingerprint::Head;
 use super::key::{self, KeyError};
-use super::passage::KeyedRequest;
 use super::recorder::MIB;
 
 const IDEMPOTENCY_KEY: Field = Field::known("idempotency-key");
@@ -243,7 +242,6 @@ where
 
     fn attach(&self, request: &mut Self::Inner, execution: &Execution) {
         request.extensions_mut().insert(execution.clone());
-        KeyedRequest::attach(request, execution);
     }
 }
 

@@ -4,7 +4,6 @@ mod fingerprint;
 mod key;
 mod key_header;
 mod multipart;
-mod passage;
 mod policy;
 mod record;
 mod record_response;
@@ -14,7 +13,6 @@ mod stored_headers;
 use crate::http::ReadBody;
 
 pub use key_header::{KeyHeader, PostAndPatch};
-pub(crate) use passage::Passage;
 pub(crate) use policy::{Ending, Judge, Verdicts};
 pub use policy::{ResultPolicy, Verdict};
 pub use record_response::RecordResponse;

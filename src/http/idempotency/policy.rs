@@ -1,6 +1,6 @@
 //! Decides which responses are stored.
 
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use crate::idempotency::{Disposition, OnError, Tombstone};
 
@@ -59,8 +59,11 @@ impl Verdict {
 /// | 409, other 5xx | store: a layer cannot see how much was done before the handler failed | release |
 /// | all other statuses | store | store |
 /// | a rejection by an inner layer | decided by its [`Executed`](crate::Executed) | decided by its `Executed` |
-/// | the response of an inner [`RespondLayer`](crate::http::RespondLayer) to a request that did not reach the handler | release | release |
+/// | a rejection with `Executed::No`, below a layer that declares [`frees_key`](crate::http::RespondLayer::frees_key) | release | release |
 /// | another error | tombstone | release |
+///
+/// If no retry can get a result, an error response gets `x-should-retry: false`. The client then
+/// keeps the handler's own status, instead of a 409 for its retry.
 ///
 /// # No status proves that nothing was done
 /// A timeout returns 408 for a handler that it has stopped midway. A proxy returns 503 for a
@@ -111,7 +114,7 @@ impl ResultPolicy {
         self
     }
 
-    /// Uses `verdict` if the handler responds with this status. Takes precedence over all other
+    /// Uses `verdict` for each response with this status. Takes precedence over all other
     /// settings.
     #[must_use]
     pub fn status(mut self, status: StatusCode, verdict: Verdict) -> Self {
@@ -174,9 +177,15 @@ impl<C: PartialEq> Verdicts<C> {
         self.failure.unwrap_or_else(OnError::configured)
     }
 
+    /// Returns the verdict that the user has set for this status.
+    pub(crate) fn chosen(&self, status: &C) -> Option<Verdict> {
+        let found = self.chosen.iter().find(|(known, _)| known == status);
+        found.map(|(_, verdict)| *verdict)
+    }
+
     pub(crate) fn decide(&self, status: &C, ending: Ending) -> Verdict {
-        if let Some((_, verdict)) = self.chosen.iter().find(|(known, _)| known == status) {
-            return *verdict;
+        if let Some(verdict) = self.chosen(status) {
+            return verdict;
         }
         match (ending, self.on_error()) {
             (Ending::Conflict | Ending::Failure | Ending::TryAgain, OnError::Release) => {
@@ -198,6 +207,12 @@ pub(crate) trait Judge: Send + Sync + 'static {
     /// Returns the effect of an error that is not a rejection.
     fn on_error(&self) -> OnError;
 
+    /// Returns the verdict that the user has set for the status of this head.
+    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+
+    /// Asks the client not to retry, if this head would cause a retry.
+    fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap);
+
     /// Decides by the response head. Returns `None` if the trailers decide.
     fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
@@ -212,6 +227,16 @@ pub(crate) trait Judge: Send + Sync + 'static {
 impl Judge for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
+    }
+
+    fn chosen(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
+        self.0.chosen(&status)
+    }
+
+    fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
+        if status.as_u16() >= 400 {
+            drop(headers.try_insert("x-should-retry", HeaderValue::from_static("false")));
+        }
     }
 
     fn of_head(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {

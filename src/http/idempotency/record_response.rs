@@ -1,5 +1,6 @@
 //! Stores and replays responses.
 
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,10 +9,11 @@ use http::{Extensions, HeaderMap, Response, StatusCode};
 use http_body::Body;
 
 use crate::context::Field;
-use crate::error::{Executed, StackError};
-use crate::idempotency::{Capture, Disposition, Execution, Stored, Tombstone, Unreadable};
+use crate::error::{Executed, Rejection, StackError};
+use crate::http::respond::NotRun;
+use crate::idempotency::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
+use crate::telemetry::{Scope, warning};
 
-use super::passage::NotRun;
 use super::policy::Judge;
 use super::recorder::{self, Extent, Recorder};
 use super::{ReadBody, ResultPolicy, Verdict};
@@ -54,6 +56,8 @@ use super::{ReadBody, ResultPolicy, Verdict};
 pub struct RecordResponse<P = ResultPolicy> {
     policy: P,
     recorder: Recorder,
+    /// The warning about a rejection whose key stays claimed.
+    warning: Arc<Once>,
 }
 
 /// Decides by the HTTP status and the settings of the layer.
@@ -69,6 +73,7 @@ impl<P> RecordResponse<P> {
         Self {
             policy,
             recorder: Recorder::default(),
+            warning: Arc::new(Once::new()),
         }
     }
 
@@ -136,6 +141,50 @@ impl<P> RecordResponse<P> {
     }
 }
 
+impl<P> RecordResponse<P> {
+    /// Returns the verdict for a response, or `None` if its trailers decide. The verdicts of the
+    /// user come first.
+    fn verdict<B>(&self, response: &mut Response<B>) -> Option<Verdict>
+    where
+        P: Judge,
+    {
+        let has_not_run = take_not_run(response);
+        let of_handler = take_verdict(response.extensions_mut());
+        let (status, headers) = (response.status(), response.headers());
+        if let Some(chosen) = of_handler.or_else(|| self.policy.chosen(status, headers)) {
+            return Some(chosen);
+        }
+        if has_not_run {
+            return Some(Verdict::Release);
+        }
+        let verdict = self.policy.of_head(status, headers);
+        if verdict != Some(Verdict::Release) {
+            self.warn_of_rejection(response.extensions());
+        }
+        verdict
+    }
+
+    /// Logs one warning if a rejection that may have come before any effect keeps its key.
+    fn warn_of_rejection(&self, extensions: &Extensions) {
+        let Some(rejection) = extensions.get::<Rejection>() else {
+            return;
+        };
+        if rejection.executed() != Executed::No || !keeps_key() {
+            return;
+        }
+        self.warning.call_once(|| {
+            warning(
+                &Scope::new("idempotency", rejection.layer().to_owned().into()),
+                "a rejected request keeps its idempotency key, so its retry does not run",
+                format_args!(
+                    "put the limit outside of the idempotency layer; or, if nothing before it has \
+                     an effect, declare `RespondLayer::frees_key`; a handler calls `release_key`"
+                ),
+            );
+        });
+    }
+}
+
 impl<P, B, E> Capture<Response<B>, E> for RecordResponse<P>
 where
     P: Judge,
@@ -155,12 +204,13 @@ where
                 return (Err(error), disposition);
             }
         };
-        let chosen = take_verdict(response.extensions_mut());
-        let by_layer = NotRun::take(&mut response).then_some(Verdict::Release);
-        let by_head = || self.policy.of_head(response.status(), response.headers());
-        let verdict = chosen.or(by_layer).or_else(by_head);
+        let verdict = self.verdict(&mut response);
         report_failure(&self.policy, response.status(), response.headers());
         if let Some(disposition) = verdict.and_then(Verdict::without_reading) {
+            if blocks_duplicates(&disposition) {
+                let status = response.status();
+                self.policy.forbid_retry(status, response.headers_mut());
+            }
             return (Ok(response.map(ReadBody::new)), disposition);
         }
         let (response, extent) = self.recorder.read(response).await;
@@ -191,6 +241,30 @@ where
         recorder::mark_bypassed(&mut response);
         response
     }
+}
+
+/// Returns true if the running request holds a key, and its handler has not released it.
+fn keeps_key() -> bool {
+    Execution::current().is_some_and(|execution| !execution.is_released())
+}
+
+/// Returns true if each duplicate will be rejected without a result.
+fn blocks_duplicates(disposition: &Disposition) -> bool {
+    let is_final = match disposition {
+        Disposition::Tombstone(_) => true,
+        // With `at_least_once`, a duplicate takes the key over.
+        Disposition::Unknown => OnError::configured() != OnError::Release,
+        Disposition::Keep(_) | Disposition::Release => false,
+    };
+    is_final && keeps_key()
+}
+
+/// Removes the mark of `frees_key`, and returns true if the response is still that rejection. A
+/// middleware that turns it into a success has handled the request itself.
+fn take_not_run<B>(response: &mut Response<B>) -> bool {
+    let status = response.status();
+    let mark = response.extensions_mut().remove::<NotRun>();
+    mark.is_some_and(|mark| status == mark.status || status.as_u16() >= 400)
 }
 
 /// Reports a fault of the server for the trace, because the caller may have left.

@@ -1,14 +1,13 @@
 //! Settings and messages of the layers that convert errors to responses.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
 use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue};
-use http::{Extensions, Method, Request, Response, StatusCode, Uri, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 
-use crate::error::{Kind, Rejection};
-#[cfg(feature = "idempotency")]
-use crate::http::Passage;
+use crate::error::{Executed, Kind, Rejection, StackError, boxed_rejection};
 use crate::telemetry::{self, Counter, Scope};
 
 use super::Registries;
@@ -25,28 +24,31 @@ pub(crate) struct Answers<C> {
     type_base: Option<Arc<str>>,
     /// True for a HEAD request: its response has no content.
     omits_content: bool,
-    /// Only for a request that runs under an idempotency key.
-    passage: Option<Passage>,
+    /// The user has declared that nothing before this layer has an effect.
+    frees_key: bool,
     /// Only for the layer of a stack.
     registries: Option<Registries>,
+}
+
+/// Marks the response to a request that had no effect, by the declaration `frees_key`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NotRun {
+    /// The status of the rejection.
+    pub(crate) status: StatusCode,
 }
 
 /// The head of a request.
 #[derive(Debug)]
 pub(crate) struct RequestView<'a> {
     pub(crate) method: &'a Method,
-    pub(crate) uri: &'a Uri,
     pub(crate) version: Version,
-    pub(crate) extensions: &'a Extensions,
 }
 
 impl<'a> RequestView<'a> {
     pub(crate) fn of<B>(request: &'a Request<B>) -> Self {
         Self {
             method: request.method(),
-            uri: request.uri(),
             version: request.version(),
-            extensions: request.extensions(),
         }
     }
 
@@ -103,39 +105,39 @@ impl<C: Copy> Answers<C> {
             names_layers: false,
             type_base: None,
             omits_content: false,
-            passage: None,
+            frees_key: false,
             registries: None,
         }
     }
 
-    /// Returns the settings for one request to the inner service `S`, which fails with `E`.
+    /// Returns the settings for one request.
     ///
     /// Few requests need a copy. Its fields would otherwise enlarge the future of every call.
-    pub(super) fn for_request<S, E>(
-        self: &Arc<Self>,
-        request: Option<&RequestView<'_>>,
-    ) -> Arc<Self> {
+    pub(super) fn for_request(self: &Arc<Self>, request: Option<&RequestView<'_>>) -> Arc<Self> {
         // The response to a HEAD request has no content (RFC 9110 §9.3.2). HTTP/1 servers drop the
         // content themselves. Over HTTP/2, content breaks the stream.
         let omits_content = request.is_some_and(|request| request.method == Method::HEAD);
-        let passage = Passage::begin::<S, E>(request);
-        if !omits_content && passage.is_none() {
+        if !omits_content {
             return Arc::clone(self);
         }
         Arc::new(Self {
             omits_content,
-            passage,
             ..Self::clone(self)
         })
     }
 
-    /// Runs `work`, which calls the inner service, or polls or drops its future.
-    #[inline]
-    pub(super) fn watch<T>(&self, work: impl FnOnce() -> T) -> T {
-        match &self.passage {
-            Some(passage) => passage.watch(work),
-            None => work(),
+    /// Returns the rejection in an error, also if a layer of tower has boxed it.
+    pub(super) fn rejection<'e>(&self, error: &'e impl StackError) -> Option<Cow<'e, Rejection>> {
+        if let Some(rejection) = error.rejection() {
+            return Some(Cow::Borrowed(rejection));
         }
+        let boxed = boxed_rejection(error)?;
+        Some(if self.frees_key {
+            Cow::Borrowed(boxed)
+        } else {
+            // It may be about a call that the handler has made after its effect.
+            Cow::Owned(boxed.clone().may_have_run())
+        })
     }
 
     /// Completes any response. `rejection` is the error from which it was made.
@@ -145,8 +147,9 @@ impl<C: Copy> Answers<C> {
         rejection: Option<&Rejection>,
         is_closable: bool,
     ) {
-        if let Some(passage) = &self.passage {
-            passage.end(response, rejection);
+        if self.frees_key && rejection.is_some_and(|it| it.executed() == Executed::No) {
+            let status = response.status();
+            response.extensions_mut().insert(NotRun { status });
         }
         if is_closable
             && is_given(self.registries.as_ref())
@@ -168,6 +171,10 @@ impl<C: Copy> Answers<C> {
     pub(crate) fn set(&mut self, kind: Kind, code: C) {
         self.codes.retain(|(known, _)| *known != kind);
         self.codes.push((kind, code));
+    }
+
+    pub(crate) fn free_key(&mut self) {
+        self.frees_key = true;
     }
 
     pub(crate) fn name_layers(&mut self) {
@@ -199,30 +206,6 @@ impl<C: Copy> Answers<C> {
             "responded to an unexpected error",
             format_args!("{}", telemetry::without_secrets(error)),
         );
-    }
-}
-
-/// Without the feature `idempotency`, no request has a key.
-#[cfg(not(feature = "idempotency"))]
-#[derive(Clone, Debug)]
-enum Passage {}
-
-#[cfg(not(feature = "idempotency"))]
-#[expect(
-    clippy::extra_unused_type_parameters,
-    reason = "the shape of the type for keys"
-)]
-impl Passage {
-    const fn begin<S, E>(_: Option<&RequestView<'_>>) -> Option<Self> {
-        None
-    }
-
-    fn watch<T>(&self, _: impl FnOnce() -> T) -> T {
-        match *self {}
-    }
-
-    const fn end<B>(&self, _: &mut Response<B>, _: Option<&Rejection>) {
-        match *self {}
     }
 }
 

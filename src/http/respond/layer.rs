@@ -34,7 +34,8 @@ use super::{Answer, Answers, Registries, Respond};
 /// | any other error | 500 |
 ///
 /// An error that is not a rejection is also counted in `mainstay_respond_errors_total` and logged
-/// as an event.
+/// as an event. A rejection that tower's `buffer`, `timeout` or `load_shed` has boxed still gets its
+/// status.
 ///
 /// # Content
 /// | Member | Value |
@@ -60,15 +61,15 @@ use super::{Answer, Answers, Registries, Respond};
 /// | `Retry-After` | the layer knows the wait, and it is at least one second or the rejection is `RateLimited`; rounded up to whole seconds |
 /// | `RateLimit`, `RateLimit-Policy` | `RateLimited` and `CostTooHigh`, if the rate limit has `RateLimitFields`: the exceeded limits |
 /// | `Cache-Control: no-store` | rejections that concern an idempotency key |
+/// | `Idempotency-Status` | `OutcomeUnknown` and `ResultUnavailable`: the `kind`, so that a client does not take the 409 for a decision of the handler |
 /// | `fencing-token-high` | `StaleToken`: the highest token that was seen |
 /// | `leader-node` | `NotLeader`: the id of the leader, if known |
 ///
 /// The values of the last two headers are numbers that only cluster members can interpret.
 ///
 /// # Inside an idempotency layer
-/// A rejection with [`Executed::No`](crate::Executed::No) frees the key, if it is about the keyed
-/// request itself and the layers end with `error::layer()`. A rejection that a handler forwards
-/// does not.
+/// The idempotency layer gets only a response, and cannot know what ran before the rejection. So
+/// the key stays claimed, unless you declare [`frees_key`](Self::frees_key).
 ///
 /// # During a shutdown
 /// From the start of a `shutdown::Shutdown`, each response over HTTP/1 has `Connection: close`,
@@ -135,6 +136,38 @@ impl RespondLayer {
     #[must_use]
     pub fn type_base(mut self, base: impl Into<Arc<str>>) -> Self {
         Arc::make_mut(&mut self.answers).set_type_base(base.into());
+        self
+    }
+
+    /// Declares that **nothing between the idempotency layer and a rejection of this layer has an
+    /// effect.** A rejection with [`Executed::No`](crate::Executed::No) then frees the key, so the
+    /// client can send its request again. Default: the key stays claimed.
+    ///
+    /// ```
+    /// use axum::{Router, routing::post};
+    /// use mainstay::{Rate, error, http::RespondLayer, rate::RateLayer, stack::Stack};
+    ///
+    /// let limit = RateLayer::http("refunds", Rate::per_second(10))?;
+    /// let layers = (RespondLayer::new().frees_key(), limit.clone(), error::layer());
+    /// let app: Router = Router::new().route("/refunds", post(async || "refunded").layer(layers));
+    ///
+    /// // The same for the stack of a nested router.
+    /// let stack = Stack::server("refunds").rate(limit).map_respond(RespondLayer::frees_key).build()?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// **A wrong declaration runs an effect twice.** It is wrong in these cases:
+    ///
+    /// - A middleware or a handler causes an effect, and passes the request on to this layer.
+    /// - A middleware or tower's `retry` sends the request more than once.
+    /// - The handler can fail with a rejection, and `error::layer()` is missing above it.
+    ///
+    /// The nearest idempotency layer that holds a key frees it. A `Verdict` in the response, or one
+    /// that its `ResultPolicy` has for the status, takes precedence. A middleware that writes its
+    /// own error page must keep the extensions of the response.
+    #[must_use]
+    pub fn frees_key(mut self) -> Self {
+        Arc::make_mut(&mut self.answers).free_key();
         self
     }
 

@@ -8,8 +8,10 @@ mod notice;
 mod problem;
 mod service;
 
-pub(crate) use answers::{Answer, Answers, RequestView, hint};
-use answers::{ContentRule, write_limits};
+#[cfg(feature = "idempotency")]
+pub(crate) use answers::NotRun;
+pub(crate) use answers::{Answer, Answers, hint};
+use answers::{ContentRule, RequestView, write_limits};
 pub use layer::{RespondLayer, route};
 #[cfg(feature = "shutdown")]
 pub(crate) use notice::Notice;

@@ -8,6 +8,7 @@ use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RET
 use http::{Response, StatusCode};
 
 use crate::error::{Kind, Rejection};
+use crate::http::key_status;
 
 use super::{hint, write_limits};
 
@@ -78,6 +79,7 @@ impl<'a> Problem<'a> {
         }
         if let Some(rejection) = self.rejection {
             write_limits(rejection, headers);
+            key_status::write(rejection.kind(), headers);
             if let Some((name, value)) = hint(rejection) {
                 headers.insert(name, value);
             }

@@ -67,8 +67,8 @@ where
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         if self.failed.is_none() {
             if let Err(error) = ready!(self.inner.poll_ready(cx)) {
-                self.failed = Some(if let Some(rejection) = error.rejection() {
-                    Failed::Rejected(rejection.clone())
+                self.failed = Some(if let Some(rejection) = self.answers.rejection(&error) {
+                    Failed::Rejected(rejection.into_owned())
                 } else {
                     self.answers.unexpected(&error);
                     Failed::Unexpected
@@ -81,16 +81,15 @@ where
     fn call(&mut self, request: Req) -> Self::Future {
         let view = C::Reads::view(&request);
         let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
-        let answers = self.answers.for_request::<S, S::Error>(view.as_ref());
+        let answers = self.answers.for_request(view.as_ref());
         let rejection = match &self.failed {
             None => {
-                let inner = answers.watch(|| self.inner.call(request));
+                let inner = self.inner.call(request);
                 return ResponseFuture::called(inner, answers, is_closable);
             }
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
         };
-        answers.watch(|| drop(request));
         let mut response = C::answer(rejection, &answers);
         answers.complete(&mut response, rejection, is_closable);
         ResponseFuture::completed(response)
@@ -112,9 +111,8 @@ pub struct ResponseFuture<F, B, C = StatusCode> {
 #[derive(Debug)]
 enum State<F, B, C> {
     Called {
-        /// `None` after completion.
         #[pin]
-        inner: Option<F>,
+        inner: F,
         answers: Arc<Answers<C>>,
         is_closable: bool,
     },
@@ -125,7 +123,7 @@ impl<F, B, C> ResponseFuture<F, B, C> {
     const fn called(inner: F, answers: Arc<Answers<C>>, is_closable: bool) -> Self {
         Self {
             state: State::Called {
-                inner: Some(inner),
+                inner,
                 answers,
                 is_closable,
             },
@@ -153,7 +151,7 @@ where
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         const COMPLETED: &str = "`ResponseFuture` polled after completion";
-        let (mut inner, answers, is_closable) = match self.project().state.project() {
+        let (inner, answers, is_closable) = match self.project().state.project() {
             StateProjection::Called {
                 inner,
                 answers,
@@ -163,17 +161,15 @@ where
                 return Poll::Ready(Ok(response.take().expect(COMPLETED)));
             }
         };
-        let call = inner.as_mut().as_pin_mut().expect(COMPLETED);
-        let error = match ready!(answers.watch(|| call.poll(cx))) {
+        let error = match ready!(inner.poll(cx)) {
             Ok(mut response) => {
                 answers.complete(&mut response, None, is_closable);
                 return Poll::Ready(Ok(response));
             }
             Err(error) => error,
         };
-        // The future may still hold the request that it has rejected.
-        answers.watch(|| inner.set(None));
-        let rejection = error.rejection();
+        let rejection = answers.rejection(&error);
+        let rejection = rejection.as_deref();
         if rejection.is_none() {
             answers.unexpected(&error);
         }

@@ -15,8 +15,6 @@ use crate::sync::{self, Lock, Toggle};
 use crate::telemetry::CallSpan;
 use crate::time::{self, Instant};
 
-use super::proof::RequestWay;
-
 /// The execution of a request under a key, as seen by its handler.
 #[derive(Clone, Debug)]
 pub struct Execution {
@@ -45,7 +43,6 @@ struct Inner {
     enclosing: Option<Execution>,
     /// True once the state has a span. Until then, a poll takes no lock for it.
     has_span: Toggle,
-    way: RequestWay,
 }
 
 #[derive(Debug)]
@@ -157,7 +154,6 @@ impl Execution {
             changed: Notify::new(),
             enclosing,
             has_span: Toggle::new(false),
-            way: RequestWay::default(),
         };
         Self {
             claim,
@@ -166,15 +162,12 @@ impl Execution {
         }
     }
 
-    pub(crate) fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.inner, &other.inner)
+    /// Returns true if the handler has declared that nothing was done.
+    pub(crate) fn is_released(&self) -> bool {
+        self.inner.state.lock().is_released
     }
 
-    pub(crate) fn way(&self) -> &RequestWay {
-        &self.inner.way
-    }
-
-    pub(crate) fn enclosing(&self) -> Option<&Self> {
+    pub(super) fn enclosing(&self) -> Option<&Self> {
         self.inner.enclosing.as_ref()
     }
 

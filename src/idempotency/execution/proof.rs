@@ -10,14 +10,14 @@
 //! unwrapped rejection comes from a layer.
 
 use std::any::Any;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use tower::BoxError;
 use tower::load_shed::error::Overloaded;
 
-use crate::error::{Executed, Kind, StackError};
-use crate::sync::Lock;
-use crate::telemetry::Calls;
+use crate::error::{Executed, Kind, StackError, boxed_rejection};
+use crate::idempotency::shared::Shared;
+use crate::telemetry::{Metered as _, warning};
 
 /// The proof that an error gives about its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Proof {
         let Err(error) = result else {
             return (result, Self::None);
         };
-        let rejection = error.rejection();
+        let rejection = error.rejection().or_else(|| boxed_rejection(&error));
         let is_not_executed = rejection.map_or_else(
             || is_overloaded(&error),
             |rejection| rejection.executed() == Executed::No,
@@ -63,11 +63,11 @@ impl Proof {
     /// Returns the result for the caller. If the outcome is unknown (`is_unknown`), an ambiguous
     /// rejection is replaced by `OutcomeUnknown`. An open circuit, for example, would otherwise
     /// suggest that nothing happened.
-    pub(super) fn for_caller<R, E>(
+    pub(super) fn for_caller<R, E, T>(
         self,
         result: Result<R, E>,
         is_unknown: bool,
-        calls: &Calls,
+        shared: &Shared<T>,
     ) -> Result<R, E>
     where
         E: StackError,
@@ -75,6 +75,17 @@ impl Proof {
         if self != Self::Ambiguous || !is_unknown {
             return result;
         }
+        let calls = shared.calls();
+        shared.kept_rejection.call_once(|| {
+            warning(
+                calls.scope(),
+                "a rejected request keeps its idempotency key, so its retry does not run",
+                format_args!(
+                    "put the limit outside of the idempotency layer; or, if nothing before it has \
+                     an effect and the handler forwards no rejections, declare `trust_rejections`"
+                ),
+            );
+        });
         result.map_err(|error| match error.rejection() {
             Some(rejection) => {
                 let unknown = calls.rejection(Kind::OutcomeUnknown, Executed::Unknown);
@@ -90,62 +101,6 @@ impl Proof {
 fn is_overloaded<E: 'static>(error: &E) -> bool {
     let error = (error as &dyn Any).downcast_ref::<BoxError>();
     error.is_some_and(|error| error.is::<Overloaded>())
-}
-
-/// The way of a request to its handler. It is the proof for layers that return their rejection as a
-/// response, so only HTTP and gRPC use it.
-#[derive(Debug, Default)]
-pub(crate) struct RequestWay(Lock<Way>);
-
-#[derive(Debug, Default)]
-struct Way {
-    /// A value that the request owns.
-    request: Option<Weak<dyn Any + Send + Sync>>,
-    /// The enclosing execution has the same request.
-    is_enclosing_request: bool,
-    /// A router had matched the request before it got its key.
-    is_in_route: bool,
-    /// The number of inner services that got the request, and have not rejected it.
-    open_passages: u32,
-}
-
-impl RequestWay {
-    pub(crate) fn begin(&self, request: Weak<dyn Any + Send + Sync>, is_enclosing_request: bool) {
-        let mut way = self.0.lock();
-        way.request = Some(request);
-        way.is_enclosing_request = is_enclosing_request;
-    }
-
-    pub(crate) fn begin_in_route(&self) {
-        self.0.lock().is_in_route = true;
-    }
-
-    pub(crate) fn is_in_route(&self) -> bool {
-        self.0.lock().is_in_route
-    }
-
-    pub(crate) fn is_request_alive(&self) -> bool {
-        let way = self.0.lock();
-        (way.request.as_ref()).is_some_and(|request| request.strong_count() > 0)
-    }
-
-    pub(crate) fn is_enclosing_request(&self) -> bool {
-        self.0.lock().is_enclosing_request
-    }
-
-    pub(crate) fn open_passage(&self) {
-        let mut way = self.0.lock();
-        way.open_passages = way.open_passages.saturating_add(1);
-    }
-
-    pub(crate) fn close_passage(&self) {
-        let mut way = self.0.lock();
-        way.open_passages = way.open_passages.saturating_sub(1);
-    }
-
-    pub(crate) fn has_open_passages(&self) -> bool {
-        self.0.lock().open_passages > 0
-    }
 }
 
 #[cfg(test)]

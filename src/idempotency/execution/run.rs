@@ -9,15 +9,14 @@ use std::thread;
 use tower::Service;
 
 use crate::context::Deadline;
-use crate::error::{ErrorLayer, Executed, Kind, StackError};
-use crate::guess::type_names::rejects_only_in_layers;
+use crate::error::{Executed, Kind, StackError};
 use crate::idempotency::capture::CaptureContext;
 use crate::idempotency::limit::{before, has_passed};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::Parts;
 use crate::idempotency::{Capture, Disposition, Prepare, Store};
 use crate::sync::ShardedRef;
-use crate::telemetry::{Counter, Metered as _};
+use crate::telemetry::Counter;
 
 use super::Execution;
 use super::caller::{CallerContext, CallerPresence, UserContext};
@@ -138,7 +137,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
                 self.parts.prepare.attach(&mut request, execution);
             }
             let is_trusted = self.parts.trusts_rejections;
-            let (result, proof) = call_handler(&mut inner, request, is_trusted).await;
+            let (result, proof) = Proof::of(inner.call(request).await, is_trusted);
             if let Err(error) = &result {
                 let rejection = error.rejection();
                 execution.fail(rejection.map_or("_OTHER", |it| it.kind().label()));
@@ -154,7 +153,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             };
             counted.0 = shared.metrics.executions(&disposition);
             let is_unknown = matches!(disposition, Disposition::Unknown);
-            let result = proof.for_caller(result, is_unknown, shared.calls());
+            let result = proof.for_caller(result, is_unknown, shared);
             Ok((result, disposition))
         };
         // Without a claim, the handler only belongs to the enclosing execution.
@@ -187,30 +186,6 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
         }
     }
-}
-
-/// Calls the inner service, and returns its result with the proof that it gives. `is_trusted`
-/// decides if the type of the service does not show where its rejections come from.
-async fn call_handler<S, I>(
-    inner: &mut S,
-    request: I,
-    is_trusted: bool,
-) -> (Result<S::Response, S::Error>, Proof)
-where
-    S: Service<I, Error: StackError + 'static>,
-{
-    let (call, mut has_called_handler) = ErrorLayer::watch(|| inner.call(request));
-    let mut call = pin!(call);
-    let result = poll_fn(|cx| {
-        let (polled, has_called) = ErrorLayer::watch(|| call.as_mut().poll(cx));
-        has_called_handler |= has_called;
-        polled
-    });
-    let result = result.await;
-    if result.is_err() && rejects_only_in_layers::<S, S::Error>() {
-        return Proof::of(result, !has_called_handler);
-    }
-    Proof::of(result, is_trusted)
 }
 
 /// Returns the output of `work`, or its panic.

@@ -53,6 +53,8 @@ pub(crate) enum Mode {
     Hangs,
     /// Applies each request, and responds with a 409 as if an earlier one were still running.
     Busy,
+    /// Applies each request, and responds with a 409 as if its outcome were unknown.
+    Unknown,
 }
 
 #[derive(Default)]
@@ -133,6 +135,10 @@ impl Providers {
             Mode::Busy => {
                 work.await;
                 (StatusCode::CONFLICT, [(header::RETRY_AFTER, "1")]).into_response()
+            }
+            Mode::Unknown => {
+                work.await;
+                StatusCode::CONFLICT.into_response()
             }
         }
     }
@@ -215,7 +221,8 @@ async fn apply(
         if entry.effect == Effect::Applied {
             Json(json!({ "cents": price(&order.item) })).into_response()
         } else {
-            decline.unwrap_or(StatusCode::CONFLICT).into_response()
+            // Without a decline, the key was undone.
+            decline.unwrap_or(StatusCode::GONE).into_response()
         }
     };
     providers.respond(provider, work).await

@@ -118,9 +118,18 @@ async fn orders_are_booked_once_or_cancelled() {
 
 #[tokio::test]
 async fn charge_that_is_still_running_is_not_a_decline() {
+    assert_409_is_retried("busy").await;
+}
+
+#[tokio::test]
+async fn charge_with_an_unknown_outcome_is_not_a_decline() {
+    assert_409_is_retried("unknown").await;
+}
+
+async fn assert_409_is_retried(mode: &str) {
     let demo = Demo::start("0").await;
     let shop = demo.replica.shop();
-    demo.set_mode("charges", "busy").await;
+    demo.set_mode("charges", mode).await;
 
     let repair = async {
         // The stack has used up its attempts, and the saga has the 409.

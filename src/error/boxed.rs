@@ -1,0 +1,71 @@
+//! Finds the rejection of an [`Error`](super::Error) that was boxed, as tower's `buffer`, `timeout`
+//! and `load_shed` box the errors of their inner service.
+//!
+//! A box can be downcast only to a whole type, and the `E` of `Error<E>` is unknown. The only other
+//! way into a box is `source()`, but programs rely on its result being the rejection's cause. So
+//! `Error::source` returns the rejection itself only while [`boxed_rejection`] asks for it.
+
+use std::cell::Cell;
+
+use super::{Rejection, StackError};
+
+thread_local! {
+    /// True from the question of [`boxed_rejection`] until an `Error` answers it.
+    static IS_ASKED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns the rejection if `error` is a boxed `Error::Rejected`.
+///
+/// A handler's `?` boxes the error of its own client in the same way. So `Executed::No` of the
+/// result is no proof by itself.
+pub(crate) fn boxed_rejection<E: StackError>(error: &E) -> Option<&Rejection> {
+    let boxed = error.service_error()?;
+    IS_ASKED.set(true);
+    let source = boxed.source();
+    // An error of any other type leaves the question open, and returns its ordinary source.
+    let is_unanswered = take_question();
+    source.filter(|_| !is_unanswered)?.downcast_ref()
+}
+
+/// Returns true if [`boxed_rejection`] is asking, and closes the question.
+pub(super) fn take_question() -> bool {
+    IS_ASKED.replace(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::{fmt, io};
+
+    use tower::BoxError;
+
+    use super::*;
+    use crate::error::{Error, Executed, Kind};
+
+    fn open() -> Rejection {
+        Rejection::new(Kind::CircuitOpen, Executed::No, "db".into())
+    }
+
+    #[test]
+    fn boxed_rejection_is_found_and_keeps_its_source() {
+        let rejection = open().with_source(Arc::new(fmt::Error));
+        let boxed = BoxError::from(Error::<io::Error>::Rejected(rejection));
+        assert_eq!(boxed_rejection(&boxed).unwrap().kind(), Kind::CircuitOpen);
+        assert!(boxed.source().unwrap().is::<fmt::Error>());
+    }
+
+    #[test]
+    fn rejection_inside_another_error_is_not_found() {
+        let of_handler = Error::Inner(Error::<io::Error>::Rejected(open()));
+        let as_source = open().with_source(Arc::new(open()));
+        let errors: [BoxError; 3] = [
+            of_handler.into(),
+            Error::Inner(as_source).into(),
+            fmt::Error.into(),
+        ];
+        for error in errors {
+            assert!(boxed_rejection(&error).is_none(), "{error:?}");
+            assert!(!take_question());
+        }
+    }
+}

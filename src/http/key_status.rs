@@ -1,0 +1,32 @@
+//! The header of a duplicate request that gets no result, although its key may have run.
+//!
+//! Its status is 409 or `FAILED_PRECONDITION`, which handlers also use for their own decisions. A
+//! classifier reads no body, so only this header lets a client distinguish the two.
+
+use http::header::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::classify::{Failure, Pushback};
+use crate::error::Kind;
+
+const IDEMPOTENCY_STATUS: HeaderName = HeaderName::from_static("idempotency-status");
+
+/// Adds the header to the response for a rejection of this kind, if it needs one.
+pub(crate) fn write(kind: Kind, headers: &mut HeaderMap) {
+    if matches!(kind, Kind::OutcomeUnknown | Kind::ResultUnavailable) {
+        headers.insert(IDEMPOTENCY_STATUS, HeaderValue::from_static(kind.label()));
+    }
+}
+
+/// Returns the failure that the header reports. A retry would get the same response.
+pub(crate) fn failure(headers: &HeaderMap) -> Option<Failure> {
+    let status = headers.get(IDEMPOTENCY_STATUS)?;
+    let failure = Failure::transient().with_pushback(Pushback::Never);
+    if status == Kind::OutcomeUnknown.label() {
+        Some(failure)
+    } else if status == Kind::ResultUnavailable.label() {
+        // The service works: it has completed the first request.
+        Some(failure.with_counted(false))
+    } else {
+        None
+    }
+}
