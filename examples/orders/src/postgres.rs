@@ -33,8 +33,11 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs the service until SIGTERM or Ctrl-C.
 pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
     let pool = connect(url).await?;
-    // sqlx prepares the queries below too, so a pooler must support prepared statements anyway.
-    let database = Database::new(pool.clone()).prepared();
+    let database = Database::new(pool.clone())
+        // sqlx prepares the queries below too, so a pooler must support prepared statements anyway.
+        .prepared()
+        // Lets orders share commits. Remove it if a hook of your pool sets the caller's tenant.
+        .shared_connections();
     database.migrate().await?;
     database.migrate_sagas().await?;
     pool.execute(include_str!("../schema.sql")).await?;
@@ -213,6 +216,9 @@ impl Borrowed {
 /// sqlx tests a returning connection with no time limit, so each silent one would shrink the pool.
 impl Drop for Borrowed {
     fn drop(&mut self) {
+        // The plain drop of a connection spawns this same future. If our timeout drops it, the
+        // connection is closed. sqlx hides the method from its docs, so check it in an upgrade.
+        // `detach` after a timeout would miss a request that is cancelled before that timeout.
         let returning = self.connection.return_to_pool();
         tokio::spawn(timeout(QUERY_TIMEOUT, returning));
     }

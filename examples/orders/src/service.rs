@@ -114,6 +114,7 @@ impl Service {
             .worker("metrics", |stop| {
                 stop.cancels(telemetry::drain_samples(self.metrics))
             })
+            // The file is watched until `watch` is dropped. This worker keeps it until the shutdown.
             .worker("settings", |stop| async move {
                 stop.await;
                 drop(watch);

@@ -33,7 +33,7 @@ pub struct Shop<B> {
 impl<B: Books> Shop<B> {
     /// Creates the tables, and starts the work in the background.
     pub async fn open(books: B) -> Result<Self, BoxError> {
-        let database = Database::new(books.clone()).prepared();
+        let database = Database::new(books.clone()).prepared().shared_connections();
         database.migrate().await?;
         database.migrate_sagas().await?;
         books.create_table().await?;

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 use tokio_postgres::error::SqlState;
 
-use crate::driver::{Link, Parameter, Request, Row};
+use crate::driver::{ACCEPTS_WRITES, HAS_STATEMENTS, Link, Parameter, Request, Row};
 use crate::server::Server;
 use crate::{Error, telemetry};
 
@@ -15,12 +15,7 @@ use crate::{Error, telemetry};
 const CHECK: Duration = Duration::from_secs(1);
 /// Commits a transaction.
 const END: &str = "END";
-/// Ends the transaction, and fails on a server that accepts no writes. It takes one round trip,
-/// because an overload causes many of these checks.
-const ROLL_BACK: &str = "ROLLBACK; DO $$ BEGIN
-    IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
-END $$";
-/// Precedes [`ROLL_BACK`] if the transaction may have ended. The server would warn of that, and the
+/// Precedes a rollback if the transaction may have ended. The server would warn of that, and the
 /// driver would log the warning.
 const SILENTLY: &str = "SET LOCAL client_min_messages = error";
 
@@ -37,6 +32,8 @@ pub(crate) struct Connection<'a> {
     is_open: bool,
     /// True if a statement has returned an error.
     has_failed: bool,
+    /// True if the server no longer has a statement that the driver has prepared.
+    has_lost_statements: bool,
     last_sent: Instant,
 }
 
@@ -47,6 +44,7 @@ impl<'a> Connection<'a> {
             server,
             is_open: false,
             has_failed: false,
+            has_lost_statements: false,
             last_sent: Instant::now(),
         }
     }
@@ -125,6 +123,7 @@ impl<'a> Connection<'a> {
     /// Records the error of a request that may have begun the transaction.
     fn failed(&mut self, error: Error) -> Error {
         self.has_failed = true;
+        self.has_lost_statements |= error.is(&SqlState::INVALID_SQL_STATEMENT_NAME);
         found_transaction(error)
     }
 
@@ -149,10 +148,16 @@ impl Drop for Connection<'_> {
         let Some(link) = self.link.take().filter(|_| self.is_open) else {
             return;
         };
-        self.server.queue.given_up();
         let is_closed = link.is_closed();
         let suspect = Suspect(Some(link));
-        if let (Ok(runtime), false) = (Handle::try_current(), is_closed) {
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+        if self.has_lost_statements {
+            // The driver would go on using them.
+            telemetry::closed();
+            self.server.borrower.sweep(HAS_STATEMENTS);
+        } else if !is_closed {
             let left = self.server.limit().saturating_sub(self.last_sent.elapsed());
             runtime.spawn(suspect.check(self.server.clone(), left, self.has_failed));
         }
@@ -195,11 +200,14 @@ impl Suspect {
             }
             response.inspect_err(|_| server.suspect_silence())
         };
-        if works == Ok(true) {
-            drop(self.0.take());
-        } else {
-            telemetry::closed();
+        match works {
+            Ok(Ok(())) => return drop(self.0.take()),
+            Ok(Err(error)) if error.is(&SqlState::RAISE_EXCEPTION) => {
+                server.borrower.sweep(ACCEPTS_WRITES);
+            }
+            Ok(Err(_)) | Err(_) => {}
         }
+        telemetry::closed();
     }
 }
 
@@ -211,13 +219,19 @@ impl Drop for Suspect {
     }
 }
 
-async fn accepts_writes(link: &mut dyn Link, has_failed: bool) -> bool {
+/// Ends the transaction, and fails on a server that accepts no writes. It takes one round trip,
+/// because an overload causes many of these checks.
+async fn accepts_writes(link: &mut dyn Link, has_failed: bool) -> Result<(), Error> {
+    let roll_back = format!("ROLLBACK; {ACCEPTS_WRITES}");
     // A failed transaction accepts nothing before its rollback.
     let first = if has_failed {
-        ROLL_BACK.to_owned()
+        roll_back.clone()
     } else {
-        format!("{SILENTLY}; {ROLL_BACK}")
+        format!("{SILENTLY}; {roll_back}")
     };
+    if link.batch(&first).await.is_ok() {
+        return Ok(());
+    }
     // The statement that was given up may still fail. `sqlx` then first returns its error.
-    link.batch(&first).await.is_ok() || link.batch(ROLL_BACK).await.is_ok()
+    link.batch(&roll_back).await
 }

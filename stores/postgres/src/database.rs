@@ -6,7 +6,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::driver::{Queue, Reserve};
+use crate::driver::{Borrower, Reserve};
 use crate::lookout::Lookout;
 use crate::server::{Server, Stall, Supply};
 use crate::{Driver, Error, Tables, migrations};
@@ -14,7 +14,7 @@ use crate::{Driver, Error, Tables, migrations};
 /// A database: a pool of connections and the names of the tables.
 #[derive(Clone)]
 pub struct Database<P = deadpool_postgres::Pool> {
-    queue: Arc<Queue>,
+    borrower: Arc<Borrower>,
     pub(crate) tables: Tables,
     /// The connection that all leases of this value and of its clones share.
     reserve: Arc<Reserve>,
@@ -22,22 +22,24 @@ pub struct Database<P = deadpool_postgres::Pool> {
     lookout: Arc<Lookout>,
     time_limit: Duration,
     is_prepared: bool,
+    is_shared: bool,
     pool: PhantomData<P>,
 }
 
 impl<P: Driver> Database<P> {
     /// Uses the database of `pool`, with the tables in the schema `mainstay`.
     ///
-    /// Make one for each pool, and clone it. The clones share one queue for connections.
+    /// Make one for each pool, and clone it. The clones share the connection of their leases.
     pub fn new(pool: P) -> Self {
-        let queue = Queue::new(pool.erase().0);
+        let borrower = Borrower::new(pool.erase().0);
         Self {
-            reserve: Reserve::new(Arc::clone(&queue)),
-            queue,
+            reserve: Reserve::new(Arc::clone(&borrower)),
+            borrower,
             stall: Stall::default(),
             lookout: Arc::default(),
             time_limit: Duration::from_secs(5),
             is_prepared: false,
+            is_shared: false,
             tables: Tables::default(),
             pool: PhantomData,
         }
@@ -72,6 +74,20 @@ impl<P: Driver> Database<P> {
         self
     }
 
+    /// Declares that any connection of the pool may serve any caller. Writes of sagas and results
+    /// of keys then share commits while the pool is busy, and an idle relay sends fewer statements.
+    ///
+    /// **Do not call this if the pool [depends on its caller](crate#tenants)**: if a hook sets a
+    /// tenant or a role from a task-local, or if a [`Pool`](crate::Pool) picks a database. One
+    /// caller's write would run in the session of another.
+    ///
+    /// Default: off.
+    #[must_use]
+    pub const fn shared_connections(mut self) -> Self {
+        self.is_shared = true;
+        self
+    }
+
     /// Creates the tables and functions, and brings older ones up to date. Data is kept.
     ///
     /// Call it whenever the program starts. Replicas may call it at the same time, and programs of
@@ -87,25 +103,37 @@ impl<P: Driver> Database<P> {
 
     pub(crate) fn server(&self) -> Server {
         let mut server = Server::new(
-            Arc::clone(&self.queue),
+            Arc::clone(&self.borrower),
             Arc::clone(&self.stall),
             Arc::clone(&self.lookout),
             self.time_limit,
         );
         server.is_prepared = self.is_prepared;
+        server.is_shared = self.is_shared;
         server
     }
 
     /// Returns a server that also works while the steps of sagas use the whole pool.
     #[cfg(feature = "saga")]
     pub(crate) fn server_for_sagas(&self) -> Server {
-        let reserve = Reserve::new(Arc::clone(&self.queue));
-        self.server().supplied(Supply::PoolOrReserve(reserve))
+        let reserve = Reserve::new(Arc::clone(&self.borrower));
+        self.server_with(Supply::PoolOrReserve(reserve))
     }
 
     pub(crate) fn server_for_leases(&self, limit: Duration) -> Server {
         let supply = Supply::Reserve(Arc::clone(&self.reserve));
-        self.server().with(limit, &[]).supplied(supply)
+        self.server_with(supply).with(limit, &[])
+    }
+
+    /// Returns a server with a reserve, unless the pool may pick a database for each caller.
+    fn server_with(&self, reserve: Supply) -> Server {
+        let has_one_database = self.is_shared || self.borrower.pool().usage().is_some();
+        let supply = if has_one_database {
+            reserve
+        } else {
+            Supply::Pool
+        };
+        self.server().supplied(supply)
     }
 }
 

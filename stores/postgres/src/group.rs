@@ -1,7 +1,8 @@
 //! Writes that wait for a connection at the same time share one statement and one commit.
 //!
 //! The first write leads its group: it waits for a connection, and the others join meanwhile. So no
-//! write waits for company, and groups grow only when the pool is busy.
+//! write waits for company, and groups grow only when the pool is busy. The others use the
+//! leader's connection, so groups need [`shared_connections`](crate::Database::shared_connections).
 //!
 //! A group is only a short cut. A write that its statement has not confirmed runs alone afterwards,
 //! whatever the cause. So each write must be safe to repeat, as after a lost reply.
@@ -10,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 use tokio_postgres::types::Type;
 
@@ -21,7 +23,7 @@ use crate::server::{Server, within};
 /// The most writes of a group, and the most bytes of each. So a statement has at most 1 MiB.
 const MEMBERS: usize = 64;
 const BYTES: usize = 16 * 1024;
-/// An older group gets no further members. Its leader may be at the end of an overloaded queue.
+/// An older group gets no further members. They would gain little before its leader gives up.
 const OPEN: Duration = Duration::from_millis(100);
 /// How long a member waits for the server, which may be silent, before it writes alone.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -92,7 +94,7 @@ impl Groups {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        if values.iter().map(Value::size).sum::<usize>() > BYTES {
+        if !server.is_shared || values.iter().map(Value::size).sum::<usize>() > BYTES {
             return server.run(self.operation, alone).await;
         }
         let operation = server.operation(self.operation);
@@ -100,6 +102,8 @@ impl Groups {
         let write = async {
             let (own_group, seat) = self.join(values);
             if let Some(group) = &own_group {
+                // Writes that are ready now can join, as those of the last group are.
+                yield_now().await;
                 let lead = |connection| self.lead(group, connection, alone);
                 if let Some(result) = server.attempts(&operation, lead).await? {
                     return Ok(result);

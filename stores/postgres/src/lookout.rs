@@ -20,7 +20,8 @@ const UNUSUAL: &str = "now() <> statement_timestamp() \
     OR current_setting('transaction_read_only') = 'on' \
     OR current_setting('transaction_isolation') = 'serializable'";
 
-/// The conditions that wait for the next look of any part of a database.
+/// The conditions that wait for the next look of any part of a database. That look uses another
+/// caller's connection, so only parts with shared connections may ride.
 #[derive(Default)]
 pub(crate) struct Lookout {
     riders: Mutex<Vec<Rider>>,

@@ -1,6 +1,6 @@
 //! Measures how long an operation waits for the pool, and how long for the server.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,38 +13,33 @@ use crate::telemetry::{self, Waited, Warnings};
 pub(crate) struct PoolWatch {
     warnings: Warnings,
     /// The starts of the logins, and of the pool's tests of connections, that are under way.
-    connecting: Mutex<Vec<Instant>>,
+    connecting: Arc<Mutex<Vec<Instant>>>,
 }
 
 /// A login or a test that is under way.
-pub(crate) struct Connecting<'a> {
-    watch: &'a PoolWatch,
+pub(crate) struct Connecting {
+    starts: Arc<Mutex<Vec<Instant>>>,
     since: Instant,
 }
 
 impl PoolWatch {
     /// Records that the pool waits for the server, until the result is dropped.
-    pub(crate) fn connecting(&self) -> Connecting<'_> {
+    pub(crate) fn connecting(&self) -> Connecting {
         let since = Instant::now();
-        self.starts().push(since);
-        Connecting { watch: self, since }
+        lock(&self.connecting).push(since);
+        let starts = Arc::clone(&self.connecting);
+        Connecting { starts, since }
     }
 
     fn longest_connecting(&self) -> Duration {
-        let oldest = self.starts().iter().min().copied();
+        let oldest = lock(&self.connecting).iter().min().copied();
         oldest.map(|since| since.elapsed()).unwrap_or_default()
-    }
-
-    fn starts(&self) -> MutexGuard<'_, Vec<Instant>> {
-        self.connecting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Connecting<'_> {
+impl Drop for Connecting {
     fn drop(&mut self) {
-        let mut starts = self.watch.starts();
+        let mut starts = lock(&self.starts);
         if let Some(index) = starts.iter().position(|since| *since == self.since) {
             starts.swap_remove(index);
         }
@@ -120,7 +115,7 @@ impl<'a> Operation<'a> {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 
@@ -131,4 +126,8 @@ impl Drop for Operation<'_> {
             self.end::<()>(&Err(Error::TimedOut(self.started.elapsed())));
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

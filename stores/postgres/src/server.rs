@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
 use crate::connection::Connection;
-use crate::driver::{BEGIN, Link, Parameter, Queue, Rank, Reserve, Row};
+use crate::driver::{BEGIN, Borrower, Link, Parameter, RESPONDS, Reserve, Row};
 use crate::lookout::Lookout;
 use crate::operation::Operation;
 use crate::{Error, settings};
@@ -26,9 +26,11 @@ SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'Sy
 /// Connections, and the settings of their transactions.
 #[derive(Clone)]
 pub(crate) struct Server {
-    pub(crate) queue: Arc<Queue>,
+    pub(crate) borrower: Arc<Borrower>,
     supply: Supply,
     pub(crate) is_prepared: bool,
+    /// True if the user has declared that any connection may serve any caller.
+    pub(crate) is_shared: bool,
     /// True if callers drop an operation only when a timeout of their own ends.
     pub(crate) has_outer_timeout: bool,
     limit: Duration,
@@ -40,7 +42,7 @@ pub(crate) struct Server {
 /// The way in which operations get their connections.
 #[derive(Clone)]
 pub(crate) enum Supply {
-    Pool(Rank),
+    Pool,
     Reserve(Arc<Reserve>),
     #[cfg(feature = "saga")]
     PoolOrReserve(Arc<Reserve>),
@@ -63,15 +65,16 @@ impl fmt::Debug for Server {
 
 impl Server {
     pub(crate) fn new(
-        queue: Arc<Queue>,
+        borrower: Arc<Borrower>,
         stall: Stall,
         lookout: Arc<Lookout>,
         limit: Duration,
     ) -> Self {
         Self {
-            queue,
-            supply: Supply::Pool(Rank::Normal),
+            borrower,
+            supply: Supply::Pool,
             is_prepared: false,
+            is_shared: false,
             has_outer_timeout: false,
             limit,
             begin: begin(limit, &[]),
@@ -168,7 +171,7 @@ impl Server {
 
     /// Begins to measure an operation.
     pub(crate) fn operation(&self, name: &'static str) -> Operation<'_> {
-        let operation = Operation::begin(name, &self.queue.watch);
+        let operation = Operation::begin(name, &self.borrower.watch);
         if self.has_outer_timeout {
             operation.expect_outer_timeout();
         }
@@ -215,7 +218,7 @@ impl Server {
         operation: &'static str,
         run: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let operation = Operation::begin(operation, &self.queue.watch);
+        let operation = Operation::begin(operation, &self.borrower.watch);
         let result = within(self.limit, run).await;
         operation.end(&result);
         result
@@ -225,7 +228,7 @@ impl Server {
     /// before they write, and the idle connections are tested.
     pub(crate) fn suspect_silence(&self) {
         *self.may_be_stalled() = true;
-        self.queue.sweep();
+        self.borrower.sweep(RESPONDS);
     }
 
     /// Borrows a connection, unless its commit would only join others that wait for a standby.
@@ -243,10 +246,10 @@ impl Server {
 
     async fn lend(&self) -> Result<Box<dyn Link>, Error> {
         match &self.supply {
-            Supply::Pool(rank) => self.queue.lend(*rank, self.limit).await,
+            Supply::Pool => self.borrower.lend().await,
             Supply::Reserve(reserve) => reserve.lend().await,
             #[cfg(feature = "saga")]
-            Supply::PoolOrReserve(reserve) => reserve.lend_after_pool(self.limit).await,
+            Supply::PoolOrReserve(reserve) => reserve.lend_after_pool().await,
         }
     }
 

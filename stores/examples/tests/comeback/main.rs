@@ -1,11 +1,14 @@
-//! The [law of the stores](mainstay_store_tests::comeback), for PostgreSQL, Redis and etcd.
+//! The [law of the stores](mainstay_store_tests::comeback), for PostgreSQL, Redis and etcd. Its
+//! other half is [a busy day without a fault](busy_day).
 
+mod busy_day;
 mod case;
 mod drivers;
 mod etcd;
 mod parts;
 mod postgres;
 mod redis;
+mod tenants;
 
 use mainstay_store_tests::comeback::{self, Report};
 

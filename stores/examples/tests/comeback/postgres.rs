@@ -238,7 +238,7 @@ async fn promote(spare: &mut Engine, fault: Fault) {
 }
 
 /// Waits until the server accepts connections, and returns one.
-async fn admin(engine: &Engine) -> Client {
+pub(crate) async fn admin(engine: &Engine) -> Client {
     let url = format!("postgres://postgres@{}/postgres", engine.server.address());
     until(async || tokio_postgres::connect(&url, NoTls).await.is_ok()).await;
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();

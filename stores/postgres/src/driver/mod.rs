@@ -1,14 +1,13 @@
 //! The drivers, behind two traits. All other modules work with any of them.
 
+mod borrower;
 mod pool;
-mod queue;
 mod reserve;
 mod row;
 #[cfg(feature = "sqlx")]
 pub(crate) mod sqlx_0_8;
 #[cfg(feature = "sqlx-0_9")]
 pub(crate) mod sqlx_0_9;
-mod waiters;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +17,10 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::Error;
 
+pub(crate) use borrower::{ACCEPTS_WRITES, Borrower, HAS_STATEMENTS, RESPONDS};
 pub use pool::{Borrowed, Pool};
-pub(crate) use queue::Queue;
 pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
-pub(crate) use waiters::Rank;
 
 /// The longest wait for a login or a test of a connection, before the connection counts as dead. It
 /// is ten times a slow login, and leaves time to recover within 10 s.
@@ -51,7 +49,7 @@ pub(crate) trait Source: Send + Sync + 'static {
     /// Returns the most connections that the pool opens, if that is known.
     fn size(&self) -> Option<usize>;
 
-    /// Returns the use of the pool at this moment, if that is known.
+    /// Returns the use of the pool at this moment. `None` for a pool of the user's own type.
     fn usage(&self) -> Option<Usage>;
 }
 
@@ -60,8 +58,10 @@ pub(crate) trait Source: Send + Sync + 'static {
 pub(crate) struct Usage {
     /// The number of connections that are open and not in use.
     pub(crate) idle: usize,
-    /// True if a request has to wait for a place.
-    pub(crate) is_full: bool,
+    /// The number of places that no request has taken.
+    pub(crate) free: usize,
+    /// The number of connections. It grows at the beginning or at the end of a login.
+    pub(crate) size: usize,
 }
 
 /// A connection of any driver. Dropping it returns it to its [`Source`].

@@ -21,7 +21,8 @@ pub trait Pool: Clone + Send + Sync + 'static {
     /// The error of a pool that has no connection to lend.
     type Error: Into<BoxError> + Send;
 
-    /// Borrows a connection. It runs in a task of its own, and any operation may get the result.
+    /// Borrows a connection. It runs in the task of the caller, and only that caller gets the
+    /// result. Some work [has no caller](crate#tenants).
     fn get(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 
     /// Returns the size of the pool when it is full. [`Replicas`](crate::replicas::Replicas) keeps
@@ -142,10 +143,12 @@ macro_rules! deadpool_driver {
             pub(super) fn usage(pool: &dyn Any) -> Option<Usage> {
                 let status = pool.downcast_ref::<$deadpool::Pool>()?.status();
                 // A login counts as a waiter, and not for the size.
-                let wanted = status.size.saturating_add(status.waiting);
+                let lent = status.size.saturating_sub(status.available);
+                let taken = lent.saturating_add(status.waiting);
                 Some(Usage {
                     idle: status.available,
-                    is_full: status.available == 0 && wanted >= status.max_size,
+                    free: status.max_size.saturating_sub(taken),
+                    size: status.size,
                 })
             }
 

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::Error;
 use crate::server::within;
 
-use super::{Link, Queue, Rank, Request, Row, SILENCE};
+use super::{Borrower, Link, Request, Row, SILENCE};
 
 /// How long an operation waits for the reserve before it also asks the pool.
 const PATIENCE: Duration = Duration::from_millis(20);
@@ -26,14 +26,15 @@ struct Slot {
     successor: JoinSet<Box<dyn Link>>,
 }
 
-/// Keeps the first connection that the pool lends, until that connection breaks.
+/// Keeps the first connection that the pool lends, until that connection breaks. It is borrowed for
+/// no caller, so it serves only work that belongs to the whole process.
 pub(crate) struct Reserve {
-    pool: Arc<Queue>,
+    pool: Arc<Borrower>,
     slot: Arc<Mutex<Slot>>,
 }
 
 impl Reserve {
-    pub(crate) fn new(pool: Arc<Queue>) -> Arc<Self> {
+    pub(crate) fn new(pool: Arc<Borrower>) -> Arc<Self> {
         Arc::new(Self {
             pool,
             slot: Arc::default(),
@@ -45,7 +46,7 @@ impl Reserve {
         // Another lease may wait for a lock with the connection.
         let pooled = async {
             sleep(PATIENCE).await;
-            self.pool.lend(Rank::First, SILENCE).await
+            self.pool.lend().await
         };
         let slot = tokio::select! {
             biased;
@@ -70,7 +71,7 @@ impl Reserve {
 
     /// Lends a connection of the pool, or the reserve if the pool is slow.
     #[cfg(feature = "saga")]
-    pub(crate) async fn lend_after_pool(&self, limit: Duration) -> Result<Box<dyn Link>, Error> {
+    pub(crate) async fn lend_after_pool(&self) -> Result<Box<dyn Link>, Error> {
         let reserved = async {
             // Longer than most logins, so that a cold pool does not cause one more.
             sleep(POOL_WAIT.saturating_mul(2)).await;
@@ -79,15 +80,18 @@ impl Reserve {
         };
         tokio::select! {
             biased;
-            lent = self.pool.lend(Rank::Normal, limit) => lent,
+            lent = self.pool.lend() => lent,
             lent = reserved => lent,
         }
     }
 }
 
-async fn fill(mut slot: OwnedMutexGuard<Slot>, pool: Arc<Queue>) -> Result<Box<dyn Link>, Error> {
-    let is_full = pool.pool().usage().is_some_and(|usage| usage.is_full);
-    let pooled = pool.lend(Rank::First, SILENCE);
+async fn fill(
+    mut slot: OwnedMutexGuard<Slot>,
+    pool: Arc<Borrower>,
+) -> Result<Box<dyn Link>, Error> {
+    let is_full = pool.pool().usage().is_some_and(|usage| usage.free == 0);
+    let pooled = pool.lend();
     let lent = match pool.pool().open() {
         None => within(SILENCE, pooled).await?,
         Some(open) => match timeout(POOL_WAIT, pooled).await {
@@ -113,9 +117,9 @@ async fn fill(mut slot: OwnedMutexGuard<Slot>, pool: Arc<Queue>) -> Result<Box<d
 }
 
 /// Takes a connection out of the pool, however long that takes.
-async fn successor(pool: Arc<Queue>) -> Box<dyn Link> {
+async fn successor(pool: Arc<Borrower>) -> Box<dyn Link> {
     loop {
-        let lent = pool.lend(Rank::Normal, SILENCE).await;
+        let lent = pool.lend().await;
         if let Ok(Ok(detached)) = lent.map(Link::detach) {
             return detached;
         }

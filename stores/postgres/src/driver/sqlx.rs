@@ -91,8 +91,10 @@ impl Source for PgPool {
 
     fn usage(&self) -> Option<Usage> {
         let idle = self.num_idle();
-        let is_full = idle == 0 && Self::size(self) >= self.options().get_max_connections();
-        Some(Usage { idle, is_full })
+        let size = Self::size(self).try_into().ok()?;
+        let unused = Source::size(self)?.saturating_sub(size);
+        let free = idle.saturating_add(unused);
+        Some(Usage { idle, free, size })
     }
 }
 

@@ -7,9 +7,9 @@ use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store, Store
 use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
-use crate::driver::{Parameter, Rank};
+use crate::driver::Parameter;
 use crate::group::Value;
-use crate::server::{Server, Supply, micros};
+use crate::server::{Server, micros};
 use crate::settings::PLANS;
 use crate::{Database, Driver, Error};
 
@@ -27,9 +27,6 @@ const TRIES: usize = 30;
 #[derive(Clone, Debug)]
 pub struct PostgresStore<P = deadpool_postgres::Pool> {
     pub(super) server: Server,
-    /// The server for results. A group that was planned for a small table would read the whole
-    /// table for each of its keys.
-    finishing: Server,
     pub(super) statements: Arc<Statements>,
     pool: PhantomData<P>,
 }
@@ -39,8 +36,8 @@ impl<P: Driver> PostgresStore<P> {
     pub fn new(database: &Database<P>) -> Self {
         let server = database.server();
         Self {
-            finishing: for_layer(&server, Rank::First).with(server.limit(), &[PLANS]),
-            server,
+            // A statement that was prepared for a small table would go on reading all of it.
+            server: server.with(server.limit(), &[PLANS]),
             statements: Arc::new(Statements::new(&database.tables)),
             pool: PhantomData,
         }
@@ -193,7 +190,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     type Error = Error;
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
-        let server = for_layer(&self.server, Rank::Claim);
+        let server = for_layer(&self.server);
         let run = |connection| self.claim_on(connection, claim);
         server.run("claim", run).await
     }
@@ -211,7 +208,7 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&micros(claim.retention) as _, Type::INT8),
         ];
         // The layer also drops a renewal when its handler ends. That is not a timeout.
-        let server = self.server.supplied(Supply::Pool(Rank::First));
+        let server = &self.server;
         let renew = (&*self.statements.renew, &parameters[..]);
         let run = |connection| self.update_on(connection, claim, renew, Fenced::Applied);
         let renewed = server.run("renew", run).await?;
@@ -224,7 +221,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
-        let server = &self.finishing;
+        let server = &for_layer(&self.server);
         let response = if offers::needs_commit(claim, &result) {
             let run = |connection| self.confirm_on(connection, claim);
             server.run("finish", run).await?
@@ -251,7 +248,7 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&owner.as_slice() as _, Type::BYTEA),
         ];
         let release = (&*self.statements.release, &parameters[..]);
-        let server = for_layer(&self.server, Rank::Last);
+        let server = for_layer(&self.server);
         let released = server.run("release", |mut connection| async move {
             let lock = [(&owner_lock(claim) as _, Type::INT8)];
             connection.query(AWAIT_CLAIMS, &lock).await?;
@@ -280,8 +277,8 @@ impl<P: Driver> Store for PostgresStore<P> {
 }
 
 /// Returns the server for an operation that the layer ends after its `store_timeout`.
-fn for_layer(server: &Server, rank: Rank) -> Server {
-    let mut server = server.supplied(Supply::Pool(rank));
+fn for_layer(server: &Server) -> Server {
+    let mut server = server.clone();
     server.has_outer_timeout = true;
     server
 }

@@ -163,8 +163,11 @@ impl Queues {
     }
 
     /// Waits until another part of the database looks for work. Returns true if a message may be
-    /// due.
+    /// due. Without shared connections it never returns, because that part may see other rows.
     pub(super) async fn ride(&self) -> bool {
+        if !self.server.is_shared {
+            return std::future::pending().await;
+        }
         let condition = Arc::clone(&self.statements.is_due);
         self.server.lookout.ride(condition).await
     }

@@ -62,11 +62,10 @@ impl<P: ReplicaDriver> Replicas<P> {
         config: ReplicasConfig,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let lender = |pool| Lender::new(pool, config.time_limit);
-        let replicas = replicas.into_iter().map(lender).collect();
+        let replicas = replicas.into_iter().map(Lender::new).collect();
         let search = Arc::new(Search::new(replicas, &config));
         Ok(Self {
-            primary: Arc::new(Primary::new(lender(primary), Arc::clone(&search))),
+            primary: Arc::new(Primary::new(Lender::new(primary), Arc::clone(&search))),
             search,
             time_limit: config.time_limit,
             needs_lag: config.needs_lag,

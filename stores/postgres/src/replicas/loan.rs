@@ -1,7 +1,5 @@
 //! A borrowed connection, and its way back to the pool.
 
-use std::any::Any;
-use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +11,7 @@ use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 
 use crate::Error;
-use crate::driver::{Queue, Rank, SILENCE};
+use crate::driver::Borrower;
 
 use super::driver::{Lent, ReplicaDriver};
 use super::orphans::{Orphans, WATCH_CONNECTION};
@@ -24,43 +22,28 @@ const GRACE: Duration = Duration::from_millis(100);
 
 /// The pool of one server.
 pub(super) struct Lender<P> {
-    /// Its connections have the type `Box<dyn Lent<P::Client>>`. The struct cannot name that type,
-    /// because `Replicas<P>` has no bound on `P`.
-    pub(super) queue: Arc<Queue<Box<dyn Any + Send>>>,
+    pub(super) borrower: Arc<Borrower>,
     orphans: Arc<Orphans>,
-    patience: Duration,
-    pool: PhantomData<P>,
+    pool: P,
 }
 
 impl<P: ReplicaDriver> Lender<P> {
-    pub(super) fn new(pool: P, time_limit: Duration) -> Self {
+    pub(super) fn new(pool: P) -> Self {
         let source = pool.clone().erase().0;
-        // A wait in a pool of the user's own looks like silence, so it gets the whole time.
-        let patience = source.usage().map_or(time_limit, |_| SILENCE);
-        let orphans = Arc::new(Orphans::new(Arc::clone(&source)));
-        let queue = Queue::with_borrow(source, move || {
-            let pool = pool.clone();
-            Box::pin(async move { Ok(Box::new(pool.borrow_client().await?) as _) })
-        });
         Self {
-            queue,
-            orphans,
-            patience,
-            pool: PhantomData,
+            orphans: Arc::new(Orphans::new(Arc::clone(&source))),
+            borrower: Borrower::new(source),
+            pool,
         }
     }
 
     pub(super) async fn lend(&self) -> Result<Loan<P::Client>, Error> {
-        let Ok(lent) = self
-            .queue
-            .lend(Rank::Normal, self.patience)
-            .await?
-            .downcast()
-        else {
-            unreachable!("the queue returns the connections that `new` borrows");
-        };
+        let lent = self.borrower.lend_with(|| {
+            let pool = self.pool.clone();
+            Box::pin(async move { pool.borrow_client().await })
+        });
         Ok(Loan {
-            lent: Some(*lent),
+            lent: Some(lent.await?),
             state: State::Idle,
             watch: Watch::Unsupported,
             slot: None,

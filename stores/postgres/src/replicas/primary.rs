@@ -6,7 +6,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Error;
-use crate::driver::SILENCE;
+use crate::driver::{ACCEPTS_WRITES, RESPONDS, SILENCE};
 use crate::operation::Operation;
 use crate::server::within;
 
@@ -32,7 +32,11 @@ pub(super) struct Primary<P> {
 
 impl<P: ReplicaDriver> Primary<P> {
     pub(super) fn new(pool: Lender<P>, search: Arc<Search<P>>) -> Self {
-        let size = pool.queue.pool().size().filter(|_| search.has_replicas());
+        let size = pool
+            .borrower
+            .pool()
+            .size()
+            .filter(|_| search.has_replicas());
         let half = size.map_or(usize::MAX, |size| (size / 2).max(1));
         Self {
             pool,
@@ -52,7 +56,7 @@ impl<P: ReplicaDriver> Primary<P> {
 
     /// Begins to measure the waits of a call.
     pub(super) fn operation(&self, name: &'static str) -> Operation<'_> {
-        Operation::begin(name, &self.pool.queue.watch)
+        Operation::begin(name, &self.pool.borrower.watch)
     }
 
     /// Returns a connection to the primary, and its position. The caller limits the time.
@@ -69,7 +73,7 @@ impl<P: ReplicaDriver> Primary<P> {
             let Ok(status) = timeout(SILENCE, loan.status()).await else {
                 // A silent connection does not count, because the caller may outwait a hang.
                 loan.close();
-                self.pool.queue.sweep();
+                self.pool.borrower.sweep(RESPONDS);
                 continue;
             };
             tried = tried.saturating_add(1);
@@ -77,7 +81,10 @@ impl<P: ReplicaDriver> Primary<P> {
                 Ok(status) if self.admit(status, seen, asked) => {
                     return Ok((loan, status.position));
                 }
-                Ok(_) => Error::NotPrimary,
+                Ok(_) => {
+                    self.pool.borrower.sweep(ACCEPTS_WRITES);
+                    Error::NotPrimary
+                }
                 Err(Error::OpenTransaction) => {
                     crate::telemetry::found_transaction(loan.end_found_transaction().await);
                     return Err(Error::OpenTransaction);

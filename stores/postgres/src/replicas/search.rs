@@ -1,13 +1,16 @@
 //! Looks for a replica that has replayed a position.
 
 use std::iter;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Error;
@@ -113,10 +116,9 @@ impl<P: ReplicaDriver> Search<P> {
         if self.policy().is_paused(index, now) {
             return (index, pause, None);
         }
-        // The check outlives the read. Otherwise a pool that needs longer than the wait to connect
-        // would never get a connection.
-        let checked = tokio::spawn(Arc::clone(self).check(index)).await;
-        (index, pause, checked.ok().flatten())
+        // The check outlives the read, because its result decides whether the replica is paused.
+        let check = Box::pin(Arc::clone(self).check(index));
+        (index, pause, Outliving(Some(check)).await)
     }
 
     async fn check(self: Arc<Self>, index: usize) -> Option<(Loan<P::Client>, Status)> {
@@ -184,6 +186,34 @@ impl<P: ReplicaDriver> Search<P> {
             return None;
         }
         Some((loan, status))
+    }
+}
+
+/// A future that runs in its caller's task, so that the pool's hooks see that caller. If it is
+/// dropped, it continues in a task of its own, and no caller gets its result.
+struct Outliving<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+
+impl<T: Send + 'static> Future for Outliving<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        // Taken out, so that a future that panics does not continue.
+        let Some(mut future) = self.0.take() else {
+            unreachable!("a future is not polled after completion");
+        };
+        let polled = future.as_mut().poll(cx);
+        if polled.is_pending() {
+            self.0 = Some(future);
+        }
+        polled
+    }
+}
+
+impl<T: Send + 'static> Drop for Outliving<T> {
+    fn drop(&mut self) {
+        if let (Some(future), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(future);
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::call::Argument;
 use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
 use crate::group::{Groups, Value, Written};
-use crate::server::{Server, micros};
+use crate::server::{Server, Supply, micros};
 use crate::{Call, Database, Driver, Error};
 
 use super::statements::{Statements, configure, duration};
@@ -24,7 +24,10 @@ const SLOW: Duration = Duration::from_millis(100);
 /// The log for a [`Runner`](mainstay_saga::Runner). All replicas share it.
 #[derive(Clone, Debug)]
 pub struct PostgresLog {
+    /// For the work of the runner. It has a reserve.
     server: Server,
+    /// For reads and repairs that a caller asks for. It uses only that caller's connection.
+    for_callers: Server,
     statements: Arc<Statements>,
     /// True if the last claim of the oldest sagas found none. The next one then looks first.
     is_idle: Arc<Mutex<bool>>,
@@ -48,8 +51,15 @@ struct Wanted<'a> {
 impl PostgresLog {
     /// Uses the tables of `database`. [`Database::migrate_sagas`] creates them.
     pub fn new<P: Driver>(database: &Database<P>) -> Self {
+        let server = configure(&database.server_for_sagas());
+        let for_callers = if server.is_shared {
+            server.clone()
+        } else {
+            server.supplied(Supply::Pool)
+        };
         Self {
-            server: configure(&database.server_for_sagas()),
+            server,
+            for_callers,
             statements: Arc::new(Statements::new(&database.tables)),
             is_idle: Arc::default(),
         }
@@ -190,7 +200,7 @@ impl PostgresLog {
         sql: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Record>, Error> {
-        let rows = self.server.query(operation, sql, parameters).await?;
+        let rows = self.for_callers.query(operation, sql, parameters).await?;
         rows.iter().map(read_row).collect()
     }
 }
@@ -219,7 +229,7 @@ impl SagaLog for PostgresLog {
     async fn replace(&self, record: &Record) -> Result<bool, Error> {
         let sql = &self.statements.replace;
         let replace = |connection| write_on(connection, sql, record, Duration::ZERO);
-        let committed = self.server.run("saga_replace", replace).await?;
+        let committed = self.for_callers.run("saga_replace", replace).await?;
         Ok(!self.durable(committed).await?.is_empty())
     }
 
@@ -304,7 +314,8 @@ impl SagaLog for PostgresLog {
     async fn get_many(&self, name: &str, ids: &[String]) -> Result<Vec<Record>, Error> {
         let parameters: [Parameter<'_>; 2] = [(&name, Type::TEXT), (&ids, Type::TEXT_ARRAY)];
         let get_many = &self.statements.get_many;
-        self.read("saga_get", get_many, &parameters).await
+        let rows = self.server.query("saga_get", get_many, &parameters).await?;
+        rows.iter().map(read_row).collect()
     }
 
     async fn list(
@@ -322,7 +333,7 @@ impl SagaLog for PostgresLog {
         ];
         let list = &self.statements.list;
         // The right index depends on the status, so no plan fits all calls.
-        let server = self.server.unprepared();
+        let server = self.for_callers.unprepared();
         let rows = server.query("saga_list", list, &parameters).await?;
         let records: Result<_, _> = rows.iter().map(read_row).collect();
         records.map(Some)

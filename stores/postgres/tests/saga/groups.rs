@@ -1,6 +1,6 @@
 //! Writes that wait for a connection together share a commit, and each gets its own result.
 //!
-//! `join_all` polls all writes before the first has its connection, so they form one group.
+//! `join_all` polls all writes before the first asks for its connection, so they form one group.
 
 use std::time::Duration;
 
@@ -16,9 +16,15 @@ use mainstay_postgres::{Database, Error, PostgresStore};
 use mainstay_saga::log::{Record, SagaLog as _};
 use mainstay_saga::{Runner, Status};
 
-use super::{config, count, empty, eventually, server, sqlx_pool};
+use super::support::Postgres;
+use super::{config, count, empty, eventually, sqlx_pool};
 
 const HOUR: Duration = Duration::from_secs(3600);
+
+async fn server(settings: &[&str]) -> Option<(Postgres, Database)> {
+    let (postgres, database) = super::server(settings).await?;
+    Some((postgres, database.shared_connections()))
+}
 
 fn records(log: &PostgresLog, prefix: &str, count: i32) -> Vec<Record> {
     let sagas = Runner::new(empty(), log.clone(), config()).unwrap();
@@ -44,7 +50,8 @@ async fn sagas_of_a_group_share_commits_and_keep_their_values() {
         return;
     };
     let admin = postgres.pool().get().await.unwrap();
-    let sqlx = Database::new(sqlx_pool(postgres.server.address(), 4)).prepared();
+    let sqlx = Database::new(sqlx_pool(postgres.server.address(), 4));
+    let sqlx = sqlx.prepared().shared_connections();
     for (prefix, log) in [
         ("deadpool", PostgresLog::new(&database)),
         ("sqlx", PostgresLog::new(&sqlx)),
@@ -157,7 +164,7 @@ async fn member_whose_group_waits_for_a_standby_times_out() {
     let wait = "ALTER ROLE postgres SET synchronous_commit = on";
     admin.batch_execute(wait).await.unwrap();
     let database = Database::new(postgres.pool()).time_limit(Duration::from_secs(60));
-    let log = PostgresLog::new(&database);
+    let log = PostgresLog::new(&database.shared_connections());
     let records = records(&log, "order", 3);
 
     let mut leader = Box::pin(log.create(&records[0], HOUR));

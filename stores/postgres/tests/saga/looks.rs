@@ -138,6 +138,7 @@ async fn looks_of_a_runner_find_the_messages_of_a_resting_relay() {
         return;
     };
     database.migrate().await.unwrap();
+    let database = database.shared_connections();
     let (sender, mut deliveries) = unbounded_channel();
     let service =
         service_fn(move |delivery: Delivery| ready(sender.send(delivery).map_err(BoxError::from)));

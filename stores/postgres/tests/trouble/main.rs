@@ -7,10 +7,12 @@ mod first_release;
 mod leaders;
 mod pools;
 mod random;
+mod replaced;
 mod rollbacks;
 mod standby;
 #[path = "../support/mod.rs"]
 mod support;
+mod tenants;
 mod transactions;
 mod upgrade;
 mod versions;

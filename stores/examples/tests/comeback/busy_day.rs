@@ -1,0 +1,273 @@
+//! A busy day without a fault: the pool serves our calls as it serves its direct users.
+//!
+//! The pool's queue never empties, callers hang up, handlers fail, and hooks set each caller's
+//! tenant. No call may fail, starve, or use the connection of another tenant.
+//!
+//! Waits are counted in calls of the direct users, so the speed of the machine does not matter.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::routing::post;
+use http::{HeaderMap, Request, StatusCode};
+use mainstay::Rng;
+use mainstay::http::RespondLayer;
+use mainstay::idempotency::{
+    Claim, Fingerprint, IdempotencyConfig, IdempotencyLayer, OnLeaseExpired, Owner, Store as _,
+    StoreKey, Stored,
+};
+use mainstay_postgres::replicas::{Replicas, ReplicasConfig};
+use mainstay_postgres::{Database, PostgresStore};
+use mainstay_store_tests::Engine;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tower::{BoxError, ServiceBuilder, ServiceExt as _};
+
+use crate::postgres::admin;
+use crate::tenants::{TENANT, TenantPool};
+
+/// The direct users of the pool. Each makes one call after another.
+const DIRECT_USERS: u64 = 4;
+/// The length of a day, in calls of each direct user.
+const ROUNDS: u64 = 16;
+/// The callers of each kind. They belong to different tenants.
+const CALLERS: u8 = 2;
+/// No call takes this long, even on a busy machine.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Records each key that is written in the session of another tenant. A key of [`Call::Result`] or
+/// [`Call::Release`] has its tenant as fingerprint.
+const WITNESS: &str = "
+CREATE TABLE strangers (operation text);
+CREATE FUNCTION witness() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE fingerprint bytea := coalesce(NEW.fingerprint, OLD.fingerprint);
+BEGIN
+    IF substr(fingerprint, 1, 8) = substr(fingerprint, 9, 8)
+        AND get_byte(fingerprint, 0)::text IS DISTINCT FROM current_setting('app.tenant', true)
+    THEN INSERT INTO strangers VALUES (TG_OP); END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER witness AFTER INSERT OR UPDATE OR DELETE ON mainstay.idempotency
+    FOR EACH ROW EXECUTE FUNCTION witness()";
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Write,
+    Read,
+    /// A claim and its result.
+    Result,
+    /// A claim and its release.
+    Release,
+    /// A request whose handler fails, and the client's retry.
+    Payment,
+}
+
+impl Call {
+    const ALL: [Self; 5] = [
+        Self::Write,
+        Self::Read,
+        Self::Result,
+        Self::Release,
+        Self::Payment,
+    ];
+
+    /// Returns the number of times that the call waits for the pool.
+    const fn loans(self) -> u64 {
+        match self {
+            Self::Write | Self::Read => 1,
+            Self::Result | Self::Release => 2,
+            Self::Payment => 4,
+        }
+    }
+}
+
+struct Day<P> {
+    pool: P,
+    size: u32,
+    servers: Replicas<P>,
+    store: PostgresStore<P>,
+    app: Router,
+    direct_calls: AtomicU64,
+    is_over: AtomicBool,
+    violations: Mutex<BTreeSet<String>>,
+}
+
+#[tokio::test]
+async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
+    let Some(primary) = mainstay_store_tests::postgres(&["fsync=off"]).await else {
+        return;
+    };
+    let admin = admin(&primary).await;
+    let pool = deadpool_postgres::Pool::with_hooks(&url(&primary), 1);
+    Database::new(pool).migrate().await.unwrap();
+    admin.batch_execute(WITNESS).await.unwrap();
+    let replica = primary.replica(&[]).await;
+    crate::postgres::admin(&replica).await;
+
+    let mut days = JoinSet::new();
+    for size in [1, 3] {
+        let servers = [&primary, &replica].map(url);
+        days.spawn(Day::<deadpool_postgres::Pool>::new(&servers, size).run("deadpool 0.14"));
+        days.spawn(Day::<deadpool_postgres_0_15::Pool>::new(&servers, size).run("deadpool 0.15"));
+        days.spawn(Day::<sqlx::PgPool>::new(&servers, size).run("sqlx 0.8"));
+        days.spawn(Day::<sqlx_0_9::PgPool>::new(&servers, size).run("sqlx 0.9"));
+    }
+    let mut violations = days.join_all().await.concat();
+    let strangers = admin.query("SELECT DISTINCT operation FROM strangers", &[]);
+    for row in strangers.await.unwrap() {
+        let operation: &str = row.get(0);
+        violations.push(format!("{operation} of a key ran as another tenant"));
+    }
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+impl<P: TenantPool> Day<P> {
+    fn new([primary, replica]: &[String; 2], size: u32) -> Arc<Self> {
+        let pool = P::with_hooks(primary, size);
+        let store = PostgresStore::new(&Database::new(pool.clone()).time_limit(LIMIT));
+        // With the long wait, the replica serves the reads on a busy machine too.
+        let config = ReplicasConfig::default().time_limit(LIMIT).wait(LIMIT);
+        let replicas = [P::with_hooks(replica, 1)];
+        Arc::new(Self {
+            servers: Replicas::new(pool.clone(), replicas, config).unwrap(),
+            app: payments(store.clone()),
+            pool,
+            size,
+            store,
+            direct_calls: AtomicU64::new(0),
+            is_over: AtomicBool::new(false),
+            violations: Mutex::default(),
+        })
+    }
+
+    /// Returns the violations.
+    async fn run(self: Arc<Self>, driver: &str) -> Vec<String> {
+        let mut users = JoinSet::new();
+        for _ in 0..DIRECT_USERS {
+            users.spawn(TENANT.scope(0, Arc::clone(&self).use_pool()));
+        }
+        users.spawn(TENANT.scope(0, Arc::clone(&self).hang_up()));
+        for call in Call::ALL {
+            for tenant in 1..=CALLERS {
+                users.spawn(TENANT.scope(tenant, Arc::clone(&self).repeat(call)));
+            }
+        }
+        users.join_all().await;
+        let violations = self.violations.lock().unwrap();
+        let named = |text| format!("{driver}, pool of {}: {text}", self.size);
+        violations.iter().map(named).collect()
+    }
+
+    async fn use_pool(self: Arc<Self>) {
+        while self.direct_calls.fetch_add(1, Relaxed) < DIRECT_USERS * ROUNDS {
+            assert_eq!(self.pool.clone().query().await.unwrap(), "0");
+        }
+        self.is_over.store(true, Relaxed);
+    }
+
+    async fn hang_up(self: Arc<Self>) {
+        for call in [Call::Write, Call::Read, Call::Result].into_iter().cycle() {
+            if self.is_over.load(Relaxed) {
+                return;
+            }
+            let patience = Duration::from_millis(rand::random_range(0..20));
+            timeout(patience, self.call(call)).await.ok();
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    async fn repeat(self: Arc<Self>, call: Call) {
+        while !self.is_over.load(Relaxed) {
+            let before = self.direct_calls.load(Relaxed);
+            let result = self.call(call).await;
+            let rounds = (self.direct_calls.load(Relaxed) - before) / DIRECT_USERS;
+            // Only on a single connection are the direct users held up by a slow statement of ours.
+            let is_in_line = self.size == 1 && !matches!(call, Call::Read);
+            let violation = match result {
+                Err(error) => format!("{call:?} failed: {error}"),
+                Ok(()) if is_in_line && rounds > call.loans() + 2 => format!("{call:?} starved"),
+                Ok(()) => {
+                    // Reads do not wait for the primary's pool, and would use a whole processor.
+                    if matches!(call, Call::Read) {
+                        sleep(Duration::from_millis(100)).await;
+                    }
+                    continue;
+                }
+            };
+            self.violations.lock().unwrap().insert(violation);
+        }
+    }
+
+    async fn call(&self, call: Call) -> Result<(), BoxError> {
+        let claim = claim();
+        match call {
+            Call::Write => is_own(&P::write(self.servers.clone()).await?),
+            Call::Read => is_own(&P::read(self.servers.clone()).await?),
+            Call::Result => {
+                self.store.claim(&claim).await?;
+                let result = Stored::Record("paid".into());
+                Ok(self.store.finish(&claim, result).await.map(drop)?)
+            }
+            Call::Release => {
+                self.store.claim(&claim).await?;
+                Ok(self.store.release(&claim).await.map(drop)?)
+            }
+            Call::Payment => self.pay().await,
+        }
+    }
+
+    async fn pay(&self) -> Result<(), BoxError> {
+        let key: u64 = rand::random();
+        for expected in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::OK] {
+            let request = Request::post("/")
+                .header("idempotency-key", key)
+                .header("outcome", expected.as_u16());
+            let response = self.app.clone().oneshot(request.body(Body::empty())?);
+            let status = response.await?.status();
+            if status != expected {
+                return Err(format!("{status} in place of {expected}").into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The handler responds with the status of the header `outcome`.
+fn payments<P: TenantPool>(store: PostgresStore<P>) -> Router {
+    let config = IdempotencyConfig::at_least_once()
+        .lease(2 * LIMIT)
+        .store_timeout(LIMIT);
+    let once = IdempotencyLayer::http("payments", config, store).unwrap();
+    let layers = ServiceBuilder::new()
+        .layer(RespondLayer::new())
+        .layer(once.single_tenant())
+        .layer(mainstay::error::layer());
+    let handler =
+        async |headers: HeaderMap| StatusCode::from_bytes(headers["outcome"].as_bytes()).unwrap();
+    Router::new().route("/", post(handler)).layer(layers)
+}
+
+fn claim() -> Claim {
+    Claim {
+        key: StoreKey::from_bytes(rand::random()),
+        fingerprint: Fingerprint::from_bytes([TENANT.get(); 32]),
+        owner: Owner::random(&Rng::thread()),
+        lease: 10 * LIMIT,
+        retention: 100 * LIMIT,
+        on_lapse: OnLeaseExpired::Indeterminate,
+    }
+}
+
+fn is_own(tenant: &str) -> Result<(), BoxError> {
+    let is_own = tenant == TENANT.get().to_string();
+    Ok(is_own.then_some(()).ok_or("it ran as another tenant")?)
+}
+
+fn url(engine: &Engine) -> String {
+    let address = engine.server.address();
+    format!("postgres://postgres@{address}/postgres?sslmode=disable")
+}

@@ -1,0 +1,341 @@
+//! Borrows connections from the user's pool.
+//!
+//! 1. The caller's own task asks the pool, and only that caller gets the result. So the pool's
+//!    hooks see the caller's task-locals, and the pool's order holds.
+//! 2. A login outlasts its caller, and its connection goes to the pool. Otherwise, callers with a
+//!    short timeout would throw each slow login away.
+//! 3. A request that has gone silent is cut, and frees its place in the pool. One login at a time
+//!    may wait longer, because the pool may be on its way to a second host.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::task::AtomicWaker;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
+use tokio::task::coop::unconstrained;
+use tokio::time::{Instant, Sleep, sleep, timeout};
+
+use crate::Error;
+use crate::operation::{Connecting, PoolWatch};
+use crate::telemetry;
+
+use super::{Link, SILENCE, Source, Usage};
+
+/// The size that is assumed for a pool of unknown size. It is twice the default size of the pools
+/// of `sqlx` and `bb8`.
+const PLACES: usize = 20;
+/// How long a login, or the pool's test of a connection, may make no progress. It is five times a
+/// slow login. A login that has vanished keeps its place for this long, and with 5 s a busy pool
+/// took over 10 s to recover.
+const LOGIN: Duration = Duration::from_millis(2_500);
+/// The same for a patient login, if the pool has no shorter timeout. It is twice the default
+/// `acquire_timeout` of `sqlx`.
+const PATIENT: Duration = Duration::from_secs(60);
+/// The same if no other login can show that the server is back. It is just above the common
+/// `connect_timeout` of 10 s.
+const PATIENT_ALONE: Duration = Duration::from_secs(12);
+/// How often a patient login checks whether another login has overtaken it.
+const RECHECK: Duration = Duration::from_millis(250);
+/// How long an idle connection may take to respond in a sweep, and the least time between sweeps.
+const SWEEP: Duration = Duration::from_secs(2);
+
+/// The test of a sweep for silent connections.
+pub(crate) const RESPONDS: &str = "SELECT 1";
+/// The test of a sweep for connections to a standby. It raises the SQLSTATE `P0001`.
+pub(crate) const ACCEPTS_WRITES: &str = "DO $$ BEGIN
+    IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
+END $$";
+/// The test of a sweep for connections that may have lost their prepared statements.
+pub(crate) const HAS_STATEMENTS: &str = "DO $$ BEGIN
+    IF NOT EXISTS (TABLE pg_prepared_statements) THEN RAISE 'mainstay: no statements'; END IF;
+END $$";
+
+/// A pool, and the state that its requests share.
+pub(crate) struct Borrower {
+    pool: Arc<dyn Source>,
+    /// Limits the requests that continue without their callers to the size of the pool.
+    orphans: Arc<Semaphore>,
+    /// The patient login holds this.
+    patient: Arc<tokio::sync::Mutex<()>>,
+    last_login: Mutex<Option<Login>>,
+    sweeping: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) watch: PoolWatch,
+}
+
+/// The end of a login that has succeeded.
+#[derive(Clone, Copy)]
+enum Login {
+    Quick(Instant),
+    Patient(Instant),
+}
+
+impl Borrower {
+    pub(crate) fn new(pool: Arc<dyn Source>) -> Arc<Self> {
+        let places = pool.size().unwrap_or(PLACES);
+        Arc::new(Self {
+            pool,
+            orphans: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))),
+            patient: Arc::default(),
+            last_login: Mutex::default(),
+            sweeping: Arc::default(),
+            watch: PoolWatch::default(),
+        })
+    }
+
+    pub(crate) fn pool(&self) -> &dyn Source {
+        &*self.pool
+    }
+
+    /// Waits for a connection. The caller limits the time.
+    pub(crate) async fn lend(self: &Arc<Self>) -> Result<Box<dyn Link>, Error> {
+        self.lend_with(|| {
+            let pool = Arc::clone(&self.pool);
+            Box::pin(async move { pool.lend().await })
+        })
+        .await
+    }
+
+    /// The same for a connection of another type. `ask` must use the same pool.
+    pub(crate) async fn lend_with<T: Send + 'static>(
+        self: &Arc<Self>,
+        ask: impl Fn() -> BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        loop {
+            let mut request = Attended(Some(Request::new(Arc::clone(self), ask())));
+            if let Some(lent) = poll_fn(|cx| request.poll(cx)).await {
+                return lent;
+            }
+        }
+    }
+
+    /// Runs `test` on all idle connections in the background, and closes those that fail. Call it
+    /// when one connection has that fault: otherwise each of the others would fail an operation.
+    pub(crate) fn sweep(&self, test: &'static str) {
+        let Ok(sweeping) = Arc::clone(&self.sweeping).try_lock_owned() else {
+            return;
+        };
+        let pool = Arc::clone(&self.pool);
+        tokio::spawn(async move {
+            let idle = pool.usage().map_or(0, |usage| usage.idle);
+            let tests = join_all((0..idle).map(|_| test_idle(&*pool, test)));
+            join(tests, sleep(SWEEP)).await;
+            drop(sweeping);
+        });
+    }
+
+    fn last_login(&self) -> MutexGuard<'_, Option<Login>> {
+        self.last_login
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A request whose caller waits. Dropping it lets a login continue in a task of its own.
+struct Attended<T: Send + 'static>(Option<Request<T>>);
+
+impl<T: Send + 'static> Attended<T> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
+        // Taken out, so that a request whose hook panics does not continue.
+        let Some(mut request) = self.0.take() else {
+            unreachable!("a future is not polled after completion");
+        };
+        let polled = request.poll(cx);
+        if polled.is_pending() {
+            self.0 = Some(request);
+        }
+        polled
+    }
+}
+
+impl<T: Send + 'static> Drop for Attended<T> {
+    fn drop(&mut self) {
+        let (Some(mut request), Ok(runtime)) = (self.0.take(), Handle::try_current()) else {
+            return;
+        };
+        match request.stage {
+            Stage::New | Stage::Queued => return,
+            Stage::Unknown => request.stage = Stage::Placed { may_log_in: true },
+            Stage::Placed { .. } => {}
+        }
+        if let Ok(permit) = Arc::clone(&request.borrower.orphans).try_acquire_owned() {
+            runtime.spawn(async move {
+                // Dropping the connection returns it to the pool.
+                drop(poll_fn(|cx| request.poll(cx)).await);
+                drop(permit);
+            });
+        }
+    }
+}
+
+/// One call of the pool.
+///
+/// No pool reports whether a request still waits for a place. But a waiting request is woken when
+/// it gets one, and then with each step of a login. So silence counts from the last wake.
+struct Request<T> {
+    borrower: Arc<Borrower>,
+    future: BoxFuture<'static, Result<T, Error>>,
+    wakes: Arc<Wakes>,
+    stage: Stage,
+    /// The time of the last wake.
+    progress: Instant,
+    silence: Pin<Box<Sleep>>,
+    /// True if this request has made the pool grow.
+    is_login: bool,
+    /// True if this request has outlasted [`LOGIN`].
+    is_patient: bool,
+    patient: Option<OwnedMutexGuard<()>>,
+    connecting: Option<Connecting>,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    New,
+    /// Waits for a place in the pool, for as long as its caller does.
+    Queued,
+    /// The pool is of the user's own type, so silence may be a wait for a place.
+    Unknown,
+    /// Waits for the server. `may_log_in` is false if the pool had an idle connection to test.
+    Placed {
+        may_log_in: bool,
+    },
+}
+
+impl<T: 'static> Request<T> {
+    fn new(borrower: Arc<Borrower>, future: BoxFuture<'static, Result<T, Error>>) -> Self {
+        Self {
+            borrower,
+            // A yield for the runtime's budget would look like progress.
+            future: Box::pin(unconstrained(future)),
+            wakes: Arc::new(Wakes {
+                is_woken: AtomicBool::new(true),
+                task: AtomicWaker::new(),
+            }),
+            stage: Stage::New,
+            progress: Instant::now(),
+            silence: Box::pin(sleep(LOGIN)),
+            is_login: false,
+            is_patient: false,
+            patient: None,
+            connecting: None,
+        }
+    }
+
+    /// Returns `None` if the request has gone silent.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
+        self.wakes.task.register(cx.waker());
+        // Ordering: pairs with the store in `wake`.
+        if self.wakes.is_woken.swap(false, Ordering::Acquire) {
+            if let Poll::Ready(lent) = self.advance() {
+                return Poll::Ready(Some(lent));
+            }
+        }
+        let Stage::Placed { may_log_in } = self.stage else {
+            return Poll::Pending;
+        };
+        while self.silence.as_mut().poll(cx).is_ready() {
+            if !(may_log_in && self.stays_patient()) {
+                // The pool may have tested a dead connection.
+                self.borrower.sweep(RESPONDS);
+                return Poll::Ready(None);
+            }
+            self.silence.set(sleep(RECHECK));
+        }
+        Poll::Pending
+    }
+
+    /// Polls the pool's future, and compares the use of the pool before and after.
+    fn advance(&mut self) -> Poll<Result<T, Error>> {
+        let waker = Waker::from(Arc::clone(&self.wakes));
+        let before = self.borrower.pool.usage();
+        let polled = self.future.as_mut().poll(&mut Context::from_waker(&waker));
+        let usage = before.zip(self.borrower.pool.usage());
+
+        self.progress = Instant::now();
+        self.is_login |= usage.is_some_and(|(before, after)| after.size > before.size);
+        match polled {
+            Poll::Pending => {
+                self.stage = self.stage.next(usage);
+                self.silence.set(sleep(LOGIN));
+                if matches!(self.stage, Stage::Placed { .. }) && self.connecting.is_none() {
+                    self.connecting = Some(self.borrower.watch.connecting());
+                }
+            }
+            Poll::Ready(Ok(_)) if self.is_patient => {
+                *self.borrower.last_login() = Some(Login::Patient(self.progress));
+            }
+            Poll::Ready(Ok(_)) if self.is_login => {
+                *self.borrower.last_login() = Some(Login::Quick(self.progress));
+            }
+            Poll::Ready(_) => {}
+        }
+        polled
+    }
+
+    /// Returns true if a silent login may go on waiting.
+    fn stays_patient(&mut self) -> bool {
+        let pool = &self.borrower.pool;
+        let is_alone = pool.usage().is_none() || pool.size() == Some(1);
+        if self.progress.elapsed() >= if is_alone { PATIENT_ALONE } else { PATIENT } {
+            return false;
+        }
+        let last_login = *self.borrower.last_login();
+        match last_login {
+            // The server is reached quickly, so this login has vanished.
+            Some(Login::Quick(ended)) if ended > self.progress => return false,
+            // Patience has just paid. Otherwise the pool would fill by one login at a time.
+            Some(Login::Patient(ended)) if ended.elapsed() < SILENCE => self.is_patient = true,
+            _ if self.is_patient => {}
+            _ => {
+                self.patient = Arc::clone(&self.borrower.patient).try_lock_owned().ok();
+                self.is_patient = self.patient.is_some();
+            }
+        }
+        self.is_patient
+    }
+}
+
+impl Stage {
+    /// Returns the stage after a poll, from the use of the pool before and after that poll.
+    const fn next(self, usage: Option<(Usage, Usage)>) -> Self {
+        match (self, usage) {
+            (Self::Placed { .. }, _) => self,
+            (_, None) => Self::Unknown,
+            (Self::New, Some((before, after))) if after.free >= before.free => Self::Queued,
+            (_, Some((before, _))) => Self::Placed {
+                may_log_in: before.idle == 0,
+            },
+        }
+    }
+}
+
+/// Separates the wakes of the pool's future from the other wakes of its caller's task.
+struct Wakes {
+    is_woken: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        // Ordering: pairs with the swap in `Request::poll`.
+        self.is_woken.store(true, Ordering::Release);
+        self.task.wake();
+    }
+}
+
+async fn test_idle(pool: &dyn Source, test: &str) {
+    // A pool that tests the connection itself closes it if this future is dropped.
+    let Ok(Ok(mut link)) = timeout(SWEEP, pool.lend()).await else {
+        return;
+    };
+    let responded = timeout(SWEEP, link.batch(test)).await;
+    if !matches!(responded, Ok(Ok(()))) {
+        telemetry::closed();
+        link.close();
+    }
+}
