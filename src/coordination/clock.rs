@@ -118,7 +118,8 @@ mod platform {
 /// same origin.
 ///
 /// This clock is for tests, because it may not count the time that the machine is suspended. Use
-/// [`BootClock`](super::BootClock) everywhere else.
+/// [`BootClock`](super::BootClock) everywhere else. A test that pauses tokio's clock needs this
+/// clock for its leases and acceptors: otherwise no lease ends.
 #[derive(Clone, Copy, Debug)]
 pub struct TokioClock {
     origin: Instant,

@@ -367,6 +367,8 @@ mod witness_tests;
 #[cfg(feature = "test-util")]
 pub use clock::manual::ManualClock;
 pub use clock::{BootClock, Clock, Moment, TokioClock};
+#[cfg(feature = "shutdown")]
+pub(crate) use election::panic::Panic;
 pub use election::{
     CampaignError, ElectionConfig, Guarded, LeaderElection, Leadership, LeadershipLost,
     LeadershipWatch, LeaseGuard, Lost, NoSeal, Resigned, Seal, Term, Unsealed,

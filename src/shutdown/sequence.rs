@@ -142,7 +142,10 @@ impl Shutdown {
 
     /// Starts a worker that runs `job` while this node leads, as
     /// [`lead`](crate::coordination::LeaderElection::lead) does. At its stop, the job is dropped,
-    /// the election ends, and the lease is released.
+    /// the election ends, and the lease is released. The same happens if the job fails or panics.
+    ///
+    /// **A job that returns gives up the lease,** and the next node then runs its own. So let the
+    /// job loop.
     #[cfg(feature = "coordination")]
     pub fn leader<F>(
         self,
@@ -152,15 +155,17 @@ impl Shutdown {
     where
         F: Future<Output: TaskOutput + Send> + Send + 'static,
     {
+        use crate::coordination::Panic;
+
         let election = election.clone();
         self.worker(election.name().clone(), |stop| async move {
-            let led = stop.clone().cancels(election.lead(job)).await;
+            let led = Panic::catch(std::pin::pin!(stop.clone().cancels(election.lead(job)))).await;
             // Other handles may still use the election after the job has ended.
-            if led.is_ok() {
+            if matches!(led, Ok(Ok(()))) {
                 stop.await;
             }
             election.shutdown(std::time::Duration::MAX).await;
-            led
+            led.unwrap_or_else(|panic| panic.resume())
         })
     }
 

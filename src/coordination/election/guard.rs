@@ -43,7 +43,8 @@ pub struct LeaseGuard {
 /// The state of a lease whose term was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Resigned {
-    /// The lease was released, or has ended.
+    /// The release is over, or the lease has ended. If the store could not be reached, other nodes
+    /// still wait until the lease ends.
     Free,
     /// Work still runs under the term, or the store has not responded. The release continues in the
     /// background. At the latest, the lease ends by its time.

@@ -9,6 +9,7 @@ mod guarded;
 mod handle;
 mod held_lease;
 mod leadership;
+pub(super) mod panic;
 mod seal;
 mod soft_deadline;
 mod start;

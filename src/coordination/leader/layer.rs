@@ -21,6 +21,9 @@ use super::{LeaderConfig, LeaderOnly};
 ///
 /// Use it around the handlers of a service that runs on every node but must act on one node only.
 ///
+/// **The layer does not campaign.** Without a campaign, it rejects every request. Keep one running,
+/// as in `shutdown.leader(&election, |_term| std::future::pending::<()>())`.
+///
 /// Do **not** use it instead of a [`FencingLayer`](crate::coordination::FencingLayer) in front of
 /// the resource. A write that a handler sent before its term ended can still arrive later.
 ///

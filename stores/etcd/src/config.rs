@@ -13,7 +13,8 @@ const LEAST_TTL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct EtcdConfig {
-    pub(crate) timing: TimingConfig,
+    timing: TimingConfig,
+    margin: Option<Duration>,
     pub(crate) node: NodeId,
     pub(crate) address: Arc<str>,
     pub(crate) prefix: Arc<str>,
@@ -24,6 +25,7 @@ impl Default for EtcdConfig {
     fn default() -> Self {
         Self {
             timing: TimingConfig::default().ttl(Duration::from_secs(4)),
+            margin: None,
             node: NodeId(std::process::id()),
             address: Arc::default(),
             prefix: Arc::from("mainstay/"),
@@ -44,8 +46,18 @@ impl EtcdConfig {
     /// defaults of [`TimingConfig`].
     ///
     /// With 4 s, most terms survive the election of a new leader of the etcd cluster.
+    ///
+    /// This replaces the ttl too, and **`TimingConfig::default()` has a ttl of 2 s**. So set the
+    /// ttl in `timing`, or use [`margin`](Self::margin) to change only the margin.
     pub const fn timing(mut self, timing: TimingConfig) -> Self {
         self.timing = timing;
+        self
+    }
+
+    /// How long before the end of its lease a leader stops. The other durations stay. Default: the
+    /// margin of [`timing`](Self::timing), which is 200 ms. Range: below the ttl.
+    pub const fn margin(mut self, margin: Duration) -> Self {
+        self.margin = Some(margin);
         self
     }
 
@@ -76,7 +88,10 @@ impl EtcdConfig {
 
     /// Checks the settings.
     pub(crate) fn validate(&self) -> Result<Timing, ConfigError> {
-        let timing = Timing::new(self.timing)?;
+        let timing = self
+            .margin
+            .map_or(self.timing, |margin| self.timing.margin(margin));
+        let timing = Timing::new(timing)?;
         if timing.ttl() < LEAST_TTL {
             return Err(ConfigError::new(
                 "ttl",
@@ -119,6 +134,7 @@ mod tests {
             (with_ttl(Duration::ZERO), "ttl"),
             (with_ttl(Duration::from_nanos(999_999_999)), "ttl"),
             (with_ttl(Duration::MAX), "ttl"),
+            (EtcdConfig::default().margin(4000 * MS), "margin"),
             (EtcdConfig::default().address("a b"), "address"),
             (EtcdConfig::default().address("a\nb"), "address"),
         ] {
@@ -126,6 +142,18 @@ mod tests {
         }
         for right in [with_ttl(1000 * MS), with_ttl(86_400_000 * MS)] {
             assert!(right.validate().is_ok());
+        }
+    }
+
+    #[test]
+    fn margin_changes_no_other_duration() {
+        let config = EtcdConfig::default().margin(3000 * MS);
+        let longer = config
+            .clone()
+            .timing(TimingConfig::default().ttl(30_000 * MS));
+        for (config, ttl) in [(config, 4000 * MS), (longer, 30_000 * MS)] {
+            let timing = config.validate().unwrap();
+            assert_eq!((timing.ttl(), timing.margin()), (ttl, 3000 * MS));
         }
     }
 

@@ -171,7 +171,10 @@ impl LeaseStore for EtcdLease {
 
     /// If etcd does not respond, its lease ends by itself.
     async fn release(&mut self) {
-        self.revoke().await.ok();
+        if let Err(error) = self.revoke().await {
+            let (name, detail) = (&**self.lock.requests.name(), error.detail());
+            tracing::warn!(target: "mainstay", name, detail, "lease not released: the next leader may have to wait until it ends");
+        }
     }
 
     async fn freed(&mut self) {

@@ -1,17 +1,32 @@
-//! The election with default settings, and its metrics.
+//! The election with default settings, its metrics and its log, and the README's first program.
 
 pub mod support;
 
-use std::sync::Arc;
+use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mainstay::coordination::Resigned;
+use mainstay::coordination::{LeaseStore as _, Resigned};
 use mainstay_store_tests::Stopwatch;
+use mainstay_store_tests::comeback::until;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use tempfile::NamedTempFile;
+use tokio::process::Command;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use support::{connect, start};
+use support::{connect, lease, start};
+
+mod page {
+    include!("election/first_page.rs");
+
+    #[test]
+    #[ignore = "a process of `first_program_runs_its_job_on_one_replica_of_three`"]
+    fn replica() {
+        main().unwrap();
+    }
+}
 
 /// Adds itself to `running` while it exists.
 struct Running(Arc<AtomicUsize>);
@@ -81,4 +96,54 @@ async fn every_node_runs_its_job_in_turn() {
     });
     let (_, _, help, value) = taken.expect("the counter exists");
     assert!(help.is_some() && matches!(value, DebugValue::Counter(count) if *count >= 10));
+}
+
+#[test]
+fn page_has_the_tested_code() {
+    assert!(include_str!("../README.md").contains(include_str!("election/first_page.rs")));
+}
+
+#[tokio::test]
+async fn first_program_runs_its_job_on_one_replica_of_three() {
+    let Some(etcd) = start().await else { return };
+    let outputs = [(); 3].map(|()| NamedTempFile::new().unwrap());
+    let _replicas = outputs.each_ref().map(|output| {
+        Command::new("setpriv")
+            .args(["--pdeathsig", "KILL"])
+            .arg(std::env::current_exe().unwrap())
+            .args(["page::replica", "--exact", "--ignored", "--nocapture"])
+            .env("ETCD_ENDPOINTS", etcd.address().to_string())
+            .stdout(output.reopen().unwrap())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap()
+    });
+    let count = |text: &str| {
+        let printed = outputs.iter().map(|file| fs::read_to_string(file).unwrap());
+        printed.filter(|printed| printed.contains(text)).count()
+    };
+    until(async || count("running 1 test") == 3 && count("sending invoices") > 0).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(count("sending invoices"), 1);
+}
+
+#[tokio::test]
+async fn failed_release_is_logged_as_a_warning() {
+    let Some(etcd) = start().await else { return };
+    let log = NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.reopen().unwrap()));
+    subscriber.init();
+    let parts = [
+        "WARN",
+        "lease not released",
+        "stuck",
+        "etcd did not respond",
+    ];
+    let is_warning = |line: &str| parts.iter().all(|part| line.contains(part));
+    let mut holder = lease(&connect([etcd.address()]).await, "stuck", 1);
+    support::eventually(async || holder.acquire(None).await).await;
+    etcd.server.pause();
+    tokio::time::pause();
+    holder.release().await;
+    assert!(fs::read_to_string(&log).unwrap().lines().any(is_warning));
 }

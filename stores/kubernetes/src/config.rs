@@ -23,6 +23,7 @@ const LONGEST_NAMESPACE: usize = 63;
 #[must_use]
 pub struct KubernetesConfig {
     timing: TimingConfig,
+    margin: Option<Duration>,
     namespace: Option<String>,
     holder: Option<String>,
     poll_interval: Option<Duration>,
@@ -33,6 +34,7 @@ impl Default for KubernetesConfig {
     fn default() -> Self {
         Self {
             timing: TimingConfig::default().ttl(DEFAULT_TTL),
+            margin: None,
             namespace: None,
             holder: None,
             poll_interval: None,
@@ -51,8 +53,18 @@ impl From<TimingConfig> for KubernetesConfig {
 impl KubernetesConfig {
     /// The durations of the lease. Default: a ttl of 10 s, and the defaults of [`TimingConfig`].
     /// Range: a ttl from 1 s to one day.
+    ///
+    /// This replaces the ttl too, and **`TimingConfig::default()` has a ttl of 2 s**. So set the
+    /// ttl in `timing`, or use [`margin`](Self::margin) to change only the margin.
     pub const fn timing(mut self, timing: TimingConfig) -> Self {
         self.timing = timing;
+        self
+    }
+
+    /// How long before the end of its lease a leader stops. The other durations stay. Default: the
+    /// margin of [`timing`](Self::timing), which is 200 ms. Range: below the ttl.
+    pub const fn margin(mut self, margin: Duration) -> Self {
+        self.margin = Some(margin);
         self
     }
 
@@ -94,7 +106,10 @@ impl KubernetesConfig {
         name: &str,
         default_namespace: &str,
     ) -> Result<Settings, ConfigError> {
-        let timing = Timing::new(self.timing)?;
+        let timing = self
+            .margin
+            .map_or(self.timing, |margin| self.timing.margin(margin));
+        let timing = Timing::new(timing)?;
         let ttl = timing.ttl();
         if ttl < LEAST_TTL {
             return Err(invalid("ttl", ttl, "1 s to one day"));
@@ -218,6 +233,7 @@ mod tests {
             (config().poll_interval(DEFAULT_TTL + NS), "poll_interval"),
             (config().poll_interval(Duration::MAX), "poll_interval"),
             (with_ttl(DAY).poll_interval(SECOND), "poll_interval"),
+            (config().margin(DEFAULT_TTL), "margin"),
             (config().namespace(""), "namespace"),
             (config().namespace("a.b"), "namespace"),
             (config().namespace("a/b"), "namespace"),
@@ -237,6 +253,18 @@ mod tests {
             config().holder("a".repeat(253)),
         ] {
             resolve(right).unwrap();
+        }
+    }
+
+    #[test]
+    fn margin_changes_no_other_duration() {
+        let config = KubernetesConfig::default().margin(3000 * MS);
+        let longer = config
+            .clone()
+            .timing(TimingConfig::default().ttl(30_000 * MS));
+        for (config, ttl) in [(config, DEFAULT_TTL), (longer, 30_000 * MS)] {
+            let timing = resolve(config).unwrap().timing;
+            assert_eq!((timing.ttl(), timing.margin()), (ttl, 3000 * MS));
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::iter::successors;
 use std::time::Duration;
+
+use mainstay::telemetry::without_secrets;
 
 use crate::record::TOKEN;
 
@@ -35,6 +38,14 @@ pub enum Error {
     Contended,
     /// The annotation with the last token has this value, which is not a token.
     Unreadable(String),
+}
+
+impl Error {
+    /// Returns this error and its causes, for a log.
+    pub(crate) fn detail(&self) -> String {
+        let causes = successors(self.source(), |&cause| cause.source());
+        without_secrets(causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}")))
+    }
 }
 
 impl fmt::Display for Error {

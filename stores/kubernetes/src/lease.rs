@@ -274,7 +274,10 @@ impl LeaseStore for KubernetesLease {
     /// If the API server does not respond, the lease ends by itself.
     async fn release(&mut self) {
         self.held = None;
-        _ = self.free().await;
+        if let Err(error) = self.free().await {
+            let (name, detail) = (self.requests.name(), error.detail());
+            tracing::warn!(target: "mainstay", name, detail, "lease not released: the next leader may have to wait until it ends");
+        }
     }
 
     /// A name in the Lease is not enough, because the Lease keeps the name of a dead holder.

@@ -33,9 +33,14 @@ impl Requests {
         Self {
             api: Api::namespaced(client, &settings.namespace),
             name,
-            // After one request that hangs, a lease has time for two more renewals.
-            limit: settings.timing.ttl().div_f64(4.0),
+            // The limit of client-go. A term needs two writes within one ttl, so a longer limit
+            // would not help. After one request that hangs, there is time for another renewal.
+            limit: settings.timing.ttl().div_f64(2.0),
         }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Returns the Lease. If it does not exist, returns an empty one without a version.

@@ -2,6 +2,7 @@
 
 mod campaigns;
 mod endings;
+mod exits;
 mod guards;
 mod jobs;
 mod kit;

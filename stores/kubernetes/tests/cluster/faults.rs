@@ -220,7 +220,7 @@ async fn term_survives_a_hang_and_a_restart_of_the_server() {
 
     cluster.api.pause();
     let error = leader.renew().await.unwrap_err();
-    assert!(matches!(cause(&error), Error::TimedOut(limit) if *limit == 10 * SECOND / 4));
+    assert!(matches!(cause(&error), Error::TimedOut(limit) if *limit == 5 * SECOND));
     cluster.api.resume();
     clock.advance(3 * SECOND);
     leader.renew().await.unwrap();

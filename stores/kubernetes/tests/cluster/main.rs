@@ -7,8 +7,10 @@ mod faults;
 mod fields;
 mod go;
 mod link;
+mod pages;
 mod roles;
 mod server;
+mod slow;
 mod terms;
 
 use std::error::Error as StdError;

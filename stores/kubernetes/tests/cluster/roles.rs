@@ -93,12 +93,18 @@ async fn missing_verb_is_named_in_errors_and_in_the_log() {
             acquire(&mut lease).await;
             assert_forbidden(cause(&lease.renew().await.unwrap_err()), verb);
             assert_forbidden(&lease.check_permissions().await.unwrap_err(), verb);
+            lease.release().await;
+            let parts = ["WARN", "lease not released", "`update` is forbidden"];
+            let is_warning = |line: &str| parts.iter().all(|part| line.contains(part));
+            assert!(fs::read_to_string(&log).unwrap().lines().any(is_warning));
         }
         assert_forbidden(cause(&lease.acquire(None).await.unwrap_err()), verb);
 
         let election = LeaderElection::new(namespace, lease, ElectionConfig::default()).unwrap();
         let text = format!("the verb `{verb}` is forbidden");
-        let is_warning = |line: &str| line.contains("WARN") && line.contains(&text);
+        let is_warning = |line: &str| {
+            line.contains("WARN") && line.contains("lease unavailable") && line.contains(&text)
+        };
         tokio::select! {
             result = election.campaign() => panic!("{result:?}"),
             () = until(async || fs::read_to_string(&log).unwrap().lines().any(is_warning)) => {}

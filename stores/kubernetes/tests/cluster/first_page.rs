@@ -1,0 +1,25 @@
+use std::time::Duration;
+
+use kube::{Client, Config};
+use mainstay::coordination::Term;
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+
+async fn send_invoices(term: Term) {
+    loop { // a job that returns gives up the lock, and the next pod runs it too
+        println!("sending invoices in term {}", term.token());
+        tokio::time::sleep(Duration::from_secs(60)).await;
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt().init(); // shows why no pod leads, such as a missing Role
+    let mut config = Config::infer().await?; // in a pod: its service account and its namespace
+    config.default_retry = false; // the election has its own retries
+    let election = mainstay_kubernetes::election("invoices", Client::try_from(config)?)?;
+    Shutdown::new(ShutdownConfig::default())? // at SIGTERM, it releases the Lease
+        .leader(&election, send_invoices)
+        .run()
+        .await?;
+    Ok(())
+}
