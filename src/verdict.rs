@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::time::{self, Instant};
 
 /// A failure counts for this time from the start of its call. It is a little less than the healthy
-/// minute after which every layer is as new.
+/// minute after which a layer with its defaults is as new.
 pub(crate) const REMEMBERED: Duration = Duration::from_secs(55);
 
 /// It also counts for this time from its end. A call that meets the end of a fault may fail 30 s
@@ -56,11 +56,6 @@ impl Expiry {
 
     pub(crate) fn has_passed(self, now: Instant) -> bool {
         self.passed_at(now).is_some()
-    }
-
-    /// Forgets failures that have expired. Returns true if there were any.
-    pub(crate) fn take_if_passed(&mut self, now: Instant) -> bool {
-        self.0.take_if(|end| *end <= now).is_some()
     }
 }
 

@@ -1,9 +1,6 @@
 //! A token counter that stays between zero and its capacity.
 
-use crate::sync::Lock;
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::time;
-use crate::verdict::Expiry;
 
 /// Tokens that many threads take and return.
 ///
@@ -47,23 +44,6 @@ impl TokenBucket {
         self.update(|left| {
             (left < self.capacity).then(|| left.saturating_add(count).min(self.capacity))
         });
-    }
-
-    /// Fills the bucket if the failures have expired when a call begins. The end of a call would
-    /// be too late, because calls that hang fail far apart.
-    #[inline]
-    pub(super) fn fill_after(&self, expiry: &Lock<Expiry>) {
-        if self.left() == self.capacity {
-            return;
-        }
-        let now = time::now();
-        // If another thread holds the lock, it fills the bucket or records a failure.
-        if expiry
-            .try_lock()
-            .is_some_and(|mut it| it.take_if_passed(now))
-        {
-            self.put(self.capacity);
-        }
     }
 
     /// Applies `next`, which returns `None` if nothing changes. A full bucket is then only read,

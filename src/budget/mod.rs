@@ -8,12 +8,13 @@
 //! | Budget | Extra attempts that it allows | Clock | Use it when |
 //! |---|---|---|---|
 //! | [`WindowedBudget`] (default) | 20 % of the calls of the last 10 s, or 2 a second if that is more; and a reserve of 100 | yes | there is no reason for another one |
-//! | [`TokenBudget`] | until 500 tokens are spent; successes return them | yes | you want the behaviour of the AWS SDKs |
-//! | [`ThrottleBudget`] | while failures stay below a share of the successes | yes | you want the behaviour of gRPC clients |
+//! | [`TokenBudget`] | until 500 tokens are spent; successes return them | no | you want the behaviour of the AWS SDKs |
+//! | [`ThrottleBudget`] | while failures stay below a share of the successes | no | you want the behaviour of gRPC clients |
 //! | [`ConcurrencyBudget`] | 20 % of the calls in flight, at least 3 at once | no | there are many long calls |
 //! | [`Unlimited`] | all | no | an outer layer limits retries |
 //!
-//! Each budget is as new a minute after a fault, also if no call has succeeded since.
+//! As their specifications require, only successes refill a `TokenBudget` or a `ThrottleBudget`. So
+//! after an outage, a client with few calls may have no retries for hours.
 //!
 //! To share a budget between layers, pass the same `Arc` to each of them.
 

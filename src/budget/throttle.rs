@@ -3,10 +3,8 @@
 
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::ConfigError;
-use crate::sync::Lock;
-use crate::time::{self, Instant};
+use crate::time::Instant;
 use crate::value::Ratio;
-use crate::verdict::{Expiry, QUIET};
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -20,13 +18,9 @@ use super::{Budget, Receipt};
 /// - Under lasting failures, retries stop if there is more than one failure for ten successes.
 ///
 /// A failure that is not transient takes no token, unless the service forbade the retry.
-///
-/// Unlike in gRFC A6, a call finds the bucket full if it begins 25 s after the last failure. A
-/// quiet client would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct ThrottleBudget {
     millionths: TokenBucket,
-    expiry: Lock<Expiry>,
     config: ThrottleBudgetConfig,
 }
 
@@ -93,17 +87,12 @@ impl ThrottleBudget {
     fn full(config: ThrottleBudgetConfig) -> Self {
         Self {
             millionths: TokenBucket::full(TOKEN.saturating_mul(config.tokens_max.into())),
-            expiry: Lock::default(),
             config,
         }
     }
 
     /// Returns the number of whole tokens left.
     pub fn balance(&self) -> u64 {
-        let now = time::now();
-        if self.expiry.lock().has_passed(now) {
-            return self.config.tokens_max.into();
-        }
         self.millionths.left().checked_div(TOKEN).unwrap_or(0)
     }
 
@@ -120,9 +109,7 @@ impl Default for ThrottleBudget {
 }
 
 impl Budget for ThrottleBudget {
-    fn enter(&self) {
-        self.millionths.fill_after(&self.expiry);
-    }
+    fn enter(&self) {}
 
     fn withdraw(&self, _now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
         self.allows_retry().then(|| Receipt::new(0))
@@ -139,8 +126,6 @@ impl Budget for ThrottleBudget {
             Outcome::Failure(failure)
                 if failure.is_transient() || failure.requested_pushback() == Pushback::Never =>
             {
-                let now = time::now();
-                self.expiry.lock().extend(now, QUIET);
                 self.millionths.drain(TOKEN);
             }
             Outcome::Failure(_) | Outcome::Ignored => {}

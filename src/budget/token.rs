@@ -2,9 +2,7 @@
 
 use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
-use crate::sync::Lock;
-use crate::time::{self, Instant};
-use crate::verdict::{Expiry, QUIET};
+use crate::time::Instant;
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};
@@ -19,13 +17,9 @@ use super::{Budget, Receipt};
 ///
 /// This budget limits only retries that fail. If a service fails every first attempt but no second
 /// one, it receives every call twice.
-///
-/// Unlike in those SDKs, a call finds the bucket full if it begins 25 s after the last request for
-/// an extra attempt. A quiet client would otherwise have no retries for hours after an outage.
 #[derive(Debug)]
 pub struct TokenBudget {
     tokens: TokenBucket,
-    expiry: Lock<Expiry>,
     config: TokenConfig,
 }
 
@@ -94,17 +88,12 @@ impl TokenBudget {
     fn full(config: TokenConfig) -> Self {
         Self {
             tokens: TokenBucket::full(config.capacity.into()),
-            expiry: Lock::default(),
             config,
         }
     }
 
     /// Returns the number of tokens left.
     pub fn balance(&self) -> u64 {
-        let now = time::now();
-        if self.expiry.lock().has_passed(now) {
-            return self.config.capacity.into();
-        }
         self.tokens.left()
     }
 }
@@ -117,12 +106,9 @@ impl Default for TokenBudget {
 
 /// The note of a receipt is the price that was paid.
 impl Budget for TokenBudget {
-    fn enter(&self) {
-        self.tokens.fill_after(&self.expiry);
-    }
+    fn enter(&self) {}
 
-    fn withdraw(&self, now: Instant, failure: Option<Failure>) -> Option<Receipt> {
-        self.expiry.lock().extend(now, QUIET);
+    fn withdraw(&self, _now: Instant, failure: Option<Failure>) -> Option<Receipt> {
         let price = if failure.is_some_and(Failure::is_overload) {
             self.config.cost_overload
         } else {

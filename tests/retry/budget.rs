@@ -259,7 +259,7 @@ async fn other_budgets_limit_an_outage_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_budget_is_full_a_minute_after_an_outage() {
+async fn only_the_default_budget_refills_with_time() {
     /// Returns the retries that the budget allows for calls that all fail.
     fn retries(budget: &dyn Budget) -> usize {
         let failure = Failure::transient();
@@ -270,19 +270,19 @@ async fn every_budget_is_full_a_minute_after_an_outage() {
         };
         (0..50).filter(retry).count()
     }
-    let budgets: [Box<dyn Budget>; 3] = [
-        Box::new(WindowedBudget::default()),
-        Box::new(TokenBudget::default()),
-        Box::new(ThrottleBudget::default()),
+    let budgets: [(Box<dyn Budget>, bool); 3] = [
+        (Box::new(WindowedBudget::default()), true),
+        (Box::new(TokenBudget::default()), false),
+        (Box::new(ThrottleBudget::default()), false),
     ];
-    for budget in budgets {
+    for (budget, refills) in budgets {
         let of_new = retries(&*budget);
         for _ in 0..100 {
             tokio::time::sleep(1000 * MS).await;
             assert!(retries(&*budget) < of_new, "the outage goes on");
         }
         tokio::time::sleep(60_000 * MS).await;
-        assert_eq!(retries(&*budget), of_new);
+        assert_eq!(retries(&*budget), if refills { of_new } else { 0 });
     }
 }
 
