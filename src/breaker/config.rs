@@ -11,55 +11,32 @@ use super::half_open::PROBES_MAX;
 use super::window::{BUCKETS_MAX, CALLS_MAX, Window};
 
 /// Sets when a circuit opens, how long it stays open, and when it closes again.
+///
+/// The [textbook breaker](super#the-textbook-breaker) has other defaults for some of the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct BreakerConfig {
     pub(super) window: Window,
-    #[cfg_attr(feature = "serde", serde(rename = "volume_min", alias = "min_calls"))]
     pub(crate) min_calls: Defaulted<u32>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
-    pub(super) failure_ratio: Option<Ratio>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
+    pub(crate) failure_ratio: Defaulted<Option<Ratio>>,
     pub(super) slow_ratio: Option<Ratio>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) slow_duration: Duration,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
     pub(super) consecutive_failures: Option<NonZeroU32>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) open_base: Defaulted<Duration>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(
-            skip_serializing_if = "Option::is_none",
-            with = "crate::settings::duration::optional"
-        )
-    )]
     pub(super) open_max: Option<Duration>,
-    pub(super) jitter: Ratio,
-    pub(super) pushback: OnPushback,
+    pub(crate) jitter: Defaulted<Ratio>,
+    pub(crate) pushback: Defaulted<OnPushback>,
     pub(crate) probes: Defaulted<u8>,
-    pub(super) probe_successes: u8,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
+    pub(crate) probe_successes: Defaulted<u8>,
     pub(crate) probe_lease: Defaulted<Duration>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::off"))]
     pub(super) ramp: Option<Duration>,
     pub(super) ramp_floor: Ratio,
     pub(super) cancelled: Cancelled,
-    pub(super) overdue_factor: u32,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
+    pub(crate) overdue_factor: Defaulted<u32>,
     pub(crate) enabled: bool,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub(super) rule: Option<Rule>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_false")
-    )]
     pub(crate) trial: bool,
+    pub(super) forget_failures: Option<bool>,
 }
 
 /// The evidence that opens a circuit once its [`failure_ratio`](BreakerConfig::failure_ratio) is
@@ -70,11 +47,14 @@ pub struct BreakerConfig {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Rule {
     /// The ratio is enough, and only probes close the circuit. It also stops the calls to a service
-    /// that partly works.
+    /// that partly works. Slow calls in flight count as successes.
     Ratio,
     /// The service must also be [down](super#outages), and any sign of life closes the circuit,
     /// unless `probe_successes` or a `slow_ratio` is set.
     Outage,
+    /// The [textbook breaker](super#the-textbook-breaker): only calls that have ended count, and
+    /// one round of `probes` decides. It also turns off the defaults that a textbook lacks.
+    Textbook,
 }
 
 /// How to count a call that was cancelled before its response arrived.
@@ -119,6 +99,9 @@ pub(super) const CONSECUTIVE_MAX: u32 = 16_777_215;
 /// recover long before a longer time ends.
 const PUSHBACK_MAX: Duration = Duration::from_secs(10);
 
+/// The default of `min_calls`.
+pub(super) const MIN_CALLS: u32 = 20;
+
 /// From this ratio up, the default rule is [`Rule::Outage`].
 const OUTAGE_RATIO: Ratio = Ratio::hundredths(90);
 
@@ -126,33 +109,55 @@ impl Default for BreakerConfig {
     fn default() -> Self {
         Self {
             window: Window::default(),
-            min_calls: Defaulted::unset(20),
-            failure_ratio: Some(OUTAGE_RATIO),
+            min_calls: Defaulted::unset(MIN_CALLS),
+            failure_ratio: Defaulted::unset(Some(OUTAGE_RATIO)),
             slow_ratio: None,
             slow_duration: Duration::from_secs(5),
             consecutive_failures: None,
             open_base: Defaulted::unset(Duration::from_millis(250)),
             open_max: None,
-            jitter: Ratio::hundredths(10),
-            pushback: OnPushback::default(),
+            jitter: Defaulted::unset(Ratio::hundredths(10)),
+            pushback: Defaulted::unset(OnPushback::default()),
             probes: Defaulted::unset(1),
-            probe_successes: 1,
+            probe_successes: Defaulted::unset(1),
             probe_lease: Defaulted::unset(Duration::from_secs(30)),
             ramp: None,
             ramp_floor: Ratio::hundredths(10),
             cancelled: Cancelled::default(),
-            overdue_factor: 5,
+            overdue_factor: Defaulted::unset(5),
             enabled: true,
             trial: false,
             rule: None,
+            forget_failures: None,
         }
     }
 }
 
 impl BreakerConfig {
+    /// Returns the settings of the [textbook breaker](super#the-textbook-breaker), which stays open
+    /// for `open_duration`. They are [`Rule::Textbook`] and [`open_base`](Self::open_base).
+    ///
+    /// ```
+    /// use mainstay::Ratio;
+    /// use mainstay::breaker::{BreakerConfig, Window};
+    /// use std::{num::NonZeroU32, time::Duration};
+    ///
+    /// let textbook = || BreakerConfig::textbook(Duration::from_secs(30)).probes(3);
+    /// let by_count = textbook().consecutive_failures(NonZeroU32::new(5));
+    /// let last_100 = Window::Count { calls: 100 };
+    /// let by_ratio = textbook().window(last_100).failure_ratio(Ratio::percent(25)?);
+    /// assert!(by_count.validate().is_ok() && by_ratio.validate().is_ok());
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub fn textbook(open_duration: Duration) -> Self {
+        Self::default()
+            .rule(Rule::Textbook)
+            .open_base(open_duration)
+    }
+
     crate::settings::setters! {
         /// The calls over which the ratios are computed. Default: the last 10 s, in 10 buckets.
-        pub const fn window(window: Window);
+        pub const fn window(window: Window) => follow_rule;
 
         /// The minimum number of calls in the window before a ratio can open the circuit. Default:
         /// 20. Range: at least 1.
@@ -160,7 +165,13 @@ impl BreakerConfig {
 
         /// The evidence that opens the circuit. Default: [`Rule::Outage`] from a `failure_ratio` of
         /// 90 % up, and [`Rule::Ratio`] below.
-        pub const fn rule(rule: Rule) = Some;
+        pub const fn rule(rule: Rule) = Some => follow_rule;
+
+        /// Whether failures [expire](super#old-failures) after about a minute without another one.
+        /// An open circuit then closes without a probe.
+        ///
+        /// Default: `true`, unless you have changed how the circuit opens or closes.
+        pub const fn forget_failures(forget: bool) = Some;
     }
 
     /// Former name of [`min_calls`](Self::min_calls).
@@ -173,9 +184,10 @@ impl BreakerConfig {
     /// turns it off.
     ///
     /// From 90 % up, the circuit opens only for an outage, unless you set a [`rule`](Self::rule). A
-    /// service that answers some calls helps its callers more than an open circuit does.
+    /// service that answers some calls helps its callers more than an open circuit does. For a
+    /// ratio without any other condition, use [`textbook`](Self::textbook).
     pub fn failure_ratio(mut self, ratio: impl Into<Option<Ratio>>) -> Self {
-        self.failure_ratio = ratio.into();
+        self.failure_ratio = Defaulted::set(ratio.into());
         self
     }
 
@@ -197,12 +209,13 @@ impl BreakerConfig {
         self
     }
 
-    /// The number of consecutive failures that opens the circuit, regardless of the window. They
-    /// [expire](super#old-failures) after about a minute without another one.
+    /// The number of consecutive failures that opens the circuit, regardless of the window. The
+    /// time between them matters only with [`forget_failures`](Self::forget_failures).
     ///
     /// Default: `None`, which turns it off. Range: 1 to 16 777 215.
     pub fn consecutive_failures(mut self, failures: impl Into<Option<NonZeroU32>>) -> Self {
         self.consecutive_failures = failures.into();
+        self.follow_rule();
         self
     }
 
@@ -224,24 +237,25 @@ impl BreakerConfig {
         ///
         /// The duration is uniformly distributed between `1 - jitter` of the full duration and all
         /// of it.
-        pub const fn jitter(jitter: Ratio);
+        pub const fn jitter(jitter: Ratio) = Defaulted::set;
 
         /// How to react to a failure that asks callers to retry later. Default:
         /// [`OnPushback::Extend`].
-        pub const fn pushback(pushback: OnPushback);
+        pub const fn pushback(pushback: OnPushback) = Defaulted::set;
 
         /// The number of probes that a half-open circuit admits, counting those in flight and those
         /// settled. Default: 1. Range: 1 to 64.
         ///
         /// More can be in flight: a probe that has run for one open duration makes room for the
         /// next, and in an [outage](super#outages) all calls after a pause are probes.
-        pub const fn probes(probes: u8) = Defaulted::set;
+        /// [`Rule::Textbook`] has neither exception.
+        pub const fn probes(probes: u8) = Defaulted::set => follow_rule;
 
         /// The number of probes that must succeed to close the circuit. Default: 1. Range: 1 to
         /// [`probes`](Self::probes).
         ///
         /// The circuit opens again as soon as this number cannot be reached any more.
-        pub const fn probe_successes(successes: u8);
+        pub const fn probe_successes(successes: u8) = Defaulted::set;
 
         /// How long a probe may take before it counts as failed. Default: 30 s. Range: above zero.
         ///
@@ -277,7 +291,7 @@ impl BreakerConfig {
         /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
         /// - Calls that are cancelled together count once, until the third consecutive failure.
         /// - With 0, the ratios also count calls only when they end, not while in flight.
-        pub const fn overdue_factor(factor: u32);
+        pub const fn overdue_factor(factor: u32) = Defaulted::set;
     }
 
     /// Returns the window in which calls are recorded, or `None` if no ratio is configured.
@@ -289,14 +303,16 @@ impl BreakerConfig {
     pub(super) fn chosen_rule(&self) -> Rule {
         match self.rule {
             Some(rule) => rule,
-            None if self.failure_ratio >= Some(OUTAGE_RATIO) => Rule::Outage,
+            None if *self.failure_ratio >= Some(OUTAGE_RATIO) => Rule::Outage,
             None => Rule::Ratio,
         }
     }
 
     /// Returns true if no setting asks for more than one sign of life to end an outage.
     pub(super) fn closes_at_first_sign(&self) -> bool {
-        self.chosen_rule() == Rule::Outage && self.probe_successes == 1 && self.slow_ratio.is_none()
+        self.chosen_rule() == Rule::Outage
+            && *self.probe_successes == 1
+            && self.slow_ratio.is_none()
     }
 
     /// Returns true if a call of this duration is slow.
@@ -308,7 +324,7 @@ impl BreakerConfig {
 
     /// Returns true if calls in flight can count as slow.
     pub(super) fn tracks_in_flight(&self) -> bool {
-        self.overdue_factor != 0 && self.is_slow(Duration::MAX)
+        *self.overdue_factor != 0 && self.is_slow(Duration::MAX)
     }
 
     /// The maximum open duration that is reached by doubling.
@@ -343,7 +359,7 @@ impl BreakerConfig {
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.validate_window()?;
         for (field, ratio) in [
-            ("failure_ratio", self.failure_ratio),
+            ("failure_ratio", *self.failure_ratio),
             ("slow_ratio", self.slow_ratio),
         ] {
             if ratio == Some(Ratio::ZERO) {
@@ -363,7 +379,7 @@ impl BreakerConfig {
             return Err(ConfigError::new("probes", *self.probes, "1 ..= 64"));
         }
         if !(1..=*self.probes).contains(&self.probe_successes) {
-            let (successes, allowed) = (self.probe_successes, "1 ..= probes");
+            let (successes, allowed) = (*self.probe_successes, "1 ..= probes");
             return Err(ConfigError::new("probe_successes", successes, allowed));
         }
         for (field, duration) in [

@@ -1,11 +1,69 @@
-//! Defaults of a breaker that follow its other settings, in a stack.
+//! Defaults of a breaker that follow its other settings.
 
-use super::BreakerConfig;
+use crate::value::Ratio;
+
+use super::config::{BreakerConfig, MIN_CALLS, OnPushback, Rule};
 use super::half_open::PROBES_MAX;
 use super::window::Window;
 
+/// The default `failure_ratio` of the textbook breaker, as in resilience4j.
+const TEXTBOOK_RATIO: Ratio = Ratio::hundredths(50);
+
 impl BreakerConfig {
-    /// Adjusts the settings that are not set and that would contradict one that is.
+    /// Gives the settings that are not set the defaults of the rule.
+    pub(super) const fn follow_rule(&mut self) {
+        let is_textbook = self.is_textbook();
+        let ratio = match self.consecutive_failures {
+            Some(_) => None,
+            None => Some(TEXTBOOK_RATIO),
+        };
+        self.failure_ratio.follow_if(is_textbook, ratio);
+        self.jitter.follow_if(is_textbook, Ratio::ZERO);
+        self.pushback.follow_if(is_textbook, OnPushback::Ignore);
+        self.overdue_factor.follow_if(is_textbook, 0);
+        let probes = self.probes.get();
+        self.probe_successes.follow_if(is_textbook, probes);
+        if is_textbook {
+            let calls = match self.window {
+                Window::Count { calls } => calls,
+                Window::Time { .. } => u32::MAX,
+            };
+            let is_small = 0 < calls && calls < MIN_CALLS;
+            self.min_calls.follow_if(is_small, calls);
+        }
+    }
+
+    pub(super) const fn is_textbook(&self) -> bool {
+        matches!(self.rule, Some(Rule::Textbook))
+    }
+
+    /// Returns true if old failures expire.
+    pub(super) fn forgets_failures(&self) -> bool {
+        self.forget_failures
+            .unwrap_or_else(|| self.opens_and_closes_by_default())
+    }
+
+    /// Compares values, because a file that spells out the defaults must behave as the defaults.
+    fn opens_and_closes_by_default(&self) -> bool {
+        let default = Self {
+            rule: self.rule.filter(|rule| *rule == Rule::Outage),
+            // These settings define a failure. A stack also computes the lease from its timeout.
+            cancelled: self.cancelled,
+            overdue_factor: self.overdue_factor,
+            probe_lease: self.probe_lease,
+            // These have no effect without `slow_ratio` and `ramp`.
+            slow_duration: self.slow_duration,
+            ramp_floor: self.ramp_floor,
+            // These leave the rule as it is.
+            jitter: self.jitter,
+            enabled: self.enabled,
+            trial: self.trial,
+            ..Self::default()
+        };
+        *self == default
+    }
+
+    /// Adjusts the settings that are not set and that would contradict one that is, in a stack.
     pub(crate) fn follow_set(&mut self) {
         let window = match self.window {
             Window::Count { calls } => calls.max(1),
@@ -15,7 +73,7 @@ impl BreakerConfig {
         let open_max = self.open_max.filter(|max| !max.is_zero());
         self.open_base
             .follow(|base| base.min(open_max.unwrap_or(base)));
-        let successes = self.probe_successes.min(PROBES_MAX);
+        let successes = self.probe_successes.get().min(PROBES_MAX);
         self.probes.follow(|probes| probes.max(successes));
     }
 }

@@ -3,7 +3,7 @@
 //! # Invariants
 //! - P1: the probes in flight and the settled probes together never exceed `probes`, except after a
 //!   pause. A probe that has run for as long as the circuit was open no longer counts, so hung
-//!   probes do not block others.
+//!   probes do not block others. The textbook breaker has neither exception.
 //! - P2: a probe is settled once, by its result or by the end of its lease. A result after that is
 //!   late.
 //! - P3: no two probes have the same id, so a late result is never attributed to another probe.
@@ -27,6 +27,7 @@ pub(super) struct HalfOpen {
     next_id: u32,
     allowed: u8,
     needed: u8,
+    is_textbook: bool,
     /// The age at which a running probe stops blocking others, and the age at which it fails.
     hang_after: Duration,
     pub(super) lease: Duration,
@@ -67,7 +68,8 @@ impl HalfOpen {
             running: VecDeque::new(),
             next_id: 0,
             allowed: *config.probes,
-            needed: config.probe_successes,
+            needed: *config.probe_successes,
+            is_textbook: config.is_textbook(),
             hang_after,
             lease: *config.probe_lease,
             successes: 0,
@@ -94,7 +96,11 @@ impl HalfOpen {
         self.would_admit(now)?;
         // In a long hang the probes become rarer, so that a few hundred are in flight at most.
         let oldest = self.age_of(0, now).unwrap_or_default();
-        let blocks = self.hang_after.max(small_part(oldest)).min(self.lease);
+        let blocks = if self.is_textbook {
+            self.lease
+        } else {
+            self.hang_after.max(small_part(oldest)).min(self.lease)
+        };
         let id = ProbeId(self.next_id);
         self.next_id = self.next_id.wrapping_add(1);
         self.due = time::after(now, blocks);
@@ -138,12 +144,16 @@ impl HalfOpen {
     }
 
     /// Counts probes as failed if their lease has ended. If this fails the half-open state, returns
-    /// the end of the last of these leases.
+    /// the end of the last of these leases. The textbook breaker stops at the lease that decides.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         let lease = self.lease;
         let end = |probe: &Probe| time::after(probe.started, lease).filter(|end| *end <= now);
-        let count = self.running.partition_point(|probe| end(probe).is_some());
+        let mut count = self.running.partition_point(|probe| end(probe).is_some());
+        if self.is_textbook {
+            let spare = self.spare().saturating_sub(self.failures);
+            count = count.min(usize::from(spare).saturating_add(1));
+        }
         let last = self.running.drain(..count).next_back()?;
         let failed = (0..count).any(|_| self.count(false) == ProbeResult::Failed);
         end(&last).filter(|_| failed)
@@ -160,16 +170,20 @@ impl HalfOpen {
         Some(now.saturating_duration_since(probe.started))
     }
 
+    /// Returns the number of probes that may fail.
+    const fn spare(&self) -> u8 {
+        self.allowed.saturating_sub(self.needed)
+    }
+
     fn count(&mut self, success: bool) -> ProbeResult {
         if success {
             self.successes = self.successes.saturating_add(1);
         } else {
             self.failures = self.failures.saturating_add(1);
         }
-        let spare = self.allowed.saturating_sub(self.needed);
         if self.successes >= self.needed {
             ProbeResult::Passed
-        } else if self.failures > spare {
+        } else if self.failures > self.spare() {
             ProbeResult::Failed
         } else {
             ProbeResult::Undecided

@@ -141,7 +141,7 @@ impl Cancellation {
             (Cancelled::Ignore, Self::Responded) => false,
             (Cancelled::Ignore, Self::Dropped) if age >= LONG_POLL => false,
             (Cancelled::Ignore, _) => {
-                config.overdue_factor != 0 && has_hung(age, usual, config.overdue_factor)
+                *config.overdue_factor != 0 && has_hung(age, usual, *config.overdue_factor)
             }
         }
     }

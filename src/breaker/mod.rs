@@ -56,6 +56,38 @@
 //! # }
 //! ```
 //!
+//! # The textbook breaker
+//! The default breaker opens only for an [outage](#outages), and has several rules that save
+//! answers. [`BreakerConfig::textbook`] has none of them. It does only this:
+//!
+//! 1. **Closed.** After each failure, the circuit opens if the failures reach
+//!    `consecutive_failures`. It also opens if the `window` has `min_calls` results, and the
+//!    failures reach `failure_ratio`. Only calls that have ended count.
+//! 2. **Open.** All calls are rejected for exactly `open_base`.
+//! 3. **Half-open.** The next `probes` calls pass, and all others are rejected. The circuit opens
+//!    again with the first probe that fails. If all succeed, it closes and counts from zero.
+//!
+//! A result counts only if the state has not changed since its call began. A probe that has run for
+//! `probe_lease` has failed at that instant, so a lost probe cannot keep the circuit half-open. A
+//! [cancelled](#cancelled-calls) call does not count, and a cancelled probe releases its slot.
+//! Timeouts are failures, as with every rule.
+//!
+//! It is a combination of settings: [`Rule::Textbook`] changes the following defaults. Each setting
+//! that you set still applies. In a file, it is one line:
+//!
+//! ```toml
+//! breaker = { rule = "textbook", consecutive_failures = 5, open_base = "30s", probes = 3 }
+//! ```
+//!
+//! | Setting | Default with `Rule::Textbook` |
+//! |---|---|
+//! | `failure_ratio` | 50 %; off if `consecutive_failures` is set |
+//! | `min_calls` | 20, or the size of a smaller window by count |
+//! | `probe_successes` | `probes` |
+//! | `jitter`, `overdue_factor` | 0 |
+//! | `pushback` | [`Ignore`](OnPushback::Ignore) |
+//! | `forget_failures` | `false` |
+//!
 //! # States
 //! ```text
 //!              a ratio at the minimum calls, or consecutive failures
@@ -102,7 +134,8 @@
 //!   oldest probe's age if that is longer. It counts as failed when its lease ends.
 //! - A probe that succeeds within its lease counts, even if quicker probes have failed meanwhile.
 //!
-//! So neither hung nor dropped probes can keep the circuit half-open without admitting calls.
+//! So neither hung nor dropped probes can keep the circuit half-open without admitting calls. With
+//! [`Rule::Textbook`], a probe keeps its slot for its whole lease, and a late success is ignored.
 //!
 //! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
 //! gradually, so that the recovered service does not get the full load at once.
@@ -136,17 +169,27 @@
 //!   duration of a success seem to hang, and do not close it.
 //! - After a pause in the calls, the last failure is old evidence, and a burst may come. So the
 //!   circuit then admits every call as a probe. It does so until a probe fails, and for no longer
-//!   than the pause has lasted. The pause counts from the time at which a probe was due. It must be
-//!   longer than the open duration, and than a hundredth of the outage so far. If the failed calls
-//!   came one at a time, it must also be longer than 10 s.
+//!   than the pause has lasted. The pause counts from the time at which a probe was due, and must
+//!   be longer than each of these times:
+//!   - the open duration, because calls in steady traffic have shorter gaps;
+//!   - a hundredth of the outage so far, so that a long outage is spared most bursts;
+//!   - 10 s, if the failed calls came one at a time, because such a client rarely sends a burst.
 //! - If a failure asks callers to retry later, the circuit stays open for that time, but for no
 //!   more than a hundredth of the outage so far. It always allows 1 s, and never more than 10 s.
 //!   With an `open_max`, only that setting limits the time. The retry layer waits for the whole
 //!   time in any case.
 //!
 //! # Old failures
-//! Failed and slow calls expire, with every rule. They expire together, when all of these times
-//! have passed:
+//! The default breaker forgets its failures after about a minute. **A breaker whose rule you have
+//! chosen does not**, unless you set [`forget_failures`](BreakerConfig::forget_failures).
+//!
+//! You have chosen the rule if one of these settings differs from its default: `rule`, `window`,
+//! `min_calls`, `failure_ratio`, `slow_ratio`, `consecutive_failures`, `open_base`, `open_max`,
+//! `pushback`, `probes`, `probe_successes` or `ramp`. Only the values matter, so a file that spells
+//! out the defaults still forgets.
+//!
+//! In a breaker that forgets, failed and slow calls expire together, when both of these times have
+//! passed:
 //!
 //! - 55 s since the latest of them began,
 //! - the open duration and 25 s more since it ended. If `open_max` is set, it replaces the open
@@ -160,9 +203,9 @@
 //! - A closed circuit sets its count of consecutive failures to zero, and empties a window by
 //!   count. A window by time keeps its calls for its own length.
 //!
-//! So calls that are more than 55 s apart never open the circuit, unless `open_base` or `open_max`
-//! is about as long as the gap between them. A circuit that is forced open, or open without an end,
-//! never closes by itself.
+//! So calls that are more than 55 s apart never open such a circuit, unless `open_base` or
+//! `open_max` is about as long as the gap between them. A circuit that is forced open, or open
+//! without an end, never closes by itself.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
@@ -271,6 +314,7 @@
 //! | [`ramp_floor`](BreakerConfig::ramp_floor) | 10 % | any share |
 //! | [`cancelled`](BreakerConfig::cancelled) | [`Ignore`](Cancelled::Ignore) | |
 //! | [`overdue_factor`](BreakerConfig::overdue_factor) | 5 | 0 turns it off |
+//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless you have [chosen the rule](#old-failures) | |
 //! | [`trial`](BreakerConfig::trial) | `false` | |
 //!
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
@@ -341,6 +385,8 @@ mod circuit;
 mod config;
 mod defaults;
 mod evidence;
+#[cfg(feature = "serde")]
+mod file;
 mod future;
 mod half_open;
 mod hung_calls;

@@ -269,6 +269,7 @@ fn random_config(rng: &Rng) -> BreakerConfig {
     if below(3) == 0 {
         // The defaults, except that a short schedule reaches `min_calls`.
         let default = BreakerConfig::default().min_calls(1 + u32::from(small(3)));
+        let default = default.forget_failures(true);
         return default.jitter(Ratio::ZERO).overdue_factor(0);
     }
     let window = if below(2) == 0 {
@@ -297,6 +298,7 @@ fn random_config(rng: &Rng) -> BreakerConfig {
             .rule(Rule::Outage),
     };
     config
+        .forget_failures(below(2) == 0)
         .window(window)
         .min_calls(1 + u32::try_from(below(5)).unwrap())
         .slow_ratio((below(3) == 0).then(|| ratio(100)))

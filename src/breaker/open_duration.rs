@@ -37,7 +37,7 @@ impl BadResult {
 /// Returns the requested open duration if [`OnPushback::Trip`] opens the circuit for it.
 pub(super) fn trip_duration(config: &BreakerConfig, bad: BadResult) -> Option<Duration> {
     let requested = bad.retry_after?.min(config.pushback_max());
-    (config.pushback == OnPushback::Trip && !requested.is_zero()).then_some(requested)
+    (*config.pushback == OnPushback::Trip && !requested.is_zero()).then_some(requested)
 }
 
 /// Returns the open duration after `bad` and `failed` half-open states. `outage` is the time that
@@ -50,7 +50,7 @@ pub(super) fn open_duration(
     draw: u64,
 ) -> Duration {
     let limit = match outage {
-        _ if config.pushback != OnPushback::Extend => Duration::ZERO,
+        _ if *config.pushback != OnPushback::Extend => Duration::ZERO,
         // Many services ask for the same time in every response, whenever they will be back.
         Some(lasted) if config.open_max.is_none() => small_part(lasted).max(PUSHBACK_MIN),
         _ => Duration::MAX,

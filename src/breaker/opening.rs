@@ -36,10 +36,12 @@ pub(super) fn cause(
     let lease = *config.probe_lease;
     let (calls, is_proven) = match config.chosen_rule() {
         Rule::Outage => (ended.calls, evidence.is_outage(lease)),
-        Rule::Ratio if config.overdue_factor == 0 => (ended.calls, true),
-        Rule::Ratio => (evidence.with_pending(ended, config.window, lease), true),
+        Rule::Ratio if *config.overdue_factor != 0 => {
+            (evidence.with_pending(ended, config.window, lease), true)
+        }
+        Rule::Ratio | Rule::Textbook => (ended.calls, true),
     };
-    if is_proven && reached(config.failure_ratio, ended.failures, calls) {
+    if is_proven && reached(*config.failure_ratio, ended.failures, calls) {
         return Some(Cause::FailureRatio);
     }
     reached(config.slow_ratio, ended.slow, ended.calls).then_some(Cause::SlowRatio)

@@ -12,8 +12,8 @@
 //!   Exceptions: a forced-open circuit, a circuit that is open without an end, and a probe lease of
 //!   `Duration::MAX`. During a ramp, only a share of the calls is admitted.
 //! - B5: a success never opens the circuit.
-//! - B6: bad results expire, whichever rule has counted them. They then neither keep a circuit open
-//!   nor help to open it. An open duration is never cut short.
+//! - B6: bad results expire only with `forget_failures`. They then neither keep a circuit open nor
+//!   help to open it. An open duration is never cut short.
 //!
 //! The invariants of the probes are in `half_open`.
 
@@ -194,7 +194,7 @@ impl Policy {
     /// true if the statistics must forget them too.
     #[must_use]
     pub(super) fn forget_expired(&mut self, began: Instant) -> bool {
-        let has_expired = self.expiry.has_passed(began);
+        let has_expired = self.expired_at(began).is_some();
         if has_expired {
             self.expiry = Expiry::default();
             self.evidence.forget_run();
@@ -379,7 +379,13 @@ impl Policy {
             CircuitState::HalfOpen(half_open) => half_open.age_of(0, now) < Some(SUSPECT_PROBE),
             CircuitState::Closed(_) | CircuitState::ForcedOpen | CircuitState::Disabled => false,
         };
-        self.expiry.passed_at(now).filter(|_| may_lapse)
+        self.expired_at(now).filter(|_| may_lapse)
+    }
+
+    /// Returns the instant at which the bad results have expired, if they have.
+    fn expired_at(&self, now: Instant) -> Option<Instant> {
+        let passed = self.expiry.passed_at(now);
+        passed.filter(|_| self.config.forgets_failures())
     }
 
     /// Returns the age of the outage, if any sign of life closes the circuit.
@@ -396,13 +402,14 @@ impl Policy {
         held: Duration,
         now: Instant,
     ) -> (ProbeResult, Option<Transition>) {
-        let counts = is_good && held < *self.config.probe_lease && self.is_probing_since(epoch);
+        let is_in_time = held < *self.config.probe_lease && self.is_probing_since(epoch);
+        let counts = is_good && is_in_time && !self.config.is_textbook();
         let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
         let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
             return (ProbeResult::Late, None);
         };
         probing.late_successes = probing.late_successes.saturating_add(1);
-        if probing.late_successes.saturating_add(current) < self.config.probe_successes {
+        if probing.late_successes.saturating_add(current) < *self.config.probe_successes {
             return (ProbeResult::Undecided, None);
         }
         (ProbeResult::Passed, Some(self.close(now)))

@@ -22,8 +22,9 @@ pub enum Window {
         /// The number of buckets. Calls leave the window one bucket at a time. Range: 1 to 120.
         buckets: u8,
     },
-    /// The last calls. If their failures have [expired](super#old-failures), the window starts
-    /// again.
+    /// The last calls, however old they are. With
+    /// [`forget_failures`](super::BreakerConfig::forget_failures), the window starts again when its
+    /// failures expire.
     Count {
         /// The number of calls. Range: 1 to 100 000, and at least `min_calls`.
         calls: u32,

@@ -22,7 +22,7 @@ pub(super) fn draw(
 ) -> Duration {
     let max = *config.max_delay;
     let base = if overload {
-        config.base_overload
+        *config.base_overload
     } else {
         *config.base_delay
     };
@@ -48,7 +48,7 @@ pub(super) fn draw(
 pub(super) fn spread(config: &RetryConfig, asked: Duration, rng: &Rng) -> Duration {
     match *config.jitter {
         Jitter::None => Duration::ZERO,
-        _ => rng.duration(Duration::ZERO..=asked.min(config.base_overload)),
+        _ => rng.duration(Duration::ZERO..=asked.min(*config.base_overload)),
     }
 }
 

@@ -12,58 +12,21 @@ use super::factor::Factor;
 /// Settings of a [`RetryLayer`](super::RetryLayer): attempts, waits and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct RetryConfig {
     pub(crate) attempts: Defaulted<u32>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(
-            rename = "base",
-            alias = "base_delay",
-            with = "crate::settings::duration"
-        )
-    )]
     pub(crate) base_delay: Defaulted<Duration>,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
-    pub(super) base_overload: Duration,
+    pub(crate) base_overload: Defaulted<Duration>,
     pub(super) factor: Factor,
-    #[cfg_attr(
-        feature = "serde",
-        serde(
-            rename = "delay_max",
-            alias = "max_delay",
-            with = "crate::settings::duration"
-        )
-    )]
     pub(crate) max_delay: Defaulted<Duration>,
     pub(crate) jitter: Defaulted<Jitter>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(
-            rename = "elapsed_max",
-            alias = "max_elapsed",
-            with = "crate::settings::duration"
-        )
-    )]
     pub(super) max_elapsed: Duration,
-    #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) ready_max: Defaulted<Duration>,
     pub(super) nested: Nested,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(crate) enabled: bool,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unused"))]
     pub(crate) max_waiting: Defaulted<u32>,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unused"))]
     pub(crate) resend: Defaulted<Resend>,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
     pub(crate) budget_ratio: Defaulted<Ratio>,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
     pub(crate) budget_floor: Defaulted<u32>,
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Defaulted::is_unset"))]
     pub(crate) budget_reserve: Defaulted<u32>,
 }
 
@@ -83,7 +46,7 @@ pub enum Jitter {
     /// Uniform in `e / 2 ..= e`. No retry is sent immediately.
     Equal,
     /// Uniform in `min(base_delay, max_delay / 3) ..= min(max_delay, 3 * s)`, where `s` is the
-    /// previous wait, or `base_delay` for the first retry.
+    /// previous wait, but at least the lower end of that range.
     ///
     /// The limit applies before the draw, so waits do not cluster at `max_delay`. `factor` is not
     /// used.
@@ -135,7 +98,7 @@ impl Default for RetryConfig {
         Self {
             attempts: Defaulted::unset(3),
             base_delay: Defaulted::unset(Duration::from_millis(50)),
-            base_overload: Duration::from_secs(1),
+            base_overload: Defaulted::unset(Duration::from_secs(1)),
             factor: Factor(2.0),
             max_delay: Defaulted::unset(Duration::from_secs(20)),
             jitter: Defaulted::unset(Jitter::Full),
@@ -166,11 +129,12 @@ impl RetryConfig {
         pub const fn attempts(attempts: u32) = Defaulted::set;
 
         /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
-        pub const fn base_delay(base_delay: Duration) = Defaulted::set;
+        pub const fn base_delay(base_delay: Duration) = Defaulted::set => follow_bases;
 
         /// The backoff before the first retry after an [overload](crate::Failure::overload). It is
-        /// longer because more load makes an overload worse. Default: 1 s.
-        pub const fn base_overload(base: Duration);
+        /// longer because more load makes an overload worse. Default: 1 s, or `base_delay` if that
+        /// is longer.
+        pub const fn base_overload(base: Duration) = Defaulted::set => follow_bases;
     }
 
     /// The factor by which the backoff grows from one retry to the next. Default: 2. Range: at
@@ -189,12 +153,15 @@ impl RetryConfig {
     }
 
     crate::settings::setters! {
-        /// The longest wait. A call is not retried if the service asks for a longer one. Default:
-        /// 20 s.
+        /// The longest wait. A call is not retried if the service asks for a longer one.
+        ///
+        /// Default: 20 s, but at least `base_delay` and `base_overload`. With
+        /// [`Jitter::Decorrelated`] it is at least three times these. So if a longer base shall
+        /// grow, set this limit too.
         pub const fn max_delay(max_delay: Duration) = Defaulted::set;
 
         /// How waits are spread. Default: [`Jitter::Full`].
-        pub const fn jitter(jitter: Jitter) = Defaulted::set;
+        pub const fn jitter(jitter: Jitter) = Defaulted::set => follow_bases;
 
         /// The age of a call after which no retry starts. Default: [`Duration::MAX`], no limit.
         ///
@@ -226,6 +193,19 @@ impl RetryConfig {
 
         /// The retries that the budget keeps in [reserve](WindowedConfig::reserve). Default: 100.
         pub const fn budget_reserve(retries: u32) = Defaulted::set;
+    }
+
+    /// Raises the defaults that would shorten a base that the user has set.
+    pub(crate) const fn follow_bases(&mut self) {
+        self.base_overload.follow_longer(self.base_delay.get());
+        let (usual, overload) = (self.base_delay.get(), self.base_overload.get());
+        let is_usual_longer = usual.as_nanos() > overload.as_nanos();
+        let base = if is_usual_longer { usual } else { overload };
+        // This is the longest first wait that the jitter can draw.
+        self.max_delay.follow_longer(match self.jitter.get() {
+            Jitter::Decorrelated => base.saturating_mul(3),
+            Jitter::Full | Jitter::Equal | Jitter::None => base,
+        });
     }
 
     pub(super) fn budget(&self) -> WindowedConfig {

@@ -183,9 +183,9 @@
 //! |---|---|---|
 //! | [`attempts`](RetryConfig::attempts) | 3, including the first | at least 1 |
 //! | [`base_delay`](RetryConfig::base_delay) | 50 ms | any |
-//! | [`base_overload`](RetryConfig::base_overload) | 1 s | any |
+//! | [`base_overload`](RetryConfig::base_overload) | 1 s, but at least `base_delay` | any |
 //! | [`factor`](RetryConfig::factor), [`factor_f64`](RetryConfig::factor_f64) | 2 | at least 1 |
-//! | [`max_delay`](RetryConfig::max_delay) | 20 s | any |
+//! | [`max_delay`](RetryConfig::max_delay) | 20 s, but at least both bases; three times these with [`Jitter::Decorrelated`] | any |
 //! | [`jitter`](RetryConfig::jitter) | [`Jitter::Full`] | |
 //! | [`max_elapsed`](RetryConfig::max_elapsed) | no limit | any |
 //! | [`ready_max`](RetryConfig::ready_max) | 100 ms | any |
@@ -254,6 +254,8 @@ mod backoff;
 mod config;
 mod counters;
 mod factor;
+#[cfg(feature = "serde")]
+mod file;
 mod future;
 mod guard;
 mod job;

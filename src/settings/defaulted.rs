@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
+use std::time::Duration;
 
 /// A setting whose default can depend on a preset and on the other settings of a stack.
 ///
@@ -56,6 +57,22 @@ impl<T: Copy> Defaulted<T> {
     pub(crate) fn follow(&mut self, rule: impl FnOnce(T) -> T) {
         if let Some(default) = self.default {
             self.value = rule(default);
+        }
+    }
+
+    /// Takes `value` if the condition holds, and otherwise the default, unless the user has set it.
+    pub(crate) const fn follow_if(&mut self, condition: bool, value: T) {
+        if let Some(default) = self.default {
+            self.value = if condition { value } else { default };
+        }
+    }
+}
+
+impl Defaulted<Duration> {
+    /// Takes the longer of `least` and the default, unless the user has set the value.
+    pub(crate) const fn follow_longer(&mut self, least: Duration) {
+        if let Some(default) = self.default {
+            self.follow_if(least.as_nanos() > default.as_nanos(), least);
         }
     }
 }

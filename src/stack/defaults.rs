@@ -73,9 +73,10 @@ defaulted! {
     Deadline: total;
     BodyTimeout: first, idle;
     RequestBody: idle;
-    Retry: attempts, base_delay, max_delay, jitter, ready_max, max_waiting, resend,
+    Retry: attempts, base_delay, base_overload, max_delay, jitter, ready_max, max_waiting, resend,
         budget_ratio, budget_floor, budget_reserve;
-    Breaker: probe_lease, probes, min_calls, open_base;
+    Breaker: probe_lease, probes, probe_successes, min_calls, open_base, failure_ratio, jitter,
+        pushback, overdue_factor;
     Quota: max_wait, max_report_age;
     Bulkhead: concurrency, queue, max_wait;
 }
@@ -108,8 +109,10 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
     // Each step reads the result of the step before it.
     let set_limit = Leading::of(configs).set_limit();
     for config in &mut *configs {
-        if let PartConfig::Deadline(deadline) = config {
-            deadline.total.follow(|total| total.max(set_limit));
+        match config {
+            PartConfig::Deadline(deadline) => deadline.total.follow(|total| total.max(set_limit)),
+            PartConfig::Retry(retry) => retry.follow_bases(),
+            _ => {}
         }
     }
     let Leading { total, lease, .. } = Leading::of(configs);
@@ -118,6 +121,11 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
             timeout.limit.follow(|limit| limit.min(total).min(lease));
         }
     }
+    follow_leading(configs, is_client);
+}
+
+/// Computes the unset settings on which no other part depends.
+fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
     let leading = Leading::of(configs);
     let at_least_limit = |default: Duration| default.max(leading.limit());
     let is_job = leading.max_waiting > 0;

@@ -210,7 +210,7 @@ async fn new_rule_applies_to_an_open_circuit() {
     calls(&service, 20, Act::fail()).await;
     let by_ratio = BreakerConfig::default().rule(Rule::Ratio);
     handle.reconfigure(by_ratio).unwrap();
-    sleep(30 * SECOND).await;
+    sleep(60 * SECOND).await;
     assert_eq!(burst(&service, 100, |_| Act::answer().after(MS)).await, 1);
 }
 
@@ -221,9 +221,9 @@ async fn burst_after_a_pause_passes_unless_settings_object() {
     for (config, pause, answers) in [
         (default(), 500 * MS, 1),
         (default(), 501 * MS, 100),
-        (default().open_base(20 * SECOND), 40 * SECOND, 1),
-        (default().open_base(20 * SECOND), 41 * SECOND, 100),
-        (half, 50 * SECOND, 1),
+        (default().open_base(60 * SECOND), 120 * SECOND, 1),
+        (default().open_base(60 * SECOND), 121 * SECOND, 100),
+        (half, 600 * SECOND, 1),
     ] {
         let (service, _) = breaker(config);
         burst(&service, 100, |_| Act::fail().after(MS)).await;

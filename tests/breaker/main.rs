@@ -16,6 +16,7 @@ mod settle;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;
+mod textbook;
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use futures::future::join_all;
 use mainstay::Deadline;
-use mainstay::breaker::{State, Window};
+use mainstay::breaker::{Cancelled, Rule, State, Window};
 use mainstay::timeout::TimeoutLayer;
 use tokio::time::{sleep, timeout};
 
@@ -35,11 +35,68 @@ async fn page_with_one_failure(service: &Guarded) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_the_default_rule_forgets_unless_it_is_set() {
+    let default = BreakerConfig::default;
+    let half = Ratio::percent(50).unwrap();
+    let spelled_out = serde_json::from_value(serde_json::to_value(default()).unwrap()).unwrap();
+    let forget = [
+        default(),
+        spelled_out,
+        default().rule(Rule::Outage),
+        default().jitter(half).probe_lease(600 * SECOND),
+        default().cancelled(Cancelled::Failure).overdue_factor(0),
+        default().slow_duration(SECOND).ramp_floor(half),
+        BreakerConfig::textbook(SECOND).forget_failures(true),
+    ];
+    let remember = [
+        default().forget_failures(false),
+        default().window(Window::Count { calls: 20 }),
+        default().min_calls(10),
+        default().failure_ratio(Ratio::ONE),
+        default().rule(Rule::Ratio),
+        default().slow_ratio(half),
+        consecutive(5),
+        default().open_base(SECOND),
+        default().open_max(SECOND),
+        default().pushback(OnPushback::Trip),
+        default().probes(2),
+        default().ramp(SECOND),
+        BreakerConfig::textbook(SECOND),
+    ];
+    for (configs, state) in [(&forget[..], State::Closed), (&remember, State::HalfOpen)] {
+        for config in configs {
+            let (service, handle) = breaker(config.clone());
+            calls(&service, 20, Act::fail()).await;
+            sleep(3600 * SECOND).await;
+            begin(&service, Act::hang()).await;
+            assert_eq!(handle.state(), state, "{config:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn chosen_rule_adds_up_failures_that_are_hours_apart() {
+    // The window keeps its successes too, so the tenth failure opens it.
+    for (config, failures) in [(consecutive(3), 3), (by_count(), 10)] {
+        let (service, handle) = breaker(config);
+        calls(&service, 20, Act::answer()).await;
+        for _ in 0..failures {
+            assert_eq!(handle.state(), State::Closed);
+            sleep(7200 * SECOND).await;
+            calls(&service, 1, Act::fail()).await;
+        }
+        assert_eq!(handle.state(), State::Open);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_failure_a_minute_after_others_costs_no_other_call() {
     let default = BreakerConfig::default;
     let several_probes = default().probes(5).probe_successes(5);
     let ramp = default().ramp(5 * SECOND);
-    for config in [default(), consecutive(5), by_count(), several_probes, ramp] {
+    let chosen = [consecutive(5), by_count(), several_probes, ramp];
+    let chosen = chosen.map(|config| config.forget_failures(true));
+    for config in chosen.into_iter().chain([default()]) {
         for failures in [4, 19, 100] {
             let (service, _) = breaker(config.clone());
             calls(&service, failures, Act::fail()).await;
@@ -52,7 +109,8 @@ async fn one_failure_a_minute_after_others_costs_no_other_call() {
 
 #[tokio::test(start_paused = true)]
 async fn too_few_good_probes_do_not_keep_the_circuit_half_open() {
-    let (service, _) = breaker(BreakerConfig::default().probes(5).probe_successes(5));
+    let config = BreakerConfig::default().probes(5).probe_successes(5);
+    let (service, _) = breaker(config.forget_failures(true));
     calls(&service, 20, Act::fail()).await;
     for _ in 0..3 {
         sleep(15 * SECOND).await;
@@ -82,7 +140,8 @@ async fn rare_failures_add_up_within_a_minute_or_open_base() {
         (0, 300, 1, State::Open),
         (300, 0, 300, State::Open),
     ] {
-        let (service, handle) = breaker(consecutive(3).open_base(open_base * SECOND));
+        let config = consecutive(3).open_base(open_base * SECOND);
+        let (service, handle) = breaker(config.forget_failures(true));
         for _ in 0..3 {
             sleep(gap * SECOND).await;
             calls(&service, 1, Act::fail().after(takes * SECOND)).await;
@@ -94,7 +153,7 @@ async fn rare_failures_add_up_within_a_minute_or_open_base() {
 #[tokio::test(start_paused = true)]
 async fn probes_that_hang_keep_the_failures_from_expiring() {
     let config = consecutive(3).probe_lease(600 * SECOND);
-    let (service, handle) = breaker(config);
+    let (service, handle) = breaker(config.forget_failures(true));
     calls(&service, 3, Act::fail()).await;
     for _ in 0..300 {
         sleep(SECOND).await;

@@ -59,3 +59,14 @@ fn durations_are_text_and_renamed_settings_are_read() {
     let window = serde_json::to_value(WindowedConfig::default()).unwrap();
     assert_eq!(window["window"], "10s");
 }
+
+#[test]
+fn defaults_follow_a_long_base_in_a_file_as_in_code() {
+    let minute = Duration::from_secs(60);
+    let read: RetryConfig = serde_json::from_str(r#"{"base_delay": "1m"}"#).unwrap();
+    let in_code = RetryConfig::default().base_delay(minute);
+    assert_eq!(read, in_code);
+    assert_eq!(read, in_code.base_overload(minute).max_delay(minute));
+    let short_again = read.base_delay(Duration::from_millis(50));
+    assert_eq!(short_again, RetryConfig::default());
+}

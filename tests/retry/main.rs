@@ -3,6 +3,7 @@
 mod budget;
 mod cancel;
 mod files;
+mod histories;
 mod kit;
 mod nested;
 mod readiness;

@@ -3,15 +3,19 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs;
+use std::num::NonZeroU32;
 use std::path::Path;
+use std::time::Duration;
 
 use http::{Request, Response};
+use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::quota::QuotaLayer;
 use mainstay::rate::RateLayer;
-use mainstay::stack::{PartConfig, PerKeyLayer, Registry, Stack, StackHandle};
+use mainstay::retry::RetryConfig;
+use mainstay::stack::{PartConfig, PerKeyLayer, Preset, Registry, Stack, StackHandle};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::file::{Folder, settings};
 use crate::file_generated::{parse, tables};
@@ -97,6 +101,7 @@ breaker.window                  count_window_keeps_only_latest_calls            
 breaker.min_calls               count_window_keeps_only_latest_calls                        5
 breaker.failure_ratio           set_ratio_opens_in_steady_traffic_of_slow_successes         "50%"
 breaker.rule                    rule_follows_the_ratio_unless_it_is_set                     "ratio"
+breaker.forget_failures         only_the_default_rule_forgets_unless_it_is_set              false
 breaker.slow_ratio              slow_calls_open_circuit_only_with_slow_ratio                "50%"
 breaker.slow_duration           slow_probe_fails_with_slow_ratio                            "1s"
 breaker.consecutive_failures    consecutive_failures_open_circuit_below_min_calls           5
@@ -287,6 +292,63 @@ async fn for_keys(kind: &'static str, line: &str) -> [StackHandle; 3] {
     let file = format!("hosts.keys.old.{line}\nhosts.keys.new.{line}");
     registry.load(folder.write(file)).unwrap();
     [old, stack_of("new").await, stack_of("other").await]
+}
+
+#[test]
+fn textbook_line_of_a_file_equals_the_constructor() {
+    let (folder, registry) = (Folder::new(), Registry::new());
+    let stack = Stack::client("a").registry(&registry).build().unwrap();
+    let line = "{ rule = 'textbook', consecutive_failures = 5, open_base = '30s', probes = 3 }";
+    let file = folder.write(format!("a.breaker = {line}"));
+    registry.load(file).unwrap();
+    let textbook = BreakerConfig::textbook(Duration::from_secs(30)).probes(3);
+    let textbook = textbook.consecutive_failures(NonZeroU32::new(5));
+    let in_file = settings(stack.handle(), "breaker");
+    assert_eq!(in_file, textbook.clone().into());
+    assert_eq!(in_file, settings(&in_code(textbook.into()), "breaker"));
+}
+
+#[test]
+fn base_delay_raises_the_defaults_of_a_preset() {
+    let seconds = Duration::from_secs;
+    for (preset, max_delay) in [(Preset::LanguageModel, 120), (Preset::Batch, 3600)] {
+        let registry = Registry::new();
+        let retry = RetryConfig::default().base_delay(seconds(120));
+        let by_code = Stack::preset(preset, "a").retry(retry).build().unwrap();
+        let by_file = Stack::preset(preset, "a").registry(&registry);
+        let by_file = by_file.build().unwrap();
+        let file = json!({ "a": { "retry": { "base_delay": "2m" } } });
+        registry.apply(file).unwrap();
+        for stack in [by_code, by_file] {
+            let PartConfig::Retry(retry) = settings(stack.handle(), "retry") else {
+                unreachable!()
+            };
+            let expected = retry.clone().max_delay(seconds(max_delay));
+            assert_eq!(retry, expected.base_overload(seconds(120)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn breaker_of_a_preset_or_of_the_sample_forgets() {
+    let sample = include_str!("../../docs/stacks.toml");
+    for file in [sample, "payments.preset = 'language_model'"] {
+        let (folder, registry) = (Folder::new(), Registry::new());
+        let stack = with_part(&stacks(&registry), "breaker");
+        registry.load(folder.write(file)).unwrap();
+        let PartConfig::Breaker(config) = settings(&stack, "breaker") else {
+            unreachable!()
+        };
+        let layer = BreakerLayer::new("a", config).unwrap();
+        let down = layer.layer(service_fn(async |()| Err::<(), BoxError>("down".into())));
+        for (calls, state) in [(20, State::Open), (1, State::Closed)] {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            for _ in 0..calls {
+                down.clone().oneshot(()).await.unwrap_err();
+            }
+            assert_eq!(layer.handle().state(), state);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

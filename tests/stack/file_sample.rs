@@ -28,7 +28,13 @@ const SCHEMA: &str = include_str!("../../docs/stacks.schema.json");
 const FORMER: [&str; 5] = ["base", "delay_max", "elapsed_max", "volume_min", "wait_max"];
 
 /// Settings without a fixed default.
-const UNSET: [&str; 4] = ["open_max", "rule", "max_lag", "key_concurrency"];
+const UNSET: [&str; 5] = [
+    "open_max",
+    "rule",
+    "forget_failures",
+    "max_lag",
+    "key_concurrency",
+];
 
 /// The stacks of the sample, which have all parts with default settings. The server has an
 /// idempotency layer and a leader layer beside its stack.

@@ -148,7 +148,7 @@ impl Model {
                     unlimited_until: 0,
                     hang_after,
                     allowed: usize::from(*self.config.probes),
-                    needed: usize::from(self.config.probe_successes),
+                    needed: usize::from(*self.config.probe_successes),
                     live: Vec::new(),
                     successes: 0,
                     failures: 0,
@@ -181,7 +181,7 @@ impl Model {
             _ => None,
         };
         let trips = retry_after.is_some_and(|retry_after| !retry_after.is_zero())
-            && self.config.pushback == OnPushback::Trip;
+            && *self.config.pushback == OnPushback::Trip;
         if call.probe {
             if failed.is_some() && self.probing.is_some_and(|it| it.since <= call.epoch) {
                 self.history.fail(call.started, self.now, self.in_flight);
@@ -258,7 +258,7 @@ impl Model {
                 return;
             };
             probing.late_successes += 1;
-            if probing.late_successes + successes >= self.config.probe_successes.into() {
+            if probing.late_successes + successes >= usize::from(*self.config.probe_successes) {
                 self.recover(call);
             }
             return;
@@ -371,7 +371,7 @@ impl Model {
     fn reopen(&mut self, at: Time, retry_after: Option<Duration>) {
         self.failed_probations += 1;
         let backoff = self.open_duration(retry_after);
-        let trips = self.config.pushback == OnPushback::Trip;
+        let trips = *self.config.pushback == OnPushback::Trip;
         let time = backoff.max(retry_after.filter(|_| trips).unwrap_or_default());
         if trips && retry_after.is_some_and(|wait| !wait.is_zero()) {
             self.begin_probing(false);
@@ -387,7 +387,7 @@ impl Model {
         }
         time = time.min(self.config.backoff_max());
         match retry_after {
-            Some(retry_after) if self.config.pushback == OnPushback::Extend => {
+            Some(retry_after) if *self.config.pushback == OnPushback::Extend => {
                 if let Some(lasted) = self.outage().filter(|_| self.config.open_max.is_none()) {
                     let hundredth = Duration::from_nanos((lasted / 100).try_into().unwrap());
                     return time.max(retry_after.min(hundredth.max(Duration::from_secs(1))));

@@ -33,6 +33,7 @@ impl Model {
             }
             Mode::Closed(_) | Mode::Forced | Mode::Disabled => false,
         };
+        let may_lapse = may_lapse && self.config.forgets_failures();
         if let Some(at) = self.expiry.filter(|at| may_lapse && *at <= self.now) {
             self.history.run.clear();
             self.close(at);
@@ -41,7 +42,12 @@ impl Model {
 
     /// Forgets the bad results that had expired when a call began. That call is not recorded yet.
     pub(super) fn forget_expired(&mut self, call: Call) {
-        if self.expiry.take_if(|at| *at <= call.started).is_none() {
+        let forgets = self.config.forgets_failures();
+        if self
+            .expiry
+            .take_if(|at| forgets && *at <= call.started)
+            .is_none()
+        {
             return;
         }
         self.history.run.clear();

@@ -50,20 +50,20 @@ impl Model {
                 .is_outage(self.in_flight)
                 .unwrap_or(self.circuit_state == State::Open)
         };
-        if over(failures, config.failure_ratio) && (!self.needs_outage() || is_outage()) {
+        if over(failures, *config.failure_ratio) && (!self.needs_outage() || is_outage()) {
             return Some(self.closes_at_first_sign());
         }
         over(slow, config.slow_ratio).then_some(false)
     }
 
     fn needs_outage(&self) -> bool {
-        let by_ratio = self.config.failure_ratio >= Some(Ratio::hundredths(90));
+        let by_ratio = *self.config.failure_ratio >= Some(Ratio::hundredths(90));
         self.config
             .rule
             .map_or(by_ratio, |rule| rule == Rule::Outage)
     }
 
     pub(super) fn closes_at_first_sign(&self) -> bool {
-        self.needs_outage() && self.config.probe_successes == 1 && self.config.slow_ratio.is_none()
+        self.needs_outage() && *self.config.probe_successes == 1 && self.config.slow_ratio.is_none()
     }
 }

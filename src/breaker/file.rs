@@ -1,0 +1,71 @@
+//! The form of a breaker's settings in files.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::settings::{Defaulted, off};
+use crate::value::Ratio;
+
+use super::{BreakerConfig, Cancelled, OnPushback, Rule, Window};
+
+/// A derive on the config itself could not compute the defaults that follow other settings.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "BreakerConfig", rename = "BreakerConfig")]
+#[serde(default = "BreakerConfig::default", deny_unknown_fields)]
+struct Fields {
+    window: Window,
+    #[serde(rename = "volume_min", alias = "min_calls")]
+    min_calls: Defaulted<u32>,
+    #[serde(serialize_with = "off::serialize", deserialize_with = "set_ratio")]
+    failure_ratio: Defaulted<Option<Ratio>>,
+    #[serde(with = "off")]
+    slow_ratio: Option<Ratio>,
+    #[serde(with = "crate::settings::duration")]
+    slow_duration: Duration,
+    #[serde(with = "off")]
+    consecutive_failures: Option<NonZeroU32>,
+    #[serde(with = "crate::settings::duration")]
+    open_base: Defaulted<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(with = "crate::settings::duration::optional")]
+    open_max: Option<Duration>,
+    jitter: Defaulted<Ratio>,
+    pushback: Defaulted<OnPushback>,
+    probes: Defaulted<u8>,
+    probe_successes: Defaulted<u8>,
+    #[serde(with = "crate::settings::duration")]
+    probe_lease: Defaulted<Duration>,
+    #[serde(with = "off")]
+    ramp: Option<Duration>,
+    ramp_floor: Ratio,
+    cancelled: Cancelled,
+    overdue_factor: Defaulted<u32>,
+    #[serde(skip_serializing_if = "crate::settings::is_true")]
+    enabled: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule: Option<Rule>,
+    #[serde(skip_serializing_if = "crate::settings::is_false")]
+    trial: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forget_failures: Option<bool>,
+}
+
+impl Serialize for BreakerConfig {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        Fields::serialize(self, to)
+    }
+}
+
+impl<'de> Deserialize<'de> for BreakerConfig {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut config = Fields::deserialize(from)?;
+        config.follow_rule();
+        Ok(config)
+    }
+}
+
+fn set_ratio<'de, D: Deserializer<'de>>(from: D) -> Result<Defaulted<Option<Ratio>>, D::Error> {
+    off::deserialize(from).map(Defaulted::set)
+}

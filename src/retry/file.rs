@@ -1,0 +1,61 @@
+//! The form of the retry's settings in files.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::settings::Defaulted;
+use crate::value::Ratio;
+
+use super::factor::Factor;
+use super::{Jitter, Nested, Resend, RetryConfig};
+
+/// A derive on the config itself could not compute the defaults that follow other settings.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "RetryConfig", rename = "RetryConfig")]
+#[serde(default = "RetryConfig::default", deny_unknown_fields)]
+struct Fields {
+    attempts: Defaulted<u32>,
+    #[serde(rename = "base", alias = "base_delay")]
+    #[serde(with = "crate::settings::duration")]
+    base_delay: Defaulted<Duration>,
+    #[serde(with = "crate::settings::duration")]
+    base_overload: Defaulted<Duration>,
+    factor: Factor,
+    #[serde(rename = "delay_max", alias = "max_delay")]
+    #[serde(with = "crate::settings::duration")]
+    max_delay: Defaulted<Duration>,
+    jitter: Defaulted<Jitter>,
+    #[serde(rename = "elapsed_max", alias = "max_elapsed")]
+    #[serde(with = "crate::settings::duration")]
+    max_elapsed: Duration,
+    #[serde(with = "crate::settings::duration")]
+    ready_max: Defaulted<Duration>,
+    nested: Nested,
+    #[serde(skip_serializing_if = "crate::settings::is_true")]
+    enabled: bool,
+    #[serde(skip_serializing_if = "Defaulted::is_unused")]
+    max_waiting: Defaulted<u32>,
+    #[serde(skip_serializing_if = "Defaulted::is_unused")]
+    resend: Defaulted<Resend>,
+    #[serde(skip_serializing_if = "Defaulted::is_unset")]
+    budget_ratio: Defaulted<Ratio>,
+    #[serde(skip_serializing_if = "Defaulted::is_unset")]
+    budget_floor: Defaulted<u32>,
+    #[serde(skip_serializing_if = "Defaulted::is_unset")]
+    budget_reserve: Defaulted<u32>,
+}
+
+impl Serialize for RetryConfig {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        Fields::serialize(self, to)
+    }
+}
+
+impl<'de> Deserialize<'de> for RetryConfig {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut config = Fields::deserialize(from)?;
+        config.follow_bases();
+        Ok(config)
+    }
+}
