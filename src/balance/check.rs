@@ -48,7 +48,7 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 /// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | it gets no calls, except one at a time as a test, if the chosen endpoint is busy or has just failed |
 /// | a call that began after the first of those errors succeeds | the errors are ignored, with a warning, until the checks pass again |
 /// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is in trouble |
-/// | a burst begins, or over half of the endpoints are out | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
+/// | no call has succeeded since the balancer was idle, or over half of the endpoints are out | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
 /// | `threshold` consecutive passes | it returns with a slow start |
 /// | no result yet | it gets calls, and is no evidence for the check. Its first result counts at once |
 /// | its calls fail and eject it | each probe waits until a check has passed |
@@ -91,7 +91,7 @@ impl<S> ActiveCheck<S> {
         pub const fn timeout(timeout: Duration);
 
         /// The consecutive errors that take an endpoint out, and the consecutive passes that bring
-        /// it back. Default: 2. Range: at least 1.
+        /// it back. Its first result and "not ready" count at once. Default: 2. Range: at least 1.
         pub const fn threshold(results: u32);
     }
 

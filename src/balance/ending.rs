@@ -8,7 +8,7 @@ use crate::verdict::has_hung;
 use super::capacity::Capacity;
 use super::member::{Member, Sample, State};
 use super::policy::{Policy, Ticket};
-use super::tier::{LastFailure, Tier};
+use super::tier::Tier;
 
 /// A call has hung once it has taken this multiple of its tier's latency.
 const CLEARLY_LATE: u32 = 3;
@@ -120,7 +120,7 @@ impl Policy {
     /// Carries out the row of an ending.
     fn apply(&mut self, index: usize, ticket: Ticket, ending: Ending, now: Instant) -> Option<()> {
         let (moment, elapsed) = (self.moment(now), ticket.elapsed(now));
-        let (last, eject_after) = (self.last, self.config.eject_after);
+        let last = self.last;
         let (member, tier) = self.at(index)?;
         let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
         let effects = effects(ending, tier, elapsed);
@@ -130,10 +130,9 @@ impl Policy {
             && effects.evidence != Evidence::Works
             && !matches!(ending, Ending::Refused(_));
         if !is_biased {
-            let had_verdict = member.has_verdict(moment);
             member.sample(effects.sample, slowness, moment);
             if member.is_bad(effects.sample, slowness) {
-                (member.age).record(had_verdict, eject_after, ticket.began, now);
+                member.expiry.record(ticket.began, now);
             }
         }
         if effects.shows_room {
@@ -151,10 +150,6 @@ impl Policy {
             Evidence::Works => return self.succeed(index, ticket, ending, now),
             Evidence::Quick | Evidence::Hung | Evidence::Own if counts => {
                 member.may_be_innocent = effects.is_of_caller;
-                tier.last_failure = Some(match ending {
-                    Ending::TimedOut | Ending::Cancelled => LastFailure::GivenUp(elapsed),
-                    _ => LastFailure::Answered(elapsed),
-                });
                 if ending == Ending::Cancelled {
                     member.cancelled_at = Some(now);
                 }
@@ -187,6 +182,8 @@ impl Policy {
     ) -> Option<()> {
         let eject_after = self.config.eject_after;
         let is_reduced = self.out.has_any;
+        let may_skip_ramp = self.config.has_default_slow_start();
+        self.may_be_burst = false;
         let (member, tier) = self.at(index)?;
         let is_late = tier.is_late(ticket.elapsed(now), CLEARLY_LATE, is_reduced);
         member.record_delay(is_late, ticket.began);
@@ -194,7 +191,7 @@ impl Policy {
         let was_down = tier.is_down(eject_after);
         let latency = Some(ticket.elapsed(now)).filter(|_| ending == Ending::Success);
         tier.record_success(latency, now);
-        member.record_success(ticket, now);
+        member.record_success(ticket, may_skip_ramp, now);
         let refutes_checks = member.checked.record_success(ticket.began);
         if was_ejected {
             tier.calls_until_probe = 0;
@@ -238,8 +235,7 @@ impl Policy {
         let member = self.members.get_mut(index)?;
         if member.epoch == epoch {
             if failed {
-                let had_verdict = member.has_verdict(moment);
-                member.age.record(had_verdict, eject_after, now, now);
+                member.expiry.record(now, now);
             }
             member.correct(failed, moment);
             // Each head ends a run of failures, so only their share can show one.
@@ -268,7 +264,7 @@ impl Policy {
         let was_down = tier.is_down(config.eject_after);
         tier.reach(self.calls, now);
         if evidence != Evidence::Own {
-            tier.record_failure(evidence == Evidence::Hung, config.eject_after, began, now);
+            tier.record_failure(evidence == Evidence::Hung, began);
         }
         member.consecutive_failures = member.consecutive_failures.saturating_add(1);
         let failures = member.consecutive_failures;
@@ -277,7 +273,7 @@ impl Policy {
         let has_next = number < self.last;
         member.is_failing |= failures >= config.eject_after
             && outweighs(failures, member.in_flight)
-            && tier.is_outlier(failures, has_next);
+            && (!config.has_default_eject_after() || tier.is_outlier(failures, has_next));
         // If the checks fail too, one failure is enough.
         let confirms_checks = member.checked.suspects()
             && !self.ignores_checks
@@ -286,7 +282,7 @@ impl Policy {
             || confirms_checks
             || (member.is_failing && (has_next || tier.can_spare_one()));
         if ejects {
-            member.eject(config.max_ejection, wait, now);
+            member.eject(config, wait, now);
             tier.space_probes(member.ejections);
         }
         let is_down = tier.is_down(config.eject_after);
@@ -296,8 +292,8 @@ impl Policy {
             let is_in = |it: &&mut Member| it.listing.tier == number && !it.is_ejected();
             for member in self.members.iter_mut().filter(is_in) {
                 member.may_be_innocent = may_be_innocent;
-                member.age = tier.age.inherited();
-                member.eject(config.max_ejection, Duration::ZERO, now);
+                member.expiry.record(began, now);
+                member.eject(config, Duration::ZERO, now);
             }
         }
         if ejects || leaves || is_down != was_down {

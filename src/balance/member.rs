@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use crate::time::{self, Instant};
 use crate::value::hash::hash;
+use crate::verdict::Expiry;
 
+use super::BalanceConfig;
 use super::capacity::Capacity;
 use super::checked::Checked;
-use super::doubt::Freshness;
 use super::policy::Ticket;
 use super::streams::Streams;
 
@@ -34,16 +35,10 @@ pub(super) const SPORADIC: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
-/// A busy client sends a probe within this time after it is due.
-const PROBE_DELAY: Duration = Duration::from_secs(1);
-
 /// An endpoint has a queue after this many consecutive late responses, while this many calls are in
 /// flight. By chance, at most a third of all calls are late.
 const LATE_RESPONSES: u32 = 10;
 const QUEUED_CALLS: u32 = 4;
-
-/// The longest ejection that an endpoint can request with `Retry-After`.
-const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
 
 /// An endpoint as the user lists it, without its service.
 #[derive(Clone, Debug)]
@@ -122,7 +117,8 @@ pub(super) struct Member {
     /// The calls that wait for the head of their response.
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
-    pub(super) age: Freshness,
+    /// The age of its failed and slow calls.
+    pub(super) expiry: Expiry,
     pub(super) checked: Checked,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
@@ -158,7 +154,7 @@ impl Member {
             ramp: 1.0,
             in_flight: 0,
             streams: Streams::default(),
-            age: Freshness::default(),
+            expiry: Expiry::default(),
             checked: Checked::default(),
             capacity: None,
             wants_rest: false,
@@ -192,37 +188,11 @@ impl Member {
         };
     }
 
-    /// Forgets the results that have expired, and then has this state. A wait that the endpoint
-    /// has requested is not cut short.
-    pub(super) fn forget_expired(&mut self, state: State, now: Moment) {
-        let is_resting = self.wants_rest && !self.age.expiry.has_passed(now.at);
-        let Some(valid) = self.age.valid_results(now.at).filter(|_| !is_resting) else {
-            return;
-        };
-        let means = self.means(now);
-        let consecutive_failures = self.consecutive_failures.min(valid);
-        let age = self.age.without_expired(valid);
-        self.forget(state, now);
-        self.consecutive_failures = consecutive_failures;
-        self.age = age;
-        if valid > 0 {
-            self.means = Means {
-                failed: means.failed.min(share_after(valid)),
-                ..means
-            };
-        }
-    }
-
-    /// Returns true if its results so far keep calls away from it, or bring its ejection nearer.
-    pub(super) fn has_verdict(&self, now: Moment) -> bool {
-        self.is_ejected() || self.consecutive_failures > 0 || self.means(now).penalty() > 1.0
-    }
-
     /// Returns true if it keeps failing, is overloaded, or lets its calls wait in a queue.
     pub(super) fn is_strained(&self, now: Instant) -> bool {
         let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
         let fails = self.is_failing || self.is_full(now);
-        has_queue || (fails && self.age.valid_results(now).is_none())
+        has_queue || (fails && !self.expiry.has_passed(now))
     }
 
     /// Records whether a response was late. Call it before `record_success`.
@@ -320,7 +290,7 @@ impl Member {
 
     /// Returns true if the share of failures is as high as after this many consecutive ones.
     pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
-        self.means(now).failed >= share_after(failures)
+        self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
     }
 
     /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of
@@ -330,7 +300,7 @@ impl Member {
     }
 
     /// Ends a run of failures, and an ejection.
-    pub(super) fn record_success(&mut self, ticket: Ticket, now: Instant) {
+    pub(super) fn record_success(&mut self, ticket: Ticket, may_skip_ramp: bool, now: Instant) {
         self.last_served = self.last_served.max(Some(ticket.began));
         self.consecutive_failures = 0;
         self.is_failing = false;
@@ -341,8 +311,10 @@ impl Member {
             self.restore(now);
             // It has worked all the time, so it needs no slow start.
             if self.may_be_innocent {
-                self.state = State::Serving;
                 self.ejections = 0;
+                if may_skip_ramp {
+                    self.state = State::Serving;
+                }
             }
         }
     }
@@ -361,18 +333,19 @@ impl Member {
     }
 
     /// Ejects the endpoint for twice as long as the last time, and at least for `requested`.
-    pub(super) fn eject(&mut self, longest: Duration, requested: Duration, now: Instant) {
+    pub(super) fn eject(&mut self, config: &BalanceConfig, requested: Duration, now: Instant) {
+        let longest = config.max_ejection;
         let healthy = self.last_return.take();
         let healthy = healthy.map(|since| now.saturating_duration_since(since));
         if healthy.is_some_and(|healthy| healthy > longest.saturating_mul(2)) {
             self.ejections = 0;
         }
         let doubled = FIRST_EJECTION.saturating_mul(2_u32.saturating_pow(self.ejections));
-        let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
+        let duration = doubled
+            .min(longest)
+            .max(requested.min(config.longest_requested()));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
-        let kept = duration.saturating_add(PROBE_DELAY);
-        self.age.expiry.extend(now, kept);
         self.checked.record_ejection();
         self.wants_rest = !requested.is_zero();
         self.epoch = self.epoch.wrapping_add(1);
@@ -399,9 +372,4 @@ impl Member {
             }
         }
     }
-}
-
-/// Returns the share of failures of a healthy endpoint after this many consecutive ones.
-fn share_after(failures: u32) -> f64 {
-    1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
 }

@@ -138,7 +138,6 @@ impl Meter {
         self.ejected.increment(1.0);
         Some(Change::Ejected(match &member.checked.failure {
             Some(error) if member.checked.is_out => format!("{name}: check: {error}"),
-            _ if member.is_failing && run == 0 => format!("{name}: its calls hang"),
             _ if member.is_failing => format!("{name}: {run} consecutive failures"),
             _ => format!("{name}: its tier is down"),
         }))

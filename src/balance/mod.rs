@@ -62,6 +62,7 @@
 //! # Ejection
 //! Five consecutive failures eject an endpoint for 1 s. Then one first attempt probes it. Each
 //! failed probe doubles the time, up to 30 s. The `Retry-After` of a 5xx extends it, up to 5 min.
+//! Time alone never ends an ejection, so a burst sends one probe, and its other calls go elsewhere.
 //!
 //! - Failures include a timeout and an error of `poll_ready`. The loser of a hedge is only slow.
 //! - A body that breaks or stalls is a failure too, and so is a failure in gRPC trailers. The
@@ -82,16 +83,9 @@
 //!
 //! # Old failures
 //! The failed and slow calls of an endpoint expire 55 s after the latest one began, but no sooner
-//! than 25 s after its end, or than the end of its ejection. A quiet client still avoids the
-//! endpoint, because a probe may fail a call. That ends as soon as the endpoint is needed:
-//!
-//! - If the calls in flight reach twice their peak of the last 10 s and three more, all expired
-//!   failures are forgotten. An ejection that needs them ends without a slow start.
-//! - Ten calls then go to these endpoints, and all further calls wait for the first success there.
-//!   After failures within 50 ms, they wait at most 1.5 times as long as one, plus 10 ms. After
-//!   timeouts they wait for twice the usual latency, if that is under a third of the timeout.
-//!   Endpoints that are still down are ejected again. After other failures no call waits.
-//! - If a call would go to an endpoint that has just failed, it tests the avoided one instead.
+//! than 25 s after its end. A quiet client still avoids the endpoint, because a probe may fail a
+//! call. But if a call would go to an endpoint that has just failed, it tests the avoided one
+//! instead. An ejected endpoint gets this test only once its probe is due.
 //!
 //! # Tiers
 //! A tier keeps `1.4 * available share` of the calls that reach it, and the next tier gets the
@@ -102,8 +96,8 @@
 //! - A call moves to the next tier after it has tried two endpoints of one, or all of them.
 //! - It also moves after a `Retry-After`. The retry then waits only for its own back-off.
 //! - While the last tier is down, only retries go there.
-//! - A tier is as new once no first attempt has reached it for `max_ejection` and 32 calls. Without
-//!   any calls that takes 30 min, or `max_ejection` if that is longer.
+//! - A tier that gets no first attempts gets no probes either. So it is as new once the calls have
+//!   passed it by for `max_ejection` and 32 calls.
 //!
 //! # Failover
 //! A status in [`failover_on`](BalanceConfig::failover_on) is a failure of its endpoint. The retry
@@ -151,6 +145,14 @@
 //! | [`weights`](BalanceConfig::weight) | those of the endpoints | up to 1,000,000 |
 //! | [`failover_on`](BalanceConfig::failover_on) | none | 400 to 599, and 1 to 16 for gRPC |
 //!
+//! Three rules of [ejection](#ejection) apply only while their setting has its default value:
+//!
+//! | With another value for | Effect |
+//! |---|---|
+//! | `eject_after` | an ejection needs no more failures if the whole tier fails often |
+//! | `max_ejection` | it is also the limit for a `Retry-After`, instead of 5 min |
+//! | `slow_start` | it also follows an ejection by 429s or cancelled calls |
+//!
 //! A balancer rejects no calls, and has no off switch.
 //!
 //! # Telemetry
@@ -186,6 +188,7 @@ mod ending;
 mod endpoint;
 mod future;
 mod handle;
+mod hold;
 #[cfg(feature = "http")]
 mod layer;
 mod member;
@@ -201,7 +204,6 @@ mod stack;
 mod streams;
 mod task;
 mod tier;
-mod trial;
 #[cfg(feature = "http")]
 mod url;
 

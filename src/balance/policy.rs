@@ -7,7 +7,7 @@
 //! - I4: a call avoids the endpoints that it has tried while another one is serving.
 //! - I5: the result of a call from before an ejection changes only the load.
 //! - I6: a first attempt without a key reads a fixed number of endpoints while none changes state.
-//! - I7: a verdict that no call can correct expires.
+//! - I7: every ejection ends while calls succeed: by a probe, or because calls pass its tier by.
 //! - I8: an endpoint that is not ready gets no call while the ready ones can serve all calls.
 //!
 //! I3 and I6 yield to the call that tests a verdict; see the module `doubt`.
@@ -24,10 +24,9 @@ use crate::time::{self, Instant};
 use super::BalanceConfig;
 use super::checked::Out;
 use super::choice::{Candidates, Dice};
-use super::doubt::Peaks;
+use super::hold::Hold;
 use super::member::{Listing, Member, Moment, State};
 use super::tier::Tier;
-use super::trial::Trial;
 
 /// The time between two steps of a slow start.
 const RAMP_STEP: Duration = Duration::from_millis(100);
@@ -85,10 +84,11 @@ pub(super) struct Policy {
     step_at: Option<Instant>,
     /// `Some` if an endpoint may have been ejected or restored. The reader resets it.
     pub(super) changed_at: Option<Instant>,
-    pub(super) peaks: Peaks,
-    pub(super) trial: Option<Trial>,
-    /// Calls do not wait for another trial of the checks before this instant.
-    pub(super) next_check_trial: Option<Instant>,
+    /// True from a call that finds no other in flight until the next success.
+    pub(super) may_be_burst: bool,
+    pub(super) hold: Option<Hold>,
+    /// Calls do not wait for another test of the checks before this instant.
+    pub(super) next_hold: Option<Instant>,
     /// True if a serving endpoint has failed, and no verdict was tested since.
     pub(super) has_new_failure: bool,
     /// True while active checks run.
@@ -110,9 +110,9 @@ impl Policy {
             latest_id: Tried::first_id(),
             step_at: None,
             changed_at: None,
-            peaks: Peaks::default(),
-            trial: None,
-            next_check_trial: None,
+            may_be_burst: false,
+            hold: None,
+            next_hold: None,
             has_new_failure: false,
             is_checked: false,
             ignores_checks: false,
@@ -181,7 +181,7 @@ impl Policy {
         }
     }
 
-    /// Keeps I7: a tier that calls no longer reach becomes as new.
+    /// Keeps I7: a tier that the calls pass by gets no probes, so it becomes as new.
     pub(super) fn expire(&mut self, now: Instant) {
         let (moment, mut has_expired) = (self.moment(now), false);
         for (number, tier) in (0..).zip(&mut self.tiers) {
@@ -242,7 +242,7 @@ impl Policy {
     /// Chooses the endpoint of an attempt. Returns `None` if there are no endpoints yet.
     pub(super) fn pick(&mut self, wanted: &Wanted, now: Instant) -> Option<Ticket> {
         self.expire(now);
-        self.watch_load(now);
+        self.may_be_burst |= self.tiers.iter().all(|tier| tier.in_flight == 0);
         if self.step_at.is_some_and(|step| step <= now) {
             self.update(now);
         }
@@ -288,7 +288,7 @@ impl Policy {
             tier.space_probes(member.ejections);
             self.update(now);
         }
-        self.count_for_trial(ticket.id, now);
+        self.count_for_hold(ticket.id, now);
         Some(ticket)
     }
 

@@ -17,6 +17,37 @@ struct History {
 }
 
 impl History {
+    fn new(config: BalanceConfig, seed: u64) -> Self {
+        println!("seed {seed}");
+        let mut history = Self {
+            policy: Policy::new(config),
+            rng: Rng::seeded(seed),
+            now: time::now(),
+            running: Vec::new(),
+            broken: 0,
+        };
+        history.replace();
+        history
+    }
+
+    /// Sends calls at once, which all succeed after 10 ms.
+    fn serve(&mut self, calls: u32) -> Vec<Ticket> {
+        let pick = |_| {
+            let wanted = Wanted {
+                key: (self.below(3) == 0).then(|| self.rng.bits()),
+                tried: Tried::default(),
+                seed: self.rng.bits(),
+            };
+            self.policy.pick(&wanted, self.now).expect("I1")
+        };
+        let tickets: Vec<_> = (0..calls).map(pick).collect();
+        self.now += 10 * MS;
+        for ticket in &tickets {
+            self.policy.finish(*ticket, Ending::Success, self.now);
+        }
+        tickets
+    }
+
     fn below(&self, end: u32) -> u32 {
         u32::try_from(self.rng.bits() % u64::from(end)).unwrap()
     }
@@ -43,7 +74,6 @@ impl History {
             self.rng.bits(),
         );
         self.policy.expire(self.now);
-        self.policy.watch_load(self.now);
         let members = &self.policy.members;
         let before: Vec<_> = members.iter().map(Member::probe_at).collect();
         let is_overloaded = members.iter().any(|it| it.is_full(self.now));
@@ -57,7 +87,7 @@ impl History {
         let member = &self.policy.members[ticket.index];
         assert!(member.weight > 0);
         let may_be_out = ticket.is_test && member.checked.may_be_tested();
-        assert!(may_be_out || !was_out[ticket.index], "I8");
+        assert!(may_be_out || !was_out[ticket.index]);
         let is_allowed = |due| is_overloaded || ticket.is_test || (!is_retry && due <= self.now);
         assert!(before[ticket.index].is_none_or(is_allowed), "I3");
         assert!(!(has_fresh && tried.contains(ticket.id)), "I4");
@@ -136,16 +166,8 @@ impl History {
 fn invariants_hold_in_random_histories() {
     let mut ejections = 0;
     for seed in 0..40 {
-        println!("seed {seed}");
         let config = BalanceConfig::default().eject_after([1, 5][usize::from(seed % 2 == 0)]);
-        let mut history = History {
-            policy: Policy::new(config),
-            rng: Rng::seeded(seed),
-            now: time::now(),
-            running: Vec::new(),
-            broken: 0,
-        };
-        history.replace();
+        let mut history = History::new(config, seed);
         history.policy.set_checked(seed % 4 > 1, history.now);
         for _ in 0..2000 {
             match history.below(200) {
@@ -164,10 +186,52 @@ fn invariants_hold_in_random_histories() {
             .iter()
             .map(|it| it.epoch)
             .sum::<u32>();
-        history.pick();
-        history.policy.expire(history.now + 1_800_000 * MS);
-        let has_verdict = |it: &Member| it.is_ejected() || it.consecutive_failures > 0;
-        assert!(!history.policy.members.iter().any(has_verdict), "I7");
+        history.policy.set_checked(false, history.now);
+        for _ in 0..400 {
+            history.now += 1000 * MS;
+            history.serve(1);
+        }
+        let is_missed = |it: &Member| it.is_ejected() && it.weight > 0;
+        assert!(!history.policy.members.iter().any(is_missed), "I7");
     }
     assert!(ejections > 100, "{ejections}");
+}
+
+/// The test derives the state of each endpoint from the results of its checks alone.
+#[test]
+fn endpoint_that_is_not_ready_gets_no_call() {
+    let mut cases = 0;
+    for seed in 0..40 {
+        let mut history = History::new(BalanceConfig::default(), seed);
+        history.policy.set_checked(true, history.now);
+        // For each id: the consecutive passes, and whether the endpoint drains.
+        let mut results: HashMap<u32, (u32, bool)> = HashMap::new();
+        for _ in 0..200 {
+            if history.below(50) == 0 {
+                history.replace();
+            }
+            let size = history.policy.members.len().try_into().unwrap();
+            let index = history.below(size) as usize;
+            let result = results.entry(history.policy.members[index].id).or_default();
+            let (passes, drains) = *result;
+            let finding;
+            (finding, *result) = match history.below(6) {
+                0 => (Finding::NotReady, (0, true)),
+                1 => (Finding::Error("down".into()), (0, drains)),
+                _ => (Finding::Ready, (passes + 1, drains && passes == 0)),
+            };
+            history.policy.record_check(index, finding, 2, history.now);
+            history.now += history.below(2000) * MS;
+
+            let of = |id: u32| results.get(&id).copied().unwrap_or_default();
+            let mut weighted = history.policy.members.iter().filter(|it| it.weight > 0);
+            let has_draining = weighted.clone().any(|it| of(it.id).1);
+            let has_ready = weighted.any(|it| of(it.id).0 >= 2);
+            cases += u32::from(has_ready && has_draining);
+            for ticket in history.serve(history.below(20)) {
+                assert!(!(has_ready && of(ticket.id).1), "I8");
+            }
+        }
+    }
+    assert!(cases > 1000, "{cases}");
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::choice::Candidates;
-use super::doubt::Freshness;
 use super::member::{Member, SPORADIC, State};
 
 /// The weight of one result in the moving means of a tier.
@@ -25,16 +24,6 @@ const BAD_LUCK: f64 = 0.0001;
 /// A tier has one probe in this number of calls. Each failed probe doubles it, up to the second.
 const CALLS_PER_PROBE: RangeInclusive<u32> = 4..=32;
 
-/// The longest time that a verdict lasts if the balancer gets no calls.
-const LONGEST_IDLE: Duration = Duration::from_secs(30 * 60);
-
-/// The kind and the duration of a failed call. A greater one takes longer to show.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LastFailure {
-    Answered(Duration),
-    GivenUp(Duration),
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Tier {
     /// The endpoints that are not ejected.
@@ -49,12 +38,10 @@ pub(super) struct Tier {
     pub(super) calls_until_probe: u32,
     pub(super) in_flight: u32,
     pub(super) consecutive_failures: u32,
-    pub(super) age: Freshness,
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
     /// The lowest such mean since the checks have taken an endpoint out. A queue raises the mean.
     unqueued_latency: Option<f64>,
-    pub(super) last_failure: Option<LastFailure>,
     /// The key of the last call that was beyond a quota.
     pub(super) limited_key: Option<u64>,
     /// The time and the number of the last call that could change the verdicts on this tier.
@@ -120,12 +107,12 @@ impl Tier {
         self.reached = Some((now, call));
     }
 
-    /// Returns true if no call has reached the tier for as long as two probes can be apart.
+    /// Returns true if the calls have passed the tier by for as long as two probes can be apart.
     pub(super) fn is_stale(&mut self, max_ejection: Duration, call: u64, now: Instant) -> bool {
         let (at, number) = *self.reached.get_or_insert((now, call));
         let idle = now.saturating_duration_since(at);
         let was_passed_by = call.saturating_sub(number) > (*CALLS_PER_PROBE.end()).into();
-        idle >= max_ejection && (was_passed_by || idle >= LONGEST_IDLE)
+        idle >= max_ejection && was_passed_by
     }
 
     /// Returns a duration as a multiple of the tier's latency.
@@ -156,34 +143,12 @@ impl Tier {
 
     /// If nothing has succeeded since a hung call began, the calls in flight count as hung too.
     /// Waiting for their timeouts would send their retries to this tier again.
-    pub(super) fn record_failure(
-        &mut self,
-        has_hung: bool,
-        eject_after: u32,
-        began: Instant,
-        now: Instant,
-    ) {
-        let mut enough = eject_after.saturating_mul(2);
-        let has_verdict = self.consecutive_failures > 0;
+    pub(super) fn record_failure(&mut self, has_hung: bool, began: Instant) {
         if has_hung && self.last_success < Some(began) {
             self.consecutive_failures = self.consecutive_failures.max(self.in_flight);
-            enough = enough.saturating_sub(self.in_flight);
         }
-        self.age.record(has_verdict, enough, began, now);
         self.sample(1.0);
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
-    }
-
-    /// Forgets the failures that have expired.
-    pub(super) fn forget_expired(&mut self, now: Instant) {
-        let Some(valid) = self.age.valid_results(now) else {
-            return;
-        };
-        self.age = self.age.without_expired(valid);
-        self.consecutive_failures = self.consecutive_failures.min(valid);
-        self.failure_share = self.failure_share.min(SAMPLE_WEIGHT * f64::from(valid));
-        self.excused_share = self.excused_share.min(self.failure_share);
-        self.calls_until_probe = 0;
     }
 
     /// Takes one failure back.

@@ -35,10 +35,13 @@ async fn after_a_fault(fleet: &Fleet, first_tier: usize) -> Client {
 }
 
 #[tokio::test(start_paused = true)]
-async fn burst_uses_an_endpoint_whose_failures_have_expired() {
+async fn one_call_of_a_burst_ends_an_old_ejection() {
     for (first_tier, least) in [(3, 28), (1, 86)] {
         let fleet = Fleet::new([WORKS; 3]);
         let client = after_a_fault(&fleet, first_tier).await;
+        assert_eq!(failed(&burst(&client, 90).await), 0);
+        assert_eq!(fleet.counts()[0], 1);
+        sleep(10 * SECOND).await;
         assert_eq!(failed(&burst(&client, 90).await), 0);
         assert!(fleet.counts()[0] >= least);
     }
@@ -83,7 +86,7 @@ async fn rare_pages_lose_no_calls_to_endpoints_that_stay_dead() {
             assert_eq!(failed(&burst(&client, 100).await), 0, "{act:?} {dead}");
             let wasted: usize = fleet.counts()[..dead].iter().sum();
             assert!(
-                wasted <= 15,
+                wasted <= dead,
                 "{wasted} with {act:?} on {dead} of {endpoints}"
             );
         }

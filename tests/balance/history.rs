@@ -170,7 +170,9 @@ async fn live_through(seed: u64) {
         world.traffic(&pool, 60, 60 * SECOND, dice.bits()).await;
         world.set(|_| WORKS);
         if dice.chance(0.3) {
+            // Only a success ends an ejection, so the pause alone is not enough.
             sleep(3 * HOUR).await;
+            world.traffic(&pool, 400, 200 * SECOND, dice.bits()).await;
         } else {
             world.traffic(&pool, 400, 2 * HOUR, dice.bits()).await;
         }

@@ -207,15 +207,18 @@ async fn second_provider_that_was_down_once_helps_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ejection_ends_after_half_an_hour_without_calls() {
+async fn time_alone_does_not_end_an_ejection() {
     let fleet = Fleet::new([Act::Refuses, WORKS]);
     let pool = fleet.tiers(1);
-    in_turn(&boxed(pool.clone()), 5).await;
-    fleet.set([0], WORKS);
-    sleep(1799 * SECOND).await;
+    let client = boxed(pool.clone());
+    in_turn(&client, 5).await;
+    sleep(100_000 * SECOND).await;
     assert_eq!(ejected(&pool.handle()), [0]);
-    sleep(SECOND).await;
-    assert_eq!(in_turn(&boxed(pool), 20).await, [Some(0); 20]);
+    assert_eq!(failed(&in_turn(&client, 20).await), 1);
+    fleet.set([0], WORKS);
+    sleep(100_000 * SECOND).await;
+    assert_eq!(failed(&in_turn(&client, 20).await), 0);
+    assert_eq!(ejected(&pool.handle()), [0; 0]);
 }
 
 #[tokio::test(start_paused = true)]

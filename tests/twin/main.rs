@@ -1,6 +1,7 @@
 //! Compares a client with its twin, in generated stories of services that are mostly quiet.
 //!
 //! - `history`: one client has lived through faults, and its twin is new.
+//! - `lasting`: one balancer has endpoints that stay dead, and its twin does not list them.
 //! - `checks`: one balancer has active checks that are wrong, and its twin has none.
 //! - `functions`: single cases with a stack for functions.
 //!
@@ -18,6 +19,7 @@ mod client;
 mod dice;
 mod functions;
 mod history;
+mod lasting;
 mod service;
 
 use std::fmt::{Debug, Write as _};
@@ -26,9 +28,6 @@ use std::time::Duration;
 
 /// The seeds from here on were not used to choose the rules.
 const FIRST_SEED: u64 = 5_000_000;
-
-/// A client loses if it answers this many percentage points fewer calls than its twin.
-const LOSS: f64 = 2.0;
 
 /// One run can be bad luck. So a loss is replaced by the mean of this many further runs.
 const FURTHER_RUNS: u32 = 12;
@@ -52,6 +51,9 @@ fn seeds(parts: u64) -> Range<u64> {
 
 /// A story that a client and its twin live through.
 trait Compared: Debug {
+    /// A client loses if it answers this many percentage points fewer calls than its twin.
+    const LOSS: f64 = 2.0;
+
     /// Returns the percentage of answers. `luck` decides when calls arrive, and which fail.
     async fn answers(&self, is_twin: bool, luck: u64) -> f64;
 
@@ -64,22 +66,24 @@ trait Compared: Debug {
     fn confirmed_loss(&self, seed: u64) -> Option<f64> {
         let luck = |run: u32| seed << 8 | u64::from(run);
         let own = in_virtual_time(self.answers(false, luck(0)));
-        if own >= 100.0 - LOSS || in_virtual_time(self.answers(true, luck(0))) - own <= LOSS {
+        if own >= 100.0 - Self::LOSS
+            || in_virtual_time(self.answers(true, luck(0))) - own <= Self::LOSS
+        {
             return None;
         }
         let sum: f64 = (1..=FURTHER_RUNS).map(|run| self.loss(luck(run))).sum();
-        Some(sum / f64::from(FURTHER_RUNS)).filter(|mean| *mean > LOSS)
+        Some(sum / f64::from(FURTHER_RUNS)).filter(|mean| *mean > Self::LOSS)
     }
 }
 
-/// Fails if a story has a loss, unless its seed is `known`.
+/// Fails unless the stories with a loss are exactly the `known` ones among these seeds.
 fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], draw: fn(u64) -> S) {
     let mut report = String::new();
-    let mut new_losses = 0;
+    let mut losses = Vec::new();
     for seed in seeds.clone() {
         let story = draw(seed);
         if let Some(loss) = story.confirmed_loss(seed) {
-            new_losses += u32::from(!known.contains(&seed));
+            losses.push(seed);
             writeln!(
                 report,
                 "MAINSTAY_SEED={seed}: {loss:.1} points in {story:.3?}"
@@ -87,9 +91,10 @@ fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], draw: fn(u6
             .unwrap();
         }
     }
-    let losses = report.lines().count();
-    println!("losses in {losses} of the stories {seeds:?}\n{report}");
-    assert_eq!(new_losses, 0, "\n{report}");
+    let count = losses.len();
+    println!("losses in {count} of the stories {seeds:?}\n{report}");
+    let known: Vec<_> = seeds.filter(|seed| known.contains(seed)).collect();
+    assert_eq!(losses, known, "a loss is new or mended\n{report}");
 }
 
 fn in_virtual_time<T>(story: impl Future<Output = T>) -> T {

@@ -46,6 +46,8 @@ pub(crate) enum Trouble {
     Hangs,
     /// Calls get this status, with this `Retry-After`.
     Responds(u16, Option<u32>),
+    /// Calls get a 502 after this time.
+    FailsAfter(f64),
     /// Calls take this many times longer.
     Slow(f64),
     /// This share of the calls fails.
@@ -142,6 +144,10 @@ impl Service {
             Some(Trouble::Refuses) => return refuse().await,
             Some(Trouble::Hangs) => return std::future::pending().await,
             Some(Trouble::Responds(status, wait)) => return respond_quickly(status, wait).await,
+            Some(Trouble::FailsAfter(time)) => {
+                wait(time).await;
+                return respond_quickly(502, None).await;
+            }
             Some(Trouble::Slow(factor)) => takes *= factor,
             _ => {}
         }

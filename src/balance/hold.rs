@@ -1,0 +1,106 @@
+//! Lets a burst wait for the few calls that test failed checks.
+//!
+//! Without the wait, the burst would have to guess. It would then either crowd the endpoints that
+//! pass their checks, or send its full share to those that are down.
+
+use std::time::Duration;
+
+use crate::time::{self, Instant};
+use crate::verdict::QUIET;
+
+use super::member::Member;
+use super::policy::Policy;
+
+/// Each wait is this much longer than the calls are expected to take.
+const SLACK: Duration = Duration::from_millis(10);
+/// The longest wait, and the wait before any call has shown a latency.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+/// Calls that are spread over a longer time are no burst, and need no wait.
+const BURST: Duration = Duration::from_secs(1);
+/// A waiting call looks at the tests again after this time.
+const STEP: Duration = Duration::from_millis(5);
+
+/// One call to each of some endpoints. Once they are sent, all other calls wait.
+#[derive(Debug)]
+pub(super) struct Hold {
+    ids: Vec<u32>,
+    began: Instant,
+    calls_left: usize,
+    /// The start of the last of these calls.
+    sent: Instant,
+}
+
+impl Policy {
+    /// Starts a hold for the endpoints that only their checks have taken out, up to this tier.
+    pub(super) fn begin_hold(&mut self, tier: u8, now: Instant) {
+        if self.hold.is_some() || self.next_hold > Some(now) {
+            return;
+        }
+        self.next_hold = time::after(now, QUIET);
+        let is_untested = |it: &&Member| {
+            it.checked.is_untested()
+                && it.in_flight == 0
+                && it.weight > 0
+                && it.listing.tier <= tier
+        };
+        let untested = self.members.iter().filter(is_untested);
+        let ids: Vec<_> = untested.map(|member| member.id).collect();
+        self.hold = Some(Hold {
+            calls_left: ids.len(),
+            ids,
+            began: now,
+            sent: now,
+        });
+    }
+
+    /// Counts a call to the endpoint with this id.
+    pub(super) fn count_for_hold(&mut self, id: u32, now: Instant) {
+        let is_tested = |hold: &&mut Hold| hold.calls_left > 0 && hold.ids.contains(&id);
+        if let Some(hold) = self.hold.as_mut().filter(is_tested) {
+            hold.calls_left = hold.calls_left.saturating_sub(1);
+            hold.sent = now;
+        }
+    }
+
+    /// Returns the instant at which a new call asks again, or `None` if it need not wait.
+    pub(super) fn held_until(&mut self, now: Instant) -> Option<Instant> {
+        let hold = self.hold.as_ref()?;
+        if hold.calls_left > 0 {
+            let is_over = now.saturating_duration_since(hold.began) >= BURST;
+            self.hold.take_if(|_| is_over);
+            return None;
+        }
+        let tested = || self.members.iter().filter(|it| hold.ids.contains(&it.id));
+        let has_success = tested().any(|it| it.last_served >= Some(hold.began));
+        let is_pending = tested().any(|it| it.in_flight > 0 && !it.is_ejected());
+        let wait = self.usual_wait();
+        let waited = now.saturating_duration_since(hold.sent);
+        if !has_success && is_pending && waited < wait {
+            return time::after(now, STEP);
+        }
+        // A call that comes much later has nothing to do with the burst.
+        let is_current = waited < wait.saturating_add(BURST);
+        let hold = self.hold.take()?;
+        if is_current && is_pending && has_success {
+            // If one check is wrong, the others probably are too.
+            let is_tested = |member: &&mut Member| hold.ids.contains(&member.id);
+            for member in self.members.iter_mut().filter(is_tested) {
+                member.checked.distrust(now);
+            }
+            self.update(now);
+        }
+        None
+    }
+
+    /// Returns the time in which one of several healthy calls has its response.
+    fn usual_wait(&self) -> Duration {
+        let latencies = self.tiers.iter().map(|tier| tier.latency);
+        let latency = latencies.fold(0.0, f64::max);
+        let has_answered = self.members.iter().any(|it| it.last_served.is_some());
+        if latency <= 0.0 && !has_answered {
+            return LONGEST_WAIT;
+        }
+        let twice = Duration::try_from_secs_f64(2.0 * latency).unwrap_or(LONGEST_WAIT);
+        twice.saturating_add(SLACK).min(LONGEST_WAIT)
+    }
+}
