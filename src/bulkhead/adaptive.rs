@@ -109,7 +109,7 @@ impl Drop for Adaptive {
 
 impl State {
     fn configure(&mut self, config: &BulkheadConfig) {
-        let (min, max) = (config.min_concurrency, *config.concurrency);
+        let (min, max) = (config.min_concurrency, config.permits());
         match &mut self.gradient {
             _ if !(config.enabled && config.adaptive) => self.gradient = None,
             Some(gradient) => gradient.set_range(min, max),

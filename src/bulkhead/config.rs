@@ -130,8 +130,8 @@ impl BulkheadConfig {
         /// [`concurrency`](Self::concurrency) is then its maximum. Default: `false`.
         pub const fn adaptive(adaptive: bool);
 
-        /// The lowest value of an adaptive limit, unless `concurrency` is lower. Default: 8. Range:
-        /// at least 1.
+        /// The lowest value of an adaptive limit, unless you set a lower `concurrency`. The default
+        /// of `concurrency` rises to this value. Default: 8. Range: at least 1.
         pub const fn min_concurrency(min_concurrency: u32);
 
         /// The maximum number of calls that wait for a permit. Default: 0, which rejects calls
@@ -143,7 +143,8 @@ impl BulkheadConfig {
         pub const fn queue(queue: u32) = Defaulted::set;
 
         /// The longest wait for a permit. It ends earlier if the call's
-        /// [`Deadline`](crate::Deadline) is earlier. Default: 1 s. Range: above zero.
+        /// [`Deadline`](crate::Deadline) is earlier. Default: 1 s, or a
+        /// [`backlog_wait`](Self::backlog_wait) that you set, if that is longer. Range: above zero.
         /// [`Duration::MAX`] means no limit, and is allowed only with [`Order::Fifo`] and without
         /// [`by_priority`](Self::by_priority).
         pub const fn max_wait(max_wait: Duration) = Defaulted::set;
@@ -283,10 +284,29 @@ impl BulkheadConfig {
             Some("`backlog_after` needs `backlog_wait`")
         } else if has_min && !self.adaptive {
             Some("`min_concurrency` needs `adaptive`")
-        } else if has_min && self.min_concurrency > *self.concurrency {
+        } else if has_min && self.min_concurrency > self.permits() {
             Some("`min_concurrency` is above `concurrency`, so the limit cannot adapt")
         } else {
             None
+        }
+    }
+
+    /// Returns `concurrency`. Its default does not cut the minimum of an adaptive limit.
+    pub(super) const fn permits(&self) -> u32 {
+        let concurrency = self.concurrency.get();
+        if self.adaptive && !self.concurrency.is_set() && self.min_concurrency > concurrency {
+            self.min_concurrency
+        } else {
+            concurrency
+        }
+    }
+
+    /// Returns `max_wait`. Its default does not cut a `backlog_wait`.
+    fn longest_wait(&self) -> Duration {
+        if self.max_wait.is_set() || self.backlog_wait == Duration::MAX {
+            *self.max_wait
+        } else {
+            self.max_wait.max(self.backlog_wait)
         }
     }
 
@@ -296,7 +316,7 @@ impl BulkheadConfig {
             || self.backlog_wait != Duration::MAX
             || self.order != Order::Fifo;
         if waits && !self.queue.is_set() && *self.queue == 0 {
-            *self.concurrency
+            self.permits()
         } else {
             *self.queue
         }
@@ -317,7 +337,7 @@ impl BulkheadConfig {
         match self.key_concurrency {
             Some(limit) if self.enabled => limit,
             None if self.enabled && !is_only_key => {
-                let places = self.concurrency.saturating_add(self.queue_length());
+                let places = self.permits().saturating_add(self.queue_length());
                 places.saturating_sub(places / 4)
             }
             _ => u32::MAX,
@@ -328,7 +348,7 @@ impl BulkheadConfig {
     /// so that the limit is exact as soon as it is on again.
     pub(super) const fn limit(&self) -> u32 {
         if self.enabled {
-            self.concurrency.get()
+            self.permits()
         } else {
             u32::MAX
         }
@@ -374,9 +394,9 @@ impl BulkheadConfig {
     /// queue has not been empty.
     pub(super) fn wait_behind(&self, backlog: Duration) -> Duration {
         if backlog >= self.backlog_after {
-            self.max_wait.min(self.backlog_wait)
+            self.longest_wait().min(self.backlog_wait)
         } else {
-            *self.max_wait
+            self.longest_wait()
         }
     }
 }

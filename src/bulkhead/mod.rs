@@ -234,11 +234,11 @@
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|
-//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 in the stack of a client, unless the limit is adaptive | at least 1 |
+//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 in the stack of a client, unless the limit is adaptive; then at least `min_concurrency` | at least 1 |
 //! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
 //! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
 //! | [`queue`](BulkheadConfig::queue) | 0: reject immediately; `concurrency` if `max_wait`, `backlog_wait` or `order` is set | any |
-//! | [`max_wait`](BulkheadConfig::max_wait) | 1 s | above zero; [`Duration::MAX`](std::time::Duration::MAX) means no limit, with FIFO and without priorities only |
+//! | [`max_wait`](BulkheadConfig::max_wait) | 1 s, or a longer `backlog_wait` | above zero; [`Duration::MAX`](std::time::Duration::MAX) means no limit, with FIFO and without priorities only |
 //! | [`order`](BulkheadConfig::order) | [`Order::Fifo`] | |
 //! | [`retry_hint`](BulkheadConfig::retry_hint) | 1 s | above zero |
 //! | [`by_priority`](BulkheadConfig::by_priority) | `false` | |

@@ -189,7 +189,7 @@ impl Semaphore {
         let state = self.state.lock();
         BulkheadSnapshot {
             in_flight: self.gate.in_flight(),
-            limit: state.adaptive_limit.unwrap_or(*state.config.concurrency),
+            limit: state.adaptive_limit.unwrap_or(state.config.permits()),
             waiting: state.waiters.waiting(),
             config: state.config.clone(),
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
+use crate::telemetry::{Scope, warning};
 
 const GIB: u64 = 1 << 30;
 
@@ -97,6 +98,9 @@ impl CacheConfig {
 
         /// The longest HTTP body that is stored or shared, in bytes. Default: 1 MiB. Range: up to
         /// 1 GiB.
+        ///
+        /// It does not raise [`capacity`](Self::capacity), which bounds the memory. If you set it
+        /// above that, the layer logs a warning.
         pub const fn body_max(bytes: u64);
 
         /// The time for which a new HTTP body is buffered. A slower one is forwarded to its caller
@@ -154,6 +158,19 @@ impl CacheConfig {
             }
         }
         Ok(())
+    }
+
+    /// Logs a `body_max` that no stored body can reach. That is not an error, because such a body
+    /// is still shared.
+    pub(super) fn warn_of_room(&self, scope: &Scope) {
+        let room = self.capacity.max(Self::default().body_max);
+        if self.body_max > room && self.entries > 0 {
+            warning(
+                scope,
+                "`body_max` is above `capacity`, so the longest bodies are not stored",
+                format_args!("raise `capacity`, which is {} bytes", self.capacity),
+            );
+        }
     }
 
     /// Returns the settings that decide which results a store keeps.

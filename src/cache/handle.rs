@@ -57,6 +57,7 @@ impl Shared {
         check: Validate<CacheConfig>,
     ) -> Self {
         let scope = Scope::new("cache", name);
+        config.warn_of_room(&scope);
         let results = STATUSES.map(|(_, label)| {
             let counter = scope.counter_by(
                 "mainstay_cache_results_total",
@@ -205,6 +206,7 @@ impl Steer for CacheHandle {
     }
 
     fn apply(&self, config: CacheConfig) {
+        config.warn_of_room(self.scope());
         let _changing = self.shared.changing.lock();
         let old = self.current();
         self.shared.settings.set(config.clone());

@@ -11,6 +11,9 @@ use crate::error::ConfigError;
 /// With the `http` feature, `http::Request` and `http::HeaderMap` are carriers. gRPC requests are
 /// `http::Request`s.
 ///
+/// A list of pairs is a carrier too: `Vec<(String, Vec<u8>)>` or `Vec<(String, String)>`. A message
+/// with such a list passes the three methods on:
+///
 /// ```
 /// use mainstay::context::{Carrier, Field};
 ///
@@ -20,18 +23,15 @@ use crate::error::ConfigError;
 ///
 /// impl Carrier for Message {
 ///     fn get_all(&self, field: Field) -> impl Iterator<Item = &[u8]> {
-///         let headers = self.headers.iter();
-///         let named = headers.filter(move |(name, _)| name.eq_ignore_ascii_case(field.name()));
-///         named.map(|(_, value)| value.as_slice())
+///         self.headers.get_all(field)
 ///     }
 ///
 ///     fn set(&mut self, field: Field, value: &[u8]) {
-///         self.remove(field);
-///         self.headers.push((field.name().to_owned(), value.to_owned()));
+///         self.headers.set(field, value);
 ///     }
 ///
 ///     fn remove(&mut self, field: Field) {
-///         self.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(field.name()));
+///         Carrier::remove(&mut self.headers, field); // `Vec` has a `remove` of its own
 ///     }
 /// }
 ///
@@ -82,6 +82,41 @@ pub trait Carrier {
     }
 }
 
+impl Carrier for Vec<(String, Vec<u8>)> {
+    fn get_all(&self, field: Field) -> impl Iterator<Item = &[u8]> {
+        let named = self.iter().filter(move |(name, _)| field.is_named(name));
+        named.map(|(_, value)| value.as_slice())
+    }
+
+    fn set(&mut self, field: Field, value: &[u8]) {
+        Carrier::remove(self, field);
+        self.push((field.name().to_owned(), value.to_owned()));
+    }
+
+    fn remove(&mut self, field: Field) {
+        self.retain(|(name, _)| !field.is_named(name));
+    }
+}
+
+/// A value that is not UTF-8 removes the field.
+impl Carrier for Vec<(String, String)> {
+    fn get_all(&self, field: Field) -> impl Iterator<Item = &[u8]> {
+        let named = self.iter().filter(move |(name, _)| field.is_named(name));
+        named.map(|(_, value)| value.as_bytes())
+    }
+
+    fn set(&mut self, field: Field, value: &[u8]) {
+        Carrier::remove(self, field);
+        if let Ok(text) = std::str::from_utf8(value) {
+            self.push((field.name().to_owned(), text.to_owned()));
+        }
+    }
+
+    fn remove(&mut self, field: Field) {
+        self.retain(|(name, _)| !field.is_named(name));
+    }
+}
+
 /// The name of a field: a lower-case token (RFC 9110, section 5.6.2).
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Field(&'static str);
@@ -114,6 +149,10 @@ impl Field {
     /// Returns the name.
     pub const fn name(self) -> &'static str {
         self.0
+    }
+
+    fn is_named(self, name: &str) -> bool {
+        name.eq_ignore_ascii_case(self.0)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::classify::Outcome;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant, Timer, TimerOffer};
+use crate::time::{self, Instant, Timer};
 
 use super::message::Record;
 
@@ -161,11 +161,8 @@ where
         cover: &impl Cover<T>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, Rejection>> {
-        let this = self.project();
+        let mut this = self.project();
         let deadline = this.deadline.head();
-        let offer = deadline
-            .instant()
-            .map(|at| TimerOffer::new(&this.timer, at, cx));
         let polled = {
             let _deadline = enter_deadline(deadline);
             let _priority = this.priority.map(Entered::new);
@@ -175,10 +172,10 @@ where
             this.tally.judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
-        let Some(offer) = offer else {
-            return Poll::Pending;
-        };
-        ready!(offer.poll_deadline(this.timer, cx));
+        if !this.timer.is_armed() {
+            this.timer.as_mut().arm("deadline", deadline.instant());
+        }
+        ready!(this.timer.poll_fired(cx));
         Poll::Ready(Err(this.deadline.expire(time::now(), this.tally)))
     }
 }

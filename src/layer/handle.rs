@@ -136,7 +136,8 @@ impl<T: SettingsOnly> Steer for T {
 /// The time at which a layer gets new settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Its stack is being built. These are its first settings, so they are not logged as a change.
+    /// Its stack is being built, or the program starts. These are its first settings, so they are
+    /// not logged as a change.
     Building,
     Running,
 }

@@ -10,7 +10,7 @@ use crate::telemetry::warning;
 use crate::time::Instant;
 use crate::value::Ratio;
 
-use super::{Steer, log_change};
+use super::{Phase, Steer, log_change};
 
 #[derive(Debug)]
 pub(crate) struct Tables<C> {
@@ -39,6 +39,7 @@ pub(crate) fn follow_table<H: Steer>(
     name: &str,
     table: Option<H::Config>,
     since: Instant,
+    phase: Phase,
 ) -> bool {
     let Some(tables) = handle.tables() else {
         return false;
@@ -63,7 +64,9 @@ pub(crate) fn follow_table<H: Steer>(
     }
     let new = lowest.cloned().or_else(|| code.take());
     if let Some(new) = new.filter(|new| *new != handle.current() && handle.check(new).is_ok()) {
-        log_change(handle.scope(), &handle.current(), &new);
+        if phase == Phase::Running {
+            log_change(handle.scope(), &handle.current(), &new);
+        }
         handle.apply_since(new, since);
     }
     true

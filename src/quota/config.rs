@@ -102,8 +102,9 @@ impl QuotaConfig {
         pub const fn queue(queue: u32);
 
         /// The time after which a report of the service is forgotten, including a `Retry-After`.
-        /// Otherwise one wrong date could stop all calls for years. Default: 15 min. Range: above
-        /// zero. [`Duration::MAX`] means never.
+        /// Otherwise one wrong date could stop all calls for years. Default: 15 min, or a finite
+        /// [`max_wait`](Self::max_wait) that you set, if that is longer. Range: above zero.
+        /// [`Duration::MAX`] means never.
         pub const fn max_report_age(max_report_age: Duration) = Defaulted::set;
 
         /// Turns the layer on or off. Calls pass through a layer that is off as if it were not
@@ -135,6 +136,16 @@ impl QuotaConfig {
             return Err(ConfigError::duration("max_report_age", age, "above zero"));
         }
         Ok(())
+    }
+
+    /// Returns `max_report_age`. Its default does not end a wait that the user has allowed.
+    pub(super) fn report_age(&self) -> Duration {
+        let has_limit = self.max_wait.is_set() && *self.max_wait < Duration::MAX;
+        if has_limit && !self.max_report_age.is_set() {
+            self.max_report_age.max(*self.max_wait)
+        } else {
+            *self.max_report_age
+        }
     }
 
     pub(super) fn limits(&self, dimension: Dimension) -> &[Rate] {

@@ -217,7 +217,7 @@ impl Meter {
             sent: charge.paid,
             received: now,
             reset: allowance.reset,
-            lifetime: *call.config.max_report_age,
+            lifetime: call.config.report_age(),
             newest_call: call.newest_call,
         };
         // Responses overtake each other. Either of the two reports can be the later one, and that

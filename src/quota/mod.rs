@@ -124,7 +124,7 @@
 //! | [`clients`](QuotaConfig::clients) | 1 | at least 1 |
 //! | [`max_wait`](QuotaConfig::max_wait) | 30 s | any |
 //! | [`queue`](QuotaConfig::queue) | 1000 | any |
-//! | [`max_report_age`](QuotaConfig::max_report_age) | 15 min | above zero |
+//! | [`max_report_age`](QuotaConfig::max_report_age) | 15 min, or a longer, finite `max_wait` that you set | above zero |
 //!
 //! # Telemetry
 //! | Metric | Meaning |

@@ -129,7 +129,7 @@ impl Named {
         };
         if let Some(limit) = index.and_then(|index| self.limits.get_mut(index)) {
             limit.reported = call.now;
-            limit.meter.advance(*call.config.max_report_age, call.now);
+            limit.meter.advance(call.config.report_age(), call.now);
             let allowance = report.map(|(_, allowance)| allowance);
             limit.meter.report(allowance, self.unassigned, call);
         }

@@ -218,7 +218,7 @@ impl Policy {
             Some(_) if self.is_oversized(charge.estimate) => {}
             Some(wait) if named.is_some_and(|(_, limit)| explains(limit, wait)) => {}
             Some(wait) => {
-                let wait = wait.min(*self.config.max_report_age);
+                let wait = wait.min(self.config.report_age());
                 self.pause.reject(charge, wait, now);
             }
             None => {
@@ -240,7 +240,7 @@ impl Policy {
         self.advance(now);
         let mut remaining = self.meters.each_mut().map(Meter::remaining);
         let mut waits = Vec::new();
-        let named = self.named.meters(*self.config.max_report_age, now);
+        let named = self.named.meters(self.config.report_age(), now);
         for (index, meter) in named.enumerate() {
             remaining[0] = remaining[0].into_iter().chain(meter.remaining()).min();
             let ahead = self.queues.waiting_in(index).into();
@@ -258,7 +258,7 @@ impl Policy {
     /// Returns true if a new quota would allow no more than this one.
     pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
         self.advance(now);
-        let named = self.named.meters(*self.config.max_report_age, now);
+        let named = self.named.meters(self.config.report_age(), now);
         let mut meters = self.meters.iter_mut().chain(named);
         self.pause.remaining(now).is_zero() && meters.all(|meter| meter.is_at_rest(now))
     }
@@ -295,7 +295,7 @@ impl Policy {
     }
 
     fn advance(&mut self, now: Instant) {
-        let max_age = *self.config.max_report_age;
+        let max_age = self.config.report_age();
         self.each(|meter| meter.advance(max_age, now));
         self.ledger.advance(now);
         self.margin.advance(self.queues.waiting() > 0, now);
@@ -323,9 +323,7 @@ impl Policy {
     /// Returns the time until all limits allow a call, if nothing else changes.
     fn next_wait(&mut self, call: &Call, now: Instant) -> (Hold, Duration) {
         self.advance(now);
-        let hold = self
-            .named
-            .hold(&call.route, *self.config.max_report_age, now);
+        let hold = self.named.hold(&call.route, self.config.report_age(), now);
         let floor = hold.wait.max(self.pause.next_call(now));
         (hold, self.longest(floor, |meter| meter.wait(call.estimate)))
     }

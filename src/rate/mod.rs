@@ -131,8 +131,9 @@
 //!   goes on in a task. If the store rejects a call that the share has admitted, the process
 //!   reports that call too. If the store charges a call that the share has rejected, the next call
 //!   gets its units. So the rate holds, but one burst can be up to twice as large.
-//! - A request without a response within a second counts as charged. While a store stands still
-//!   again and again, for most of the time, less than half of the limit may pass.
+//! - A request without a response within a second, or within a longer timeout, counts as charged.
+//!   While a store stands still again and again, for most of the time, less than half of the limit
+//!   may pass.
 //! - A limit keeps its used units also while the processes have different settings. A new period
 //!   starts with the use that the calling process knows of.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
@@ -151,8 +152,8 @@
 //! - No call waits, and no response gets a [report](RateLayer::report).
 //! - A shared limit asks its store in a task, while the call runs. If 2,048 requests to the store
 //!   are on their way, the share of the process decides further calls.
-//! - A process in trial charges the store as if it enforced the limit. So some processes can try
-//!   a limit that others enforce. To try other numbers, add a layer with another name.
+//! - A shared limit in trial has keys of its own in the store, so it uses no units of an enforced
+//!   limit. When the trial ends, each process brings along the use that it last saw for a key.
 //! - The key does not limit the calls of one key in a bulkhead, unless that bulkhead has a
 //!   `key_concurrency`.
 //!

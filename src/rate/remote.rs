@@ -42,6 +42,8 @@ pub(super) struct Applicant {
     pub(super) deadline: Deadline,
     /// `None` if the call may not wait for its turn.
     pub(super) place: Option<Place>,
+    /// True if the call arrived during a trial, which may end before the store responds.
+    pub(super) is_trial: bool,
 }
 
 /// A call that has exceeded a limit.
@@ -230,7 +232,7 @@ impl Applicant {
     /// Waits for a late response, and records where it differs from the decision of the share.
     async fn follow(self, mut request: Request, has_passed: bool) {
         // After the grace, the share has replaced the store, and the call counts as charged.
-        let ends = time::after(request.sent_at, GRACE);
+        let ends = time::after(request.sent_at, GRACE.max(self.remote.sharing.timeout));
         let Some(response) = within(ends, &mut request).await else {
             return;
         };
@@ -278,12 +280,15 @@ impl Applicant {
         self.bucket.with_ledger(&self.limits, update)
     }
 
+    /// A trial has keys of its own, so that it uses no units of an enforced limit with its name.
     fn store_key(&self) -> String {
         let name = self.shared.calls().scope().name();
+        // At the end, where the key of an enforced limit has no text of the user.
+        let trial = if self.is_trial { ":trial" } else { "" };
         match self.owner {
-            Owner::Unkeyed => format!("{}:unkeyed", &*name),
-            Owner::Key(key) => format!("{}:{:016x}", &*name, key.common()),
-            Owner::AllKeys => format!("{}:others", &*name),
+            Owner::Unkeyed => format!("{}:unkeyed{trial}", &*name),
+            Owner::Key(key) => format!("{}:{:016x}{trial}", &*name, key.common()),
+            Owner::AllKeys => format!("{}:others{trial}", &*name),
         }
     }
 

@@ -89,6 +89,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
                 shared: shared.hold(),
                 remote: Arc::clone(remote),
                 limits: Arc::clone(limits),
+                is_trial: false,
                 owner,
                 bucket: bucket.into_owned(),
                 cost,

@@ -51,6 +51,7 @@ impl TriedCall {
                 cost: self.cost,
                 deadline: self.deadline,
                 place: None,
+                is_trial: true,
             };
             return ask_in_background(applicant, caller);
         }

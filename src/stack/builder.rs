@@ -1,5 +1,6 @@
 //! The builder that clients and servers share.
 
+use std::mem;
 use std::sync::Arc;
 
 use tower::Layer;
@@ -8,9 +9,10 @@ use tower::util::BoxCloneSyncService;
 use crate::error::ConfigError;
 use crate::http::Registries;
 use crate::layer::{Phase, StackDeadline};
+use crate::telemetry::{Scope, warning};
 use crate::value::Name;
 
-use super::deadline::ClientDeadline;
+use super::deadline::{ClientDeadline, outermost_layer};
 use super::handle::{Sources, missing};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
@@ -26,6 +28,8 @@ pub struct StackBuilder<L> {
     parts: Vec<Part>,
     /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
     added: Vec<Part>,
+    /// The kinds of the parts that have had a setter.
+    configured: Vec<&'static str>,
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
     /// True if a layer of the user may add credentials, which a cache cannot see.
@@ -54,6 +58,7 @@ impl<L> StackBuilder<L> {
             layers,
             parts,
             added: Vec::new(),
+            configured: Vec::new(),
             has_own_layers: false,
             has_attempt_layers: false,
             has_wildcard_reads: false,
@@ -83,6 +88,8 @@ impl<L> StackBuilder<L> {
     ///
     /// A stack has one part of each kind. List a second one under another name, with
     /// [`Registry::add`].
+    ///
+    /// Also list a layer that [replaces](super#a-layer-that-is-replaced) one of the stack.
     pub fn part(mut self, handle: impl Into<Part>) -> Self {
         self.added.push(handle.into());
         self
@@ -97,6 +104,7 @@ impl<L> StackBuilder<L> {
             None => Err(missing(kind)),
         };
         self.wrong = self.wrong.and(set);
+        self.configured.push(kind);
         self
     }
 
@@ -116,6 +124,7 @@ impl<L> StackBuilder<L> {
             layers: change(self.layers),
             parts: self.parts,
             added: self.added,
+            configured: self.configured,
             deadline: self.deadline,
             has_own_layers: self.has_own_layers,
             has_attempt_layers: self.has_attempt_layers,
@@ -143,16 +152,40 @@ impl<L> StackBuilder<L> {
         self
     }
 
+    /// Unlists the parts whose layers a closure of the user has dropped. Their settings would
+    /// change nothing.
+    fn unlist_replaced(&mut self) {
+        for part in mem::take(&mut self.parts) {
+            let kind = part.kind();
+            let weak = part.downgrade();
+            drop(part);
+            match weak.upgrade() {
+                Some(part) => self.parts.push(part),
+                None if self.configured.contains(&kind) => warning(
+                    &Scope::new(kind, self.name.clone()),
+                    "a setting has no effect",
+                    format_args!("its layer was replaced; give the setting to the new layer"),
+                ),
+                None => {}
+            }
+        }
+    }
+
     /// Checks all settings together and returns the layer.
     ///
     /// # Errors
     /// If a setting is out of range, or if two settings that are set contradict each other. Also
     /// if [`part`](Self::part) has added a kind of part that the stack already has.
     pub fn build(mut self) -> Result<StackLayer<L>, ConfigError> {
-        self.wrong?;
+        self.wrong.clone()?;
+        let outermost = outermost_layer(&self.parts);
+        self.unlist_replaced();
+        // A deadline that starts inside a replaced layer would not limit the whole call.
+        let spans_call = outermost == outermost_layer(&self.parts);
         let deadline = self
             .deadline
-            .and_then(|deadline| deadline.link(&self.parts, &self.added));
+            .and_then(|deadline| deadline.link(&self.parts, &self.added))
+            .filter(|_| spans_call);
         for part in self.added {
             if self.parts.iter().any(|other| other.kind() == part.kind()) {
                 let allowed = "of a kind that the stack does not have yet";

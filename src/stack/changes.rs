@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::layer::Phase;
+
 use super::StackHandle;
 use super::slot::Configs;
 #[cfg(feature = "stack-file")]
@@ -39,11 +41,11 @@ impl Changes {
 
     /// Applies all changes to the stack of a new key.
     pub(super) fn replay(&self, key: &str, stack: &StackHandle) {
-        stack.apply(&self.before_file);
+        stack.apply(&self.before_file, Phase::Running);
         if let Some(file) = &self.file {
             file(key, stack);
         }
-        stack.apply(&self.after_file);
+        stack.apply(&self.after_file, Phase::Running);
     }
 }
 

@@ -116,9 +116,12 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
         }
     }
     let Leading { total, lease, .. } = Leading::of(configs);
+    let least = configs.iter().map(handler_time).max().unwrap_or_default();
     for config in &mut *configs {
         if let PartConfig::Timeout(timeout) = config {
-            timeout.limit.follow(|limit| limit.min(total).min(lease));
+            timeout
+                .limit
+                .follow(|limit| limit.max(least).min(total).min(lease));
         }
     }
     follow_leading(configs, is_client);
@@ -176,6 +179,18 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
             }
             _ => {}
         }
+    }
+}
+
+/// Returns the time that a server's handler needs, so that a setting of this part can take effect.
+fn handler_time(config: &PartConfig) -> Duration {
+    match config {
+        PartConfig::DeadlineServer(own) => own.set_default_time(),
+        // The inverse of the rule for an `idle` that is not set.
+        PartConfig::RequestBody(own) if own.enabled && own.idle.is_set() => {
+            own.idle.checked_mul(2).unwrap_or_default()
+        }
+        _ => Duration::ZERO,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt::{self, Debug};
 use std::sync::{Arc, Weak};
 
+use crate::breaker::BreakerHandle;
 use crate::error::ConfigError;
 use crate::layer::Phase;
 use crate::sync::Lock;
@@ -93,6 +94,27 @@ impl StackHandle {
         &self.parts
     }
 
+    /// Returns the handle of the breaker, or `None` if the stack has none.
+    ///
+    /// For a [`PerKeyLayer`](super::PerKeyLayer), this is the breaker of the keys without room.
+    /// Each of the [`keys`](Self::keys) has its own.
+    ///
+    /// ```
+    /// use mainstay::breaker::State;
+    /// use mainstay::stack::Stack;
+    ///
+    /// let stack = Stack::client("payments").build()?;
+    /// let breaker = stack.handle().breaker().expect("a client has a breaker");
+    /// assert_eq!(breaker.state(), State::Closed);
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    pub fn breaker(&self) -> Option<&BreakerHandle> {
+        self.parts.iter().find_map(|part| match part {
+            Part::Breaker(breaker) => Some(breaker),
+            _ => None,
+        })
+    }
+
     /// Prints the name and the kinds of the parts, as the `Debug` form of the type `of`.
     pub(super) fn summarize(&self, of: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<_> = self.parts.iter().map(Part::kind).collect();
@@ -148,7 +170,7 @@ impl StackHandle {
             changes.record_handle(&configs);
         }
         for (_, stack) in self.keys() {
-            stack.apply(&configs);
+            stack.apply(&configs, Phase::Running);
             stack.share_settings(self);
         }
         Ok(())
@@ -207,10 +229,10 @@ impl StackHandle {
     }
 
     /// Applies settings that are in range.
-    pub(super) fn apply(&self, configs: &Configs) {
+    pub(super) fn apply(&self, configs: &Configs, phase: Phase) {
         if !configs.is_empty() {
             let sources = self.sources.lock();
-            self.store(configs, &sources, Phase::Running);
+            self.store(configs, &sources, phase);
         }
     }
 
@@ -277,10 +299,12 @@ pub(super) struct WeakStack {
 }
 
 impl WeakStack {
-    /// Returns the stack, unless all its parts are gone.
+    /// Returns the stack, unless all its parts are gone. A stack that never had a part is gone with
+    /// its last handle.
     pub(super) fn upgrade(&self) -> Option<StackHandle> {
         let parts: Vec<_> = self.parts.iter().filter_map(WeakPart::upgrade).collect();
-        (!parts.is_empty()).then(|| StackHandle {
+        let is_held = self.parts.is_empty() && Arc::strong_count(&self.sources) > 1;
+        (is_held || !parts.is_empty()).then(|| StackHandle {
             name: self.name.clone(),
             parts,
             keys: self.keys.as_ref().and_then(Weak::upgrade),

@@ -90,6 +90,24 @@
 //! [`rate`](ServerBuilder::rate) limit or several, outside of the bulkhead. Inside the timeout, it
 //! can have a limit on [slow request bodies](ServerBuilder::request_body), and `idempotency`.
 //!
+//! # A layer that is replaced
+//! The closure of `map_breaker` and the like may drop its layer and return another one. The stack
+//! then has no such part, and rejects a file that has a table for it. To let files and the handle
+//! change the new layer, list it:
+//!
+//! ```
+//! use mainstay::breaker::{BreakerConfig, BreakerLayer};
+//! use mainstay::stack::Stack;
+//!
+//! let shared = BreakerLayer::http("bank", BreakerConfig::default())?;
+//! let refunds = Stack::client("refunds").part(shared.handle()).map_breaker(|_| shared).build()?;
+//! assert!(refunds.handle().breaker().is_some());
+//! # Ok::<(), mainstay::ConfigError>(())
+//! ```
+//!
+//! The old layer counts as dropped only if you keep no handle of it, and no clone of the builder.
+//! If you replace the retry, a file can set a deadline only if the code calls `deadline`.
+//!
 //! # Defaults
 //! A setting that you do not set follows those that you set: in the code, through the handle, or in
 //! a file. So any single setting builds. On a [`Preset`], the preset's values are the defaults.
@@ -97,6 +115,7 @@
 //! | Setting that is not set | Value |
 //! |---|---|
 //! | `timeout.limit` | its default, but at most `deadline.total`, and at most a `breaker.probe_lease` that you set |
+//! | `timeout.limit` of a server | 30 s, but at least a finite `deadline_server.default_time`, and twice a finite `request_body.idle` that you set |
 //! | `deadline.total` of a preset | the preset's, but at least a `timeout.limit` that you set |
 //! | `breaker.probe_lease`, `body_timeout.first`, `body_timeout.idle` | 30 s, but at least `timeout.limit`, unless attempts have no limit |
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
@@ -104,7 +123,10 @@
 //! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
 //! | `request_body.idle` | 10 s, but at most half of `timeout.limit` |
 //! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in a job |
-//! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`, up to an hour |
+//! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`; at most an hour, unless you set a finite `quota.max_wait` |
+//!
+//! Some defaults also follow a setting of their own layer, such as `body_timeout.first`. Their
+//! setters have those rules.
 //!
 //! [`StackBuilder::build`] rejects two settings that you set and that contradict each other, such
 //! as an attempt that may outlast the whole call. The handle of a single layer changes only that

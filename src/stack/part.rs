@@ -123,12 +123,20 @@ macro_rules! parts {
             }
 
             /// Calls [`layer::follow_table`].
-            pub(super) fn follow(&self, name: &str, table: Option<PartConfig>, at: Instant) -> bool {
+            pub(super) fn follow(
+                &self,
+                name: &str,
+                table: Option<PartConfig>,
+                at: Instant,
+                phase: Phase,
+            ) -> bool {
                 match (self, table) {
                     $((Self::$kind(handle), Some(PartConfig::$kind(table))) => {
-                        layer::follow_table(handle, name, Some(table), at)
+                        layer::follow_table(handle, name, Some(table), at, phase)
                     })*
-                    $((Self::$kind(handle), _) => layer::follow_table(handle, name, None, at),)*
+                    $((Self::$kind(handle), _) => {
+                        layer::follow_table(handle, name, None, at, phase)
+                    })*
                 }
             }
 

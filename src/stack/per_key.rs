@@ -2,9 +2,11 @@
 
 use std::any::Any;
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt;
 use std::mem;
 use std::pin::Pin;
+use std::ptr;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -105,15 +107,52 @@ struct Family<L> {
 /// The stack of one key.
 struct Instance<L> {
     layer: StackLayer<L>,
-    /// One for each inner service.
-    services: Lock<Vec<Built>>,
+    services: Arc<Services>,
 }
 
-/// The service of one key around one inner service.
-struct Built {
-    /// The `id` of the inner service. The weak reference keeps its address from being used again.
-    inner: Weak<()>,
-    service: Box<dyn Any + Send>,
+/// The services of one key, by the number of their inner service. axum makes an inner service for
+/// each route of each connection.
+type Services = Lock<HashMap<usize, Box<dyn Any + Send>>>;
+
+/// Identifies an inner service and its clones. Its end removes their services from all keys.
+#[derive(Default)]
+struct InnerId {
+    keys: Lock<Vec<Weak<Services>>>,
+}
+
+impl InnerId {
+    /// Returns the address, which no other one gets before the services are removed.
+    fn number(&self) -> usize {
+        ptr::from_ref(self).addr()
+    }
+
+    fn add_key(&self, services: &Arc<Services>) {
+        let mut keys = self.keys.lock();
+        if keys.len() == keys.capacity() {
+            keys.retain(|key| key.strong_count() > 0);
+            // Without this room, each new key of a full table would scan the list.
+            let live = keys.len();
+            keys.reserve(live);
+        }
+        keys.push(Arc::downgrade(services));
+    }
+}
+
+impl Drop for InnerId {
+    fn drop(&mut self) {
+        let keys = mem::take(&mut *self.keys.lock());
+        for services in keys.iter().filter_map(Weak::upgrade) {
+            let service = services.lock().remove(&self.number());
+            // Without the lock, because a transport may have much to close.
+            drop(service);
+        }
+    }
+}
+
+impl fmt::Debug for InnerId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InnerId").finish_non_exhaustive()
+    }
 }
 
 /// The number of keys with a stack of their own, unless set.
@@ -222,7 +261,7 @@ impl<L> Instance<L> {
     fn new(layer: StackLayer<L>) -> Self {
         Self {
             layer,
-            services: Lock::new(Vec::new()),
+            services: Arc::default(),
         }
     }
 
@@ -236,23 +275,14 @@ impl<L> Instance<L> {
         // in `docs/decisions/telemetry.md`.
         self.layer.handle().parts().iter().for_each(Part::preload);
         let mut services = self.services.lock();
-        let known = services
-            .iter()
-            .find(|built| built.inner.as_ptr() == Arc::as_ptr(&inner.id));
-        if let Some(service) = known.and_then(|built| built.service.downcast_ref::<L::Service>()) {
+        let known = services.get(&inner.id.number());
+        if let Some(service) = known.and_then(|service| service.downcast_ref::<L::Service>()) {
             return service.clone();
         }
-        let in_use = |built: &Built| built.inner.strong_count() > 0;
-        let (used, ended) = mem::take(&mut *services).into_iter().partition(in_use);
-        *services = used;
         let service = unsharded(|| self.layer.layer(inner.service.clone()));
-        services.push(Built {
-            inner: Arc::downgrade(&inner.id),
-            service: Box::new(service.clone()),
-        });
+        services.insert(inner.id.number(), Box::new(service.clone()));
         drop(services);
-        // Without the lock, because a transport may have much to close.
-        drop::<Vec<_>>(ended);
+        inner.id.add_key(&self.services);
         service
     }
 }
@@ -305,7 +335,7 @@ impl<S: Clone, K: Clone, L> Layer<S> for PerKeyLayer<K, L> {
         PerKey {
             inner: Wrapped {
                 service: inner,
-                id: Arc::new(()),
+                id: Arc::default(),
             },
             layer: self.clone(),
         }
@@ -326,7 +356,7 @@ pub struct PerKey<S, K, L> {
 #[derive(Clone, Debug)]
 struct Wrapped<S> {
     service: S,
-    id: Arc<()>,
+    id: Arc<InnerId>,
 }
 
 impl<S: Clone, K: Clone, L> Clone for PerKey<S, K, L> {

@@ -101,7 +101,8 @@ impl StackBuilder<HttpServer> {
 
 /// Settings, in any order. They do not change the order of the layers.
 impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
-    /// Sets the limit of the handler, until the head of its response. Default: 30 s.
+    /// Sets the limit of the handler, until the head of its response. Default: 30 s, or longer if
+    /// [other settings](super#defaults) need that.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
     }

@@ -4,13 +4,55 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use metrics::{Key, Label, Metadata, Recorder};
+use metrics::{Gauge, Key, Label, Metadata, Recorder};
 
-use crate::sync::Number;
+use crate::sync::{Number, Toggle};
+
+/// The value of one series.
+///
+/// A `set` and an `increment` of two threads can count one change twice, or lose it. So after the
+/// first `set`, every change sets the whole value.
+#[derive(Debug)]
+pub(super) struct Value {
+    number: Number,
+    was_set: Toggle,
+}
+
+impl Value {
+    /// Changes the value. [`report`](Self::report) must follow.
+    pub(super) fn add(&self, by: f64) {
+        self.number.add(by);
+    }
+
+    /// Passes a change on to the recorder.
+    // Ordering: the recorder orders the updates of one series. An increment that follows a `set`
+    // therefore sees `was_set`, and a `set` that follows an increment sees its number.
+    #[inline]
+    pub(super) fn report(&self, handle: &Gauge, by: f64) {
+        if !self.was_set.is_on() {
+            handle.increment(by);
+        }
+        // Read again, because the first `set` may have included this change.
+        if self.was_set.is_on() {
+            self.set(handle);
+        }
+    }
+
+    /// Repeats while other threads change the value, so that the last `set` has the last value.
+    fn set(&self, handle: &Gauge) {
+        loop {
+            let number = self.number.get();
+            handle.set(number);
+            if self.number.get().total_cmp(&number).is_eq() {
+                return;
+            }
+        }
+    }
+}
 
 /// The gauges of all layers with the same type and name, in one recorder. Each endpoint of a
 /// balancer has a group of its own, so that publishing a group costs the same for any list.
-type Group = HashMap<Key, Weak<Number>>;
+type Group = HashMap<Key, Weak<Value>>;
 
 type Groups = HashMap<(Option<usize>, Vec<Label>), Group>;
 
@@ -30,7 +72,7 @@ fn group(recorder: Option<usize>, key: &Key) -> (Option<usize>, Vec<Label>) {
 }
 
 /// Returns the value of a series, which all gauges with this series share.
-pub(super) fn value(recorder: Option<usize>, key: &Key) -> Arc<Number> {
+pub(super) fn value(recorder: Option<usize>, key: &Key) -> Arc<Value> {
     let mut groups = groups();
     let gauges = groups
         .get_or_insert_default()
@@ -39,13 +81,16 @@ pub(super) fn value(recorder: Option<usize>, key: &Key) -> Arc<Number> {
     if let Some(value) = gauges.get(key).and_then(Weak::upgrade) {
         return value;
     }
-    let value = Arc::default();
+    let value = Arc::new(Value {
+        number: Number::default(),
+        was_set: Toggle::new(false),
+    });
     gauges.insert(key.clone(), Arc::downgrade(&value));
     value
 }
 
 /// Forgets a series with its last gauge.
-pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Number>) {
+pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Value>) {
     let mut groups = groups();
     let (Some(groups), 1) = (groups.as_mut(), Arc::strong_count(value)) else {
         return;
@@ -72,7 +117,8 @@ pub(super) fn publish(
         .and_then(|groups| groups.get(&group(address, key)));
     for (key, value) in gauges.into_iter().flatten() {
         if let Some(value) = value.upgrade() {
-            recorder.register_gauge(key, metadata).set(value.get());
+            value.was_set.turn(true);
+            value.set(&recorder.register_gauge(key, metadata));
         }
     }
 }

@@ -35,8 +35,6 @@ struct Series<T> {
     /// The last update that read the clock, by [`recent_millis`] and by [`elapsed_millis`].
     recent: Number,
     used: Number,
-    /// When the series was last registered again.
-    registered: Number,
 }
 
 impl<T: Handle> Series<T> {
@@ -61,7 +59,6 @@ impl<T: Handle> Series<T> {
             // Without a recorder, no update reads the clock.
             recent: Number::new(recorder.map_or(f64::INFINITY, |_| -1.0)),
             used: Number::new(elapsed_millis()),
-            registered: Number::new(-IDLE_MILLIS),
         }
     }
 
@@ -83,15 +80,9 @@ impl<T: Handle> Series<T> {
         self.recent.set(recent_millis());
         let now = elapsed_millis();
         if now - self.used.get() > IDLE_MILLIS {
-            self.registered.set(now);
             self.register_again();
         }
         self.used.set(now);
-    }
-
-    /// Returns true for a while after the series was registered again.
-    fn is_new(&self) -> bool {
-        self.used.get() - self.registered.get() < IDLE_MILLIS
     }
 
     /// Keeps the handle if another recorder is current: a test's own, or none.
@@ -153,40 +144,19 @@ impl Histogram {
 pub(crate) struct Gauge {
     series: Arc<Series<metrics::Gauge>>,
     /// Shared by all gauges with the same series.
-    value: Arc<Number>,
+    value: Arc<gauges::Value>,
 }
 
 impl Gauge {
     pub(crate) fn increment(&self, by: f64) {
         self.value.add(by);
-        self.series.update(|handle| {
-            if self.series.is_new() {
-                self.publish(handle);
-            } else {
-                handle.increment(by);
-            }
-        });
+        self.series.update(|handle| self.value.report(handle, by));
     }
 
     pub(crate) fn decrement(&self, by: f64) {
         self.increment(-by);
     }
 
-    /// Repeats while other threads change the value, so that the last one to publish has the last
-    /// value.
-    #[cold]
-    fn publish(&self, handle: &metrics::Gauge) {
-        loop {
-            let value = self.value.get();
-            handle.set(value);
-            if self.value.get().total_cmp(&value).is_eq() {
-                return;
-            }
-        }
-    }
-}
-
-impl Gauge {
     fn new(key: Key) -> Self {
         let series = Series::shared(key, |recorder, key| recorder.register_gauge(key, &METADATA));
         Self {
@@ -257,7 +227,7 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use metrics::{KeyName, SharedString};
+    use metrics::{GaugeFn, KeyName, SharedString};
     use metrics_exporter_prometheus::PrometheusBuilder;
     use metrics_util::MetricKindMask;
 
@@ -389,6 +359,43 @@ mod tests {
         metrics::with_local_recorder(&other, || calls.increment(1));
         assert_eq!(first.values(), [("calls".to_owned(), 2)]);
         assert_eq!(other.values(), []);
+    }
+
+    /// Runs a function before the first increment reaches the series, as another thread can.
+    struct Overtaken(Arc<AtomicU64>, Mutex<Option<Box<dyn FnOnce() + Send>>>);
+
+    impl GaugeFn for Overtaken {
+        fn increment(&self, by: f64) {
+            let other_thread = self.1.lock().unwrap().take();
+            other_thread.into_iter().for_each(|run| run());
+            GaugeFn::increment(&*self.0, by);
+        }
+
+        fn decrement(&self, by: f64) {
+            self.increment(-by);
+        }
+
+        fn set(&self, value: f64) {
+            GaugeFn::set(&*self.0, value);
+        }
+    }
+
+    #[test]
+    fn increment_that_a_set_overtakes_counts_once() {
+        let recorder = Forgetful::default();
+        let _current = metrics::set_default_local_recorder(&recorder);
+        let (errors, mut held) = (scope().counter("errors", ""), scope().gauge("held", ""));
+        let rare_error = Box::new(move || errors.0.register_again());
+        let key = held.series.key.clone();
+        let overtaken = Overtaken(recorder.series(&key), Mutex::new(Some(rare_error)));
+        let mut series = Series::new(key, held.series.register);
+        series.first = metrics::Gauge::from_arc(Arc::new(overtaken));
+        series.recent.set(f64::INFINITY);
+        held.series = Arc::new(series);
+        for (by, value) in [(1.0, 1.0_f64), (-1.0, 0.0)] {
+            held.increment(by);
+            assert_eq!(recorder.values()[1], ("held".to_owned(), value.to_bits()));
+        }
     }
 
     #[tokio::test(start_paused = true)]

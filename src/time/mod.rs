@@ -1,7 +1,6 @@
 //! The clock, timers, and time arithmetic that cannot overflow. `None` means never.
 
 mod age;
-mod offer;
 pub(crate) mod runtime;
 mod timer;
 
@@ -10,7 +9,6 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 pub(crate) use age::Age;
-pub(crate) use offer::TimerOffer;
 pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
 

@@ -53,13 +53,6 @@ impl Timer {
         self.project().sleep.set(at.map(|at| sleep(layer, at)));
     }
 
-    /// Replaces the instant of an armed timer. Unlike `arm`, it works outside of the runtime.
-    pub(super) fn reset(self: Pin<&mut Self>, at: Instant) {
-        if let Some(sleep) = self.project().sleep.as_pin_mut() {
-            sleep.reset(at);
-        }
-    }
-
     /// Returns `Ready` once the instant has passed. An unarmed timer is pending and registers no
     /// waker, so poll it only after the future that the task waits for.
     ///

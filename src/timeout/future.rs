@@ -11,7 +11,7 @@ use crate::context::expire;
 use crate::error::{Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::Tally;
-use crate::time::{self, Instant, Timer, TimerOffer};
+use crate::time::{self, Instant, Timer};
 
 use super::layer::Shared;
 use super::policy::{BodyRead, Bounds, Check, EffectiveLimit, Expired, Upload};
@@ -41,7 +41,7 @@ enum State<F> {
 struct Call<F> {
     #[pin]
     inner: F,
-    /// Armed at the first pending poll, unless an outer deadline offers its timer.
+    /// Armed at the first pending poll.
     #[pin]
     timer: Timer,
     phase: Phase,
@@ -51,11 +51,7 @@ struct Call<F> {
 #[derive(Debug)]
 enum Phase {
     Unpolled(Bounds),
-    Pending {
-        limit: EffectiveLimit,
-        /// `None` if the call has no limit.
-        ends: Option<Instant>,
-    },
+    Pending(EffectiveLimit),
     /// The request is being uploaded, which can move the end of the call.
     Uploading(Arc<Progress>),
 }
@@ -65,7 +61,7 @@ impl Phase {
     fn is_pending(&self) -> bool {
         match self {
             Self::Unpolled(_) => false,
-            Self::Pending { .. } => true,
+            Self::Pending(_) => true,
             Self::Uploading(progress) => progress.is_pending(),
         }
     }
@@ -162,20 +158,14 @@ where
             Phase::Unpolled(bounds) => {
                 let now = time::now();
                 let limit = bounds.start(now);
-                let ends = limit.ends(now);
-                if !ends.is_some_and(|ends| TimerOffer::accept(ends, now, cx)) {
-                    // Arm the timer before the call counts as pending: without a tokio runtime,
-                    // this panics.
-                    this.timer.as_mut().arm("timeout", ends);
-                }
+                // Arm the timer before the call counts as pending: without a tokio runtime, this
+                // panics.
+                this.timer.as_mut().arm("timeout", limit.ends(now));
                 this.tally.pending.increment(1.0);
-                *this.phase = Phase::Pending { limit, ends };
-                if !this.timer.is_armed() {
-                    return Poll::Pending;
-                }
-                poll_limit(this.timer, limit, ends, cx)
+                *this.phase = Phase::Pending(limit);
+                poll_limit(this.timer, limit, cx)
             }
-            Phase::Pending { limit, ends } => poll_limit(this.timer, *limit, *ends, cx),
+            Phase::Pending(limit) => poll_limit(this.timer, *limit, cx),
             Phase::Uploading(progress) => poll_upload(this.timer, progress, this.tally, cx),
         });
         let rejection = this
@@ -191,19 +181,14 @@ where
 
 /// Checks whether a pending call has reached its limit.
 fn poll_limit(
-    timer: Pin<&mut Timer>,
+    mut timer: Pin<&mut Timer>,
     limit: EffectiveLimit,
-    ends: Option<Instant>,
     cx: &mut Context<'_>,
 ) -> Poll<Expired> {
-    let Some(ends) = ends else {
-        return Poll::Pending;
+    ready!(timer.as_mut().poll_fired(cx));
+    let Some(ends) = timer.fires_at() else {
+        unreachable!("only an armed timer fires")
     };
-    if timer.is_armed() {
-        ready!(timer.poll_fired(cx));
-    } else {
-        ready!(TimerOffer::poll_accepted(timer, ends, cx));
-    }
     Poll::Ready(limit.expire(ends, time::now()))
 }
 

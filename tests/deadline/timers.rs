@@ -1,12 +1,10 @@
-//! A timeout shares the timer of the deadline around it, and both still end calls on time.
+//! A timeout and the deadline around it each end calls on time.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, maybe_done};
 use futures::{FutureExt, poll};
 use mainstay::deadline::DeadlineServerConfig;
 use mainstay::test_util::{Failed, Stepper};
@@ -32,28 +30,6 @@ fn served<T: Send + 'static>(handler: impl Fn() -> Call<T>) -> Call<T> {
         .layer(service_fn(|_: Message| handler()))
         .call(millis(100))
         .boxed()
-}
-
-#[tokio::test(start_paused = true)]
-async fn deadline_and_timeout_register_one_timer() {
-    struct Task;
-
-    impl Wake for Task {
-        fn wake(self: Arc<Self>) {}
-    }
-
-    for limit in [40 * MS, 100 * MS, 500 * MS] {
-        let task = Arc::new(Task);
-        let waker = Waker::from(Arc::clone(&task));
-        let before = Arc::strong_count(&task);
-        let mut call = served(|| hanging(limit));
-        for _ in 0..3 {
-            let polled = call.poll_unpin(&mut Context::from_waker(&waker));
-            assert!(polled.is_pending());
-            // Each timer keeps a clone of the waker.
-            assert_eq!(Arc::strong_count(&task), before + 1, "{limit:?}");
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,6 +77,27 @@ fn call_moved_to_another_executor_times_out() {
     let result = early.unwrap_or_else(|| futures::executor::block_on(call));
     assert!(rejection(result).limit_and_elapsed().is_some());
     assert!(started.elapsed() >= 10 * MS);
+}
+
+#[test]
+fn inner_call_on_another_executor_sleeps_until_its_limit() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let begins = || {
+        async {
+            let mut inner = maybe_done(hanging(50 * MS));
+            _ = poll!(&mut inner);
+            Ok(inner)
+        }
+        .boxed()
+    };
+    let mut inner = runtime.block_on(async { served(begins).await }).unwrap();
+    let mut polls = 0;
+    futures::executor::block_on(poll_fn(|cx| {
+        polls += 1;
+        inner.poll_unpin(cx)
+    }));
+    assert!(polls < 10, "{polls} polls");
+    assert!(pin!(inner).take_output().unwrap().is_err());
 }
 
 #[tokio::test(start_paused = true)]

@@ -437,3 +437,18 @@ fn settings_are_checked_at_their_edges() {
     assert_eq!(build(1, Duration::from_nanos(1)), None);
     assert_eq!(build(u32::MAX, Duration::MAX), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_response_counts_within_a_long_timeout() {
+    let store = MapStore::default();
+    let rate = Rate::per_hour(10);
+    assert_eq!(pass(&desk(&store.layer(rate)), order(0)).await, 10);
+    let sharing = Sharing::new(store.clone(), 1).timeout(5 * SECOND);
+    let patient = RateLayer::shared("desk", rate, sharing).unwrap();
+    let patient = patient.cost(cost as OrderCost);
+    store.set(Health::StallsUntil(Instant::now() + 3 * SECOND));
+    let call = async { desk(&patient).oneshot(order(0)).await };
+    Deadline::within(100 * MS).scope(call).await.unwrap();
+    sleep(4 * SECOND).await;
+    assert_eq!(patient.handle().remaining(None)[0].units(), 0);
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use http::{Request, StatusCode};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
-use mainstay::rate::{Rate, RateConfig, RateKey};
+use mainstay::rate::{Rate, RateConfig, RateKey, RateLayer, Sharing};
 use mainstay::{Deadline, Kind, Rng};
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -17,7 +17,9 @@ use tracing::{Instrument as _, Level};
 use crate::http::server;
 use crate::shared::{Health, MapStore};
 use crate::support::{Events, MS, Metrics, SECOND, rejection, rounds, seeds};
-use crate::{Order, OrderLayer, desk, layer, order, pass, rejected};
+use crate::{
+    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, desk, layer, order, pass, rejected,
+};
 
 fn trial(config: impl Into<RateConfig>) -> RateConfig {
     config.into().trial(true)
@@ -131,7 +133,13 @@ async fn trial_counts_exactly_what_its_twin_rejects() {
 
 #[tokio::test(start_paused = true)]
 async fn shared_trial_counts_exactly_what_its_twin_rejects() {
-    compare_all(|config| MapStore::default().layer(config)).await;
+    compare_all(|config| {
+        // After the trial, the store gets the known use, less the units that return in a timeout.
+        let sharing = Sharing::new(MapStore::default(), 3).timeout(Duration::from_nanos(1));
+        let layer = RateLayer::shared("desk", config, sharing).unwrap();
+        layer.key(by_tenant as OrderKey).cost(cost as OrderCost)
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,18 +169,33 @@ async fn hanging_store_delays_no_call_and_gets_bounded_work() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn process_in_trial_uses_only_the_units_that_it_is_granted() {
+async fn trial_uses_no_units_of_an_enforced_limit() {
     let store = MapStore::default();
-    let tried = desk(&store.layer(trial(Rate::per_second(10))));
     let enforced = desk(&store.layer(Rate::per_second(10)));
-    for (calls, left) in [(4, 6), (500, 0), (0, 10)] {
+    // The tenant 0 has no key.
+    for (tenant, count, calls) in [(1, 10, 4), (1, 8, 500), (1, 50, 500), (0, 8, 500)] {
+        let tried = desk(&store.layer(trial(Rate::per_second(count))));
         for _ in 0..calls {
-            passes_at_once(&tried, order(1));
+            passes_at_once(&tried, order(tenant));
             yield_now().await;
         }
-        assert_eq!(pass(&enforced, order(1)).await, left, "after {calls} calls");
+        assert_eq!(pass(&enforced, order(tenant)).await, 10, "{count} {calls}");
         sleep(SECOND).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn processes_in_trial_share_one_limit() {
+    let metrics = Metrics::of("rate", "desk");
+    let store = MapStore::default();
+    let process = |()| desk(&metrics.record(|| store.layer(trial(Rate::per_hour(10)))));
+    for process in [(); 3].map(process) {
+        for _ in 0..5 {
+            passes_at_once(&process, order(1));
+            yield_now().await;
+        }
+    }
+    assert_eq!(counted(&metrics), ["rate_limited 5"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -188,6 +188,29 @@ async fn each_transport_is_reached_and_dropped_with_its_service() -> Result<(), 
 }
 
 #[tokio::test(start_paused = true)]
+async fn end_of_a_service_frees_only_its_own_transport() -> Result<(), BoxError> {
+    let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
+    let mut open = Vec::new();
+    for number in 0..100 {
+        let held = Arc::new(number.to_string());
+        let transport = Arc::downgrade(&held);
+        let client = partners.layer(tower::service_fn(move |_: Request<String>| {
+            std::future::ready(Ok::<_, Infallible>(Response::new(held.to_string())))
+        }));
+        for host in ["one.example", "two.example"] {
+            client.clone().oneshot(to(host)).await?;
+        }
+        open.push((number, client, transport));
+    }
+    for (number, client, transport) in open {
+        let body = client.oneshot(to("one.example")).await?.into_body();
+        assert_eq!(body.collect().await?.to_bytes(), number.to_string());
+        assert_eq!(transport.strong_count(), 0);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn long_keys_are_kept_short_and_apart() -> Result<(), BoxError> {
     let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
     let client = partners.layer(tower::service_fn(async |_: Request<String>| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::idempotency::{
-    ByMessageId, Fingerprint, Hasher, IdempotencyConfig, IdempotencyLayer, RecordValue,
+    ByMessageId, Fingerprint, Hasher, IdempotencyConfig, IdempotencyLayer,
 };
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Registry;
@@ -15,7 +15,7 @@ use mainstay::{ConfigError, Error, Failure, Outcome};
 use tower::ServiceBuilder;
 use tower::util::BoxCloneSyncService;
 
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::{Ledger, LedgerError, RECORDS};
 use crate::payment::{Payment, Receipt};
 
 /// The number of payments that are booked at once.
@@ -32,9 +32,10 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
         .fingerprint_by(fingerprint)
         .required();
     // A payment that has not committed was rolled back, so it may run again.
+    // A key lasts 24 h by default. After that, the same id is a new payment.
     let config = IdempotencyConfig::at_least_once().lease(LEASE);
     let store = ledger.keys().clone();
-    let once = IdempotencyLayer::new("payments", config, keys, RecordValue::new(), store)?;
+    let once = IdempotencyLayer::new("payments", config, keys, RECORDS, store)?;
     registry.add("payments", [once.handle().into()]); // lets the shutdown wait for running payments
 
     let capacity = BulkheadConfig::default().concurrency(CONCURRENCY);
@@ -46,6 +47,7 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
         .layer(BulkheadLayer::new("ledger", capacity)?)
         .layer(BreakerLayer::new("ledger", BreakerConfig::default())?.classify(classify))
         .layer(TimeoutLayer::new("ledger", Duration::from_secs(2))?)
+        // Turns `LedgerError` into `Error<LedgerError>`, which can also hold a layer's rejection.
         .layer(mainstay::error::layer())
         .service_fn(move |payment| ledger.clone().book(payment));
     Ok(BoxCloneSyncService::new(service))

@@ -15,6 +15,10 @@ use crate::payment::{Payment, Receipt};
 /// Two more than the bulkhead admits, so that claims and renewals of keys find a connection.
 const CONNECTIONS: usize = crate::layers::CONCURRENCY as usize + 2;
 
+/// The form of stored receipts. The ledger writes them and the idempotency layer replays them, so
+/// both use this value.
+pub(crate) const RECORDS: RecordValue = RecordValue::new();
+
 #[derive(Debug)]
 pub(crate) enum LedgerError {
     /// The payment breaks a rule of the ledger, such as an unknown account. It can never be booked.
@@ -103,7 +107,7 @@ impl Ledger {
         };
 
         let claim = execution.claim();
-        let record = RecordValue::new().record(&receipt);
+        let record = RECORDS.record(&receipt);
         match self.keys.finish_in(&transaction, claim, record).await {
             Ok(()) => {
                 transaction.commit().await.map_err(LedgerError::database)?;
@@ -111,8 +115,8 @@ impl Ledger {
             }
             // An earlier attempt has committed, and the reply to its commit was lost.
             Err(mainstay_postgres::Error::AlreadyFinished) => {
-                drop(transaction);
-                drop(client);
+                drop(transaction); // rolls this attempt's entry back
+                drop(client); // frees the connection, because `stored` takes one from the pool
                 self.stored(claim).await.map_err(LedgerError::Database)
             }
             Err(error) => Err(LedgerError::database(error)),
@@ -121,7 +125,7 @@ impl Ledger {
 
     async fn stored(&self, claim: &Claim) -> Result<Receipt, BoxError> {
         match self.keys.stored(claim).await? {
-            Some(Stored::Record(record)) => Ok(RecordValue::new().read(&record)?),
+            Some(Stored::Record(record)) => Ok(RECORDS.read(&record)?),
             _ => Err("the key has no receipt".into()),
         }
     }

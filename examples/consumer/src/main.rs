@@ -47,7 +47,8 @@ async fn consume() -> Result<(), BoxError> {
         broker: connect_broker().await?,
         payments: layers::around(ledger, &registry)?,
     };
-    // The consumer stops first, and settles its running payments. The cleanup stops after it.
+    // A "server" is any task that takes new work. So the consumer stops first, and settles its
+    // running payments. The cleanup is a worker, and stops after it.
     Shutdown::new(ShutdownConfig::default())?
         .registry(&registry)
         .server("payments", |stop| consumer.run(stop))

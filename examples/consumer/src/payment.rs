@@ -24,20 +24,14 @@ pub(crate) struct Receipt {
 /// Lets the trace layers read and write the headers.
 impl Carrier for Payment {
     fn get_all(&self, field: Field) -> impl Iterator<Item = &[u8]> {
-        self.headers
-            .iter()
-            .filter(move |(name, _)| name.eq_ignore_ascii_case(field.name()))
-            .map(|(_, value)| value.as_bytes())
+        self.headers.get_all(field)
     }
 
     fn set(&mut self, field: Field, value: &[u8]) {
-        self.remove(field);
-        let value = String::from_utf8_lossy(value).into_owned();
-        self.headers.push((field.name().to_owned(), value));
+        self.headers.set(field, value);
     }
 
     fn remove(&mut self, field: Field) {
-        self.headers
-            .retain(|(name, _)| !name.eq_ignore_ascii_case(field.name()));
+        Carrier::remove(&mut self.headers, field); // `Vec` has a `remove` of its own
     }
 }

@@ -24,6 +24,7 @@ use crate::shop::{Item, Order};
 use crate::{client, server};
 
 pub async fn run() -> Result<(), BoxError> {
+    // In place of SIGTERM, a message on this channel begins the shutdown.
     let (stop, stopped) = oneshot::channel::<()>();
     let config = ShutdownConfig::default().notice(Duration::ZERO);
     let shutdown = Shutdown::on(async { _ = stopped.await }, config)?;
@@ -49,7 +50,7 @@ pub async fn run() -> Result<(), BoxError> {
 
     let mut amounts = stock.watch(tea()).await?.into_inner();
     amounts.message().await?; // the present count
-    drop(stop);
+    stop.send(()).map_err(|()| "the shutdown has begun early")?;
     expect(amounts.message().await?, None)?;
     running.await??;
     println!("Watch:   ended by the shutdown");

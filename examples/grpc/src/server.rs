@@ -42,7 +42,7 @@ pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, Socket
         .registry(&registry)
         .build()?;
     let settings = crate::variable("SETTINGS", SETTINGS);
-    registry.load(&settings)?; // after all stacks exist
+    registry.load_quietly(&settings)?; // after all stacks exist
     let watch = registry.watch(settings);
     let health = Health::new(&registry);
 

@@ -100,6 +100,16 @@ impl DeadlineServerConfig {
         pub const fn enabled(enabled: bool);
     }
 
+    /// Returns the time of a request without a deadline, or zero if the user has set none.
+    #[cfg(feature = "stack")]
+    pub(crate) fn set_default_time(&self) -> Duration {
+        if self.enabled && self.default_time != Duration::MAX {
+            self.default_time.min(self.max)
+        } else {
+            Duration::ZERO
+        }
+    }
+
     pub(crate) fn is_default_time_above_max(&self) -> bool {
         self.default_time != Duration::MAX && self.default_time > self.max
     }

@@ -19,7 +19,7 @@ pub struct RequestBodyConfig {
         feature = "serde",
         serde(skip_serializing_if = "crate::settings::is_true")
     )]
-    pub(super) enabled: bool,
+    pub(crate) enabled: bool,
 }
 
 impl Default for RequestBodyConfig {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use crate::layer::Phase;
 use crate::stack::Registry;
 
 use super::document::{Document, Origin};
@@ -68,14 +69,18 @@ impl Registry {
     /// # Errors
     /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
     pub fn load(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
-        let path = path.as_ref();
-        let origin = Origin::File(path.to_owned());
-        let contents = text::read(path);
-        let result = self
-            .sources
-            .lock()
-            .load_contents(&origin, contents, false, &self.stacks());
-        report(&origin, result)
+        self.load_file(path.as_ref(), Phase::Running)
+    }
+
+    /// Applies a file as [`load`](Self::load) does, but logs its settings only at level debug.
+    ///
+    /// Use it at the start of a program, when every line of the file is a change. Warnings and
+    /// errors are still logged, and so are the later changes of a [watched](Self::watch) file.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
+    pub fn load_quietly(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
+        self.load_file(path.as_ref(), Phase::Building)
     }
 
     /// Applies the text of a settings file from another place, such as a key in etcd. `text` is
@@ -193,7 +198,8 @@ impl Registry {
         let mut sources = self.sources.lock();
         sources.reserve(origin);
         let known = sources.known_error(origin, &contents);
-        let result = sources.load_contents(origin, contents, may_be_cut, &self.stacks());
+        let result =
+            sources.load_contents(origin, contents, may_be_cut, &self.stacks(), Phase::Running);
         drop(sources);
         if known.is_none() || result.as_ref().err().map(ToString::to_string) != known {
             drop(report(origin, result));
@@ -204,12 +210,25 @@ impl Registry {
         self.sources.lock().has_seen(origin, contents)
     }
 
+    fn load_file(&self, path: &Path, phase: Phase) -> Result<(), SettingsError> {
+        let origin = Origin::File(path.to_owned());
+        let contents = text::read(path);
+        let result =
+            self.sources
+                .lock()
+                .load_contents(&origin, contents, false, &self.stacks(), phase);
+        report(&origin, result)
+    }
+
     fn load_document(
         &self,
         origin: &Origin,
         document: Result<Document, SettingsError>,
     ) -> Result<(), SettingsError> {
-        let result = self.sources.lock().load(origin, document, &self.stacks());
+        let result = self
+            .sources
+            .lock()
+            .load(origin, document, &self.stacks(), Phase::Running);
         report(origin, result)
     }
 }

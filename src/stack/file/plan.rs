@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::ConfigError;
+use crate::layer::Phase;
 use crate::stack::handle::Sources;
 use crate::stack::slot::{Configs, Slot, TableName};
 use crate::stack::{PartConfig, Preset, StackHandle, defaults};
@@ -77,11 +78,11 @@ impl Plan {
     }
 
     /// Changes the stack in place, and the stacks of its keys.
-    pub(super) fn apply(self, log: &mut Differences) {
+    pub(super) fn apply(self, log: &mut Differences, phase: Phase) {
         let Self { stack, basis } = self;
         log.overridden(&basis.sections(None), &stack);
         let mut unchanged = Vec::new();
-        let store = || unchanged = basis.store(basis.change.clone(), &stack, None);
+        let store = || unchanged = basis.store(basis.change.clone(), &stack, None, phase);
         let Some(keys) = &stack.keys else {
             return log.record(&basis.name, &stack, store);
         };
@@ -96,7 +97,7 @@ impl Plan {
         for ((key, own), change) in own.iter().zip(planned) {
             let Some(change) = change else { continue };
             let is_named = change.sources.has_key_table || own.sources.lock().has_key_table;
-            let store = || drop(basis.store(change, own, Some(key)));
+            let store = || drop(basis.store(change, own, Some(key), phase));
             if is_named {
                 log.record(&format!("{}.{KEYS}.{key}", basis.name), own, store);
             } else {
@@ -107,7 +108,7 @@ impl Plan {
         let last_file = basis.code.sources.before_file.clone();
         let later = move |key: &str, own: &StackHandle| {
             if let Some(change) = basis.for_key(key, own) {
-                basis.store(change, own, Some(key));
+                basis.store(change, own, Some(key), Phase::Running);
             }
         };
         changes.record_file(Box::new(later), &last_file, &unchanged);
@@ -173,7 +174,13 @@ impl Basis {
     }
 
     /// Returns the parts that keep their settings because their own tables are unchanged.
-    fn store(&self, mut change: Change, stack: &StackHandle, key: Option<&str>) -> Vec<Slot> {
+    fn store(
+        &self,
+        mut change: Change,
+        stack: &StackHandle,
+        key: Option<&str>,
+        phase: Phase,
+    ) -> Vec<Slot> {
         let mut unchanged = Vec::new();
         for (slot, part) in stack
             .tables()
@@ -190,13 +197,13 @@ impl Basis {
                 .filter_map(|section| section.since(&table))
                 .max()
                 .unwrap_or_else(time::now);
-            if !part.follow(&self.name, is_named.then_some(config), since) {
+            if !part.follow(&self.name, is_named.then_some(config), since, phase) {
                 unchanged.push(slot);
             }
         }
         let may_be_first_use = key.is_none() || change.sources.has_key_table;
         *stack.sources.lock() = change.sources;
-        stack.apply(&change.configs);
+        stack.apply(&change.configs, phase);
         if may_be_first_use {
             let tables: Vec<_> = stack
                 .table_names()

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
+use crate::layer::Phase;
 use crate::stack::{Part, StackHandle};
 use crate::sync::Lock;
-use crate::telemetry::{Gauge, Scope, event, warning};
+use crate::telemetry::{Gauge, Scope, event, minor_event, warning};
 
 use super::SettingsError;
 use super::document::Origin;
@@ -25,6 +26,7 @@ pub(super) struct Applied {
     pub(super) differences: Differences,
     /// The tables for stacks and parts that do not exist.
     pub(super) unused: Vec<String>,
+    pub(super) phase: Phase,
 }
 
 /// Counts and logs a change of one source.
@@ -46,6 +48,7 @@ pub(super) fn report(
     let Applied {
         differences,
         unused,
+        phase,
     } = result.inspect_err(|error| {
         rejected.increment(1);
         warning(&scope, "rejected settings", format_args!("{error}"));
@@ -55,7 +58,11 @@ pub(super) fn report(
         [] => "no setting changed".to_owned(),
         lines => lines.join("; "),
     };
-    event(
+    let log = match phase {
+        Phase::Building => minor_event,
+        Phase::Running => event,
+    };
+    log(
         &scope,
         "applied settings",
         format_args!("{origin}: {changes}"),

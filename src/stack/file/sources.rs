@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{self, PathBuf};
 use std::sync::Arc;
 
+use crate::layer::Phase;
 use crate::stack::StackHandle;
 use crate::stack::registry::SourceState;
 use crate::time::{self, Instant};
@@ -62,11 +63,12 @@ impl SourceList {
         origin: &Origin,
         document: Result<Document, SettingsError>,
         stacks: &[StackHandle],
+        phase: Phase,
     ) -> Result<Applied, SettingsError> {
         let id = origin.id();
         let is_new = self.get(origin).is_none();
         self.entry(origin);
-        let result = document.and_then(|document| self.replace(&id, Some(document), stacks));
+        let result = document.and_then(|document| self.replace(&id, Some(document), stacks, phase));
         if is_new && result.is_err() {
             // The caller gets the error, and may go on without this source.
             self.0.retain(|source| source.id != id);
@@ -83,6 +85,7 @@ impl SourceList {
         contents: Contents,
         may_be_cut: bool,
         stacks: &[StackHandle],
+        phase: Phase,
     ) -> Result<Applied, SettingsError> {
         let source = self.get(origin).filter(|_| may_be_cut);
         let document = text::decode(&contents)
@@ -97,7 +100,7 @@ impl SourceList {
                 None => error,
             })
             .and_then(|text| Document::parse(origin, text, Vec::new()));
-        let result = self.load(origin, document, stacks);
+        let result = self.load(origin, document, stacks, phase);
         if self.get(origin).is_some() {
             let source = self.entry(origin);
             source.seen = Some(contents);
@@ -116,7 +119,7 @@ impl SourceList {
             return Err(SettingsError::unreadable(format!("{origin} is not loaded")));
         }
         let id = origin.id();
-        let applied = self.replace(&id, None, stacks)?;
+        let applied = self.replace(&id, None, stacks, Phase::Running)?;
         self.0.retain(|source| source.id != id);
         Ok(applied)
     }
@@ -152,7 +155,7 @@ impl SourceList {
         let last = named.last()?.document.origin.clone();
         let error = match Plan::new(&documents, stack) {
             Ok(plan) => {
-                plan.apply(&mut Differences::default());
+                plan.apply(&mut Differences::default(), Phase::Running);
                 return None;
             }
             Err(error) => error,
@@ -186,6 +189,7 @@ impl SourceList {
         id: &Id,
         new: Option<Document>,
         stacks: &[StackHandle],
+        phase: Phase,
     ) -> Result<Applied, SettingsError> {
         let source = self.0.iter().find(|source| source.id == *id);
         let last = source.and_then(Source::document).cloned();
@@ -219,7 +223,7 @@ impl SourceList {
         }
         let mut differences = Differences::default();
         for plan in plans {
-            plan.apply(&mut differences);
+            plan.apply(&mut differences, phase);
         }
         let unused = new
             .as_ref()
@@ -231,6 +235,7 @@ impl SourceList {
         Ok(Applied {
             differences,
             unused,
+            phase,
         })
     }
 
