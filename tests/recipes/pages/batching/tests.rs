@@ -316,3 +316,15 @@ async fn dropping_the_loader_ends_its_tasks() {
     sleep(ms(100)).await;
     assert_eq!(Arc::strong_count(&api.0), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn unfinished_search_delivers_the_loaded_items() {
+    for delay in [210, 300, 400] {
+        let (api, names) = loader();
+        api.catalog().delay = ms(delay);
+        let found = get_all(&names, [BAD].into_iter().chain(1..100)).await;
+        let served = found.iter().filter(|found| found.is_ok()).count();
+        let least = if delay == 210 { 90 } else { 75 };
+        assert!(served >= least, "{served} with {delay} ms");
+    }
+}

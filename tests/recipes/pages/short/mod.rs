@@ -38,6 +38,14 @@ mod no_proxy {
     include!(concat!(env!("OUT_DIR"), "/a-server-without-a-proxy.rs"));
 }
 
+mod older_reqwest {
+    mod tests;
+
+    use reqwest_0_12 as reqwest;
+
+    include!(concat!(env!("OUT_DIR"), "/reqwest-0.12.rs"));
+}
+
 /// Returns the URL of the server.
 async fn serve_locally(app: axum::Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

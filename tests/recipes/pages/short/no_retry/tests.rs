@@ -2,6 +2,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 use axum::{Router, http::StatusCode};
+use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::stack::SendWith as _;
 
 use super::*;
@@ -18,8 +19,9 @@ async fn only_the_marked_request_gets_one_attempt() {
     let url = serve_locally(app).await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let stack = stack().unwrap();
+    let marked = || client.get(&url).header(NO_RETRY, "1");
 
-    let response = without_retry(client.get(&url).send_with(&stack)).await;
+    let response = marked().send_with(&stack).await;
     assert_eq!(response.unwrap().status(), 502);
     assert_eq!(attempts.swap(0, SeqCst), 1);
 
@@ -27,5 +29,12 @@ async fn only_the_marked_request_gets_one_attempt() {
     assert_eq!(attempts.swap(0, SeqCst), 3);
 
     client.post(&url).send_with(&stack).await.unwrap();
+    assert_eq!(attempts.swap(0, SeqCst), 1);
+
+    let cached = Stack::client("stock")
+        .cache(CacheLayer::http("stock", CacheConfig::default()).unwrap())
+        .map_retry(|retry| retry.replay(UnlessForbidden(SafeMethods::default())));
+    let cached: ClientStack = cached.build().unwrap().into();
+    marked().send_with(&cached).await.unwrap();
     assert_eq!(attempts.swap(0, SeqCst), 1);
 }

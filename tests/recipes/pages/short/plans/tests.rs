@@ -53,3 +53,22 @@ async fn settings_of_the_page_change_one_plan() {
         assert_eq!(admitted(&app, Some(Customer { id, plan })).await, limit);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn burst_of_free_customers_leaves_room_for_paying_ones() {
+    let routes = Router::new()
+        .route("/", get(()))
+        .route("/hangs", get(std::future::pending::<()>));
+    let app = limit_by_plan(routes, &Registry::new()).unwrap();
+    let app = app.with_state(());
+    let call = |path, id, plan| {
+        let request = Request::get(path).extension(Customer { id, plan });
+        app.clone().oneshot(request.body(Body::empty()).unwrap())
+    };
+    for id in 0..1100 {
+        tokio::spawn(call("/hangs", id, "free"));
+    }
+    tokio::time::sleep(crate::ms(10)).await;
+    assert_eq!(call("/", 2000, "free").await.unwrap().status(), 503);
+    assert_eq!(call("/", 2001, "pro").await.unwrap().status(), 200);
+}

@@ -1,6 +1,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 
-use axum::{Router, http::HeaderMap};
+use axum::{Router, http::HeaderMap, response::Redirect, routing::any};
 use futures::future::join_all;
 use mainstay::stack::Stack;
 use tokio::sync::RwLock;
@@ -12,6 +12,7 @@ use crate::short::{serve_locally, skip};
 #[derive(Default)]
 struct Provider {
     logins: AtomicU32,
+    orders: AtomicU32,
     oldest_valid_token: AtomicU32,
     is_down: AtomicBool,
     /// A test holds this to let logins hang.
@@ -21,7 +22,6 @@ struct Provider {
 struct Rig {
     provider: Arc<Provider>,
     api: Api,
-    client: reqwest::Client,
     url: String,
 }
 
@@ -39,12 +39,20 @@ impl Rig {
                 StatusCode::UNAUTHORIZED
             }
         });
+        let orders = Arc::clone(&provider);
+        let order = async move || {
+            orders.orders.fetch_add(1, SeqCst);
+            Redirect::to("/admin")
+        };
+        let app = app
+            .route("/admin", any(StatusCode::UNAUTHORIZED))
+            .route("/orders", any(order));
         let logins = Arc::clone(&provider);
         let fetch_token: FetchToken = Box::new(move || fetch_token(Arc::clone(&logins)).boxed());
+        let stack = Stack::client("api").build().unwrap().into();
         let rig = Self {
             provider,
-            api: Api::new(Stack::client("api").build().unwrap().into(), fetch_token),
-            client: reqwest::Client::builder().no_proxy().build().unwrap(),
+            api: Api::new(Client::builder().no_proxy(), stack, fetch_token).unwrap(),
             url: serve_locally(app).await,
         };
         assert_eq!(rig.call().await, Some(200));
@@ -53,7 +61,12 @@ impl Rig {
     }
 
     async fn call(&self) -> Option<u16> {
-        let response = self.api.send(self.client.post(&self.url).body("a")).await;
+        self.post("").await
+    }
+
+    async fn post(&self, path: &str) -> Option<u16> {
+        let request = self.api.client.post(format!("{}{path}", self.url));
+        let response = self.api.send(request.body("a").build().unwrap()).await;
         response.ok().map(|response| response.status().as_u16())
     }
 
@@ -126,4 +139,41 @@ async fn login_survives_its_first_caller() {
     drop(gate);
     assert_eq!(rig.call().await, Some(200));
     assert_eq!(rig.logins(), 2);
+}
+
+#[tokio::test]
+async fn failed_logins_keep_the_token_that_works() {
+    let rig = Rig::new().await;
+    rig.provider.is_down.store(true, SeqCst);
+    for logins in [2, 3] {
+        assert_eq!(rig.post("admin").await, None);
+        assert_eq!(rig.burst().await, [Some(200); 30]);
+        assert_eq!(rig.logins(), logins);
+        skip(LOGIN_INTERVAL).await;
+    }
+}
+
+#[tokio::test]
+async fn hung_login_delays_no_call_with_a_valid_token() {
+    let rig = Rig::new().await;
+    let _gate = rig.provider.gate.write().await;
+    let others = async {
+        while rig.logins() < 2 {
+            tokio::task::yield_now().await;
+        }
+        rig.burst().await
+    };
+    tokio::select! {
+        biased;
+        _ = rig.post("admin") => panic!("the calls waited for the login"),
+        statuses = others => assert_eq!(statuses, [Some(200); 30]),
+    }
+}
+
+#[tokio::test]
+async fn redirected_post_runs_once() {
+    let rig = Rig::new().await;
+    let status = rig.post("orders").await;
+    assert_eq!(rig.provider.orders.load(SeqCst), 1);
+    assert_eq!(status, Some(303));
 }

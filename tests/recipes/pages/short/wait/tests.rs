@@ -38,3 +38,23 @@ async fn long_wait_and_mistake_end_the_call_at_once() {
     assert_eq!(after(|| slow_down(21)).await, (1, 0));
     assert_eq!(after(|| SendError::UnknownRecipient).await, (1, 0));
 }
+
+/// Ten mails a second for 8 s. In the first 5 s, the provider asks each to wait until then.
+#[tokio::test(start_paused = true)]
+async fn many_waits_open_no_circuit_and_lose_no_mail() {
+    let start = Instant::now();
+    let mailer = mailer(move |_| async move {
+        tokio::time::sleep(crate::ms(100)).await;
+        match Duration::from_secs(5).checked_sub(start.elapsed()) {
+            Some(wait) => Err(SendError::SlowDown { wait }),
+            None => Ok(()),
+        }
+    });
+    let mailer = mailer.unwrap();
+    let send = async |number: u64| {
+        tokio::time::sleep(crate::ms(100 * number)).await;
+        mailer.clone().oneshot("hello".to_owned()).await
+    };
+    let results = futures::future::join_all((0..80).map(send)).await;
+    assert_eq!(results.iter().filter(|sent| sent.is_err()).count(), 0);
+}
