@@ -44,7 +44,7 @@ use mainstay::http::{ReplayBody, RespondLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder};
@@ -59,6 +59,7 @@ async fn main() -> Result<(), BoxError> {
     }
     // Before the layers are made, which register their metrics.
     let metrics = PrometheusBuilder::new().install_recorder()?;
+    tokio::spawn(drain_samples(metrics.clone()));
     let registry = Registry::new();
     let health = Health::new(&registry);
 
@@ -108,6 +109,14 @@ async fn main() -> Result<(), BoxError> {
         .run()
         .await?;
     Ok(())
+}
+
+/// Without this task, the samples of histograms pile up while no scraper reads them.
+async fn drain_samples(metrics: PrometheusHandle) {
+    loop {
+        metrics.run_upkeep();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
 }
 
 /// Forwards requests to one service, through a stack of its own.
