@@ -207,9 +207,19 @@ step_newest() {
 }
 
 # With an example, the dependencies have the same features as for clippy, and are not checked again.
+# rustdoc links to another crate only if its folder exists, and cargo removes a folder while it writes it again. So
+# the folders are made first, and the crates are documented one at a time.
 step_doc() {
     need_protoc
-    CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc "${whole[@]}" --no-deps --lib --example quota
+    python3 .ci/links.py check
+    mkdir -p "$target"/doc/mainstay{,_etcd,_postgres,_redis,_replication,_saga}
+    CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc "${whole[@]}" --no-deps --lib --example quota --jobs 1
+    python3 .ci/rendered.py "$target/doc"
+}
+
+# The first program of each main page, with only the Cargo lines of that page. It shares no build with the other steps.
+step_pages() {
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/pages.py "$scratch/pages"
 }
 
 # Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.

@@ -1,30 +1,49 @@
 //! Keeps a service working while its dependencies are slow, failing or overloaded.
 //!
-//! **Start with [`Stack`](stack::Stack).** It builds the recommended [`tower`] layers of a client or
-//! a server, in the right order. The first program needs the feature `reqwest`.
+//! **Start with [`Stack`].** It builds the recommended [tower](https://docs.rs/tower) layers of a client or a server,
+//! in the right order. **The [`guide`] is the manual,** and leads [from a problem](guide#by-problem) to its page.
+//!
+//! | Subject | Pages |
+//! |---|---|
+//! | Start | [clients](guide::clients), [servers](guide::servers), [gRPC](guide::grpc), [any service](guide::any_service), [Cargo features](guide::features) |
+//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
+//! | Several services or replicas | [idempotency keys](guide::idempotency), [trace context](guide::tracing), [leader locks](guide::coordination) |
+//! | Production | [metrics and settings](guide::operations), [health and shutdown](guide::status), [testing](guide::testing), [stability](guide::stability) |
+//!
+//! # Three programs
+//! The crate is not published yet. Add it by its path, or [pin a commit](guide::stability#pin-a-commit):
+//!
+//! ```toml
+//! [dependencies]
+//! mainstay = { path = "../mainstay", features = ["reqwest"] }
+//! axum = "0.8"
+//! reqwest = "0.13"
+//! tokio = { version = "1", features = ["macros", "net", "rt-multi-thread"] }
+//! ```
 //!
 //! A call of **reqwest**, with a timeout, retries and a circuit breaker:
 //!
 //! ```no_run
-//! use mainstay::stack::{SendWith, Stack};
+//! use mainstay::stack::{ClientStack, SendWith, Stack};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let (client, orders) = (reqwest::Client::new(), Stack::client("orders").build()?);
-//!     let response = client.get("http://127.0.0.1:3000/orders").send_with(&orders).await?;
+//!     let orders: ClientStack = Stack::client("orders").build()?.into();
+//!     let request = reqwest::Client::new().get("http://127.0.0.1:3000/orders");
+//!     let response = request.send_with(&orders).await?;
 //!     println!("{}", response.error_for_status()?.text().await?);
 //!     Ok(())
 //! }
 //! ```
 //!
-//! The same for **any async function**:
+//! The same for **any async function** that is safe to run twice:
 //!
 //! ```no_run
-//! use mainstay::stack::Stack;
+//! use mainstay::stack::{FunctionStack, Stack};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let orders = Stack::plain_client("orders").build()?;
+//!     let orders: FunctionStack = Stack::plain_client("orders").build()?.into();
 //!     let stream = orders.run(|| tokio::net::TcpStream::connect("127.0.0.1:3000")).await?;
 //!     println!("connected to {}", stream.peer_addr()?);
 //!     Ok(())
@@ -45,8 +64,21 @@
 //! }
 //! ```
 //!
-//! Build a stack once for each dependency, and keep it: it holds the circuit. The module [`stack`]
-//! has its settings and presets. The manual is in the folder `docs` of the package.
+//! Build a stack once for each dependency, and keep it: it holds the circuit. Settings go before
+//! `build`, as in `.timeout(Duration::from_secs(2)).retry(4)`. The timeout is for each attempt, and
+//! the 4 attempts include the first. The module [`stack`] has all settings and presets.
+//!
+//! # A leader lock
+//! With the feature `coordination`, one node at a time is the leader.
+//! [Leader locks](guide::coordination) has the programs for one process and for several machines.
+//!
+//! # Limits
+//! - By default, [retries](guide::retry) are limited by a budget. A POST is retried only if it did
+//!   not run, or if it has an [idempotency key](guide::idempotency).
+//! - The default client fails fast in an outage. A loop over many items takes
+//!   [`Preset::Batch`](guide::retry#jobs), whose calls wait.
+//! - Circuits, budgets and the `MemoryStore` for idempotency keys belong to one process. To share
+//!   keys, replicas need [PostgreSQL or Redis](guide#companion-crates).
 //!
 //! # Single layers
 //!
@@ -63,19 +95,19 @@
 //! | [`balance`] | spreads calls over replicas, regions or providers, and ejects those that fail |
 //! | [`fallback`] | responds with a value or a second service while a service is down |
 //! | [`switch`] | turns a feature off, for all users or for a share of them |
-//! | `chaos` | injects faults into a share of the calls; feature `chaos` |
+//! | [`chaos`] | injects faults into a share of the calls; feature `chaos` |
 //! | [`trace`] | propagates the W3C trace context |
 //! | [`deadline`] | propagates the remaining time |
-//! | `cache` | stores results, shares equal calls, and returns stale results in an outage; feature `cache` |
-//! | `idempotency` | runs a request once and replays its response to duplicates; feature `idempotency` |
-//! | `coordination` | leader locks with fencing tokens; feature `coordination` |
+//! | [`cache`] | stores results, shares equal calls, and returns stale results in an outage; feature `cache` |
+//! | [`idempotency`] | runs a request once and replays its response to duplicates; feature `idempotency` |
+//! | [`coordination`] | leader locks with fencing tokens; feature `coordination` |
 //! | [`http`] | statuses, methods, `Retry-After` and bodies for all layers; responses for rejections |
-//! | `grpc` | the same for gRPC; feature `grpc` |
+//! | [`grpc`] | the same for gRPC; feature `grpc` |
 //! | [`transport`] | classifies the errors of HTTP clients: never sent, caller's mistake, or failure |
 //! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
-//! | `status` | health checks and a status page for axum; feature `status` |
-//! | `shutdown` | stops servers, keyed handlers and workers in order, on SIGTERM; feature `shutdown` |
-//! | `test_util` | a test kit for your own layers; feature `test-util` |
+//! | [`status`] | health checks and a status page for axum; feature `status` |
+//! | [`shutdown`] | stops servers, keyed handlers and workers in order, on SIGTERM; feature `shutdown` |
+//! | [`test_util`] | a test kit for your own layers; feature `test-util` |
 //!
 //! ```
 //! use mainstay::breaker::{BreakerConfig, BreakerLayer};
@@ -107,12 +139,13 @@
 //! # }
 //! ```
 //!
-//! `docs/any-service.md` puts six layers around a service with its own request, response and error.
+//! [Any service](guide::any_service) puts six layers around a service with its own request,
+//! response and error.
 //!
 //! # How layers fit together
 //! - **Order for a client**, outermost first: retry, bulkhead, breaker, timeout,
 //!   [`error::layer()`]. For a server: `http::RespondLayer`, bulkhead, timeout, [`error::layer()`].
-//!   `docs/clients.md` and `docs/servers.md` give the reasons.
+//!   [Clients](guide::clients#the-order) and [servers](guide::servers#the-order) give the reasons.
 //! - **One layer value for each dependency.** All services made from it share its state. Clone the
 //!   service for each call.
 //! - **One error type along the stack.** It must be able to hold a [`Rejection`]: see
@@ -124,9 +157,23 @@
 //! # Runtime
 //! Make calls inside a tokio runtime with time enabled, such as that of `#[tokio::main]`. Elsewhere
 //! a call works until a layer has to wait, and then panics with the name of that layer. Under
-//! another executor, hold the guard of [`Runtime::enter`](tokio::runtime::Runtime::enter) on each
+//! another executor, hold the guard of `Runtime::enter` on each
 //! thread that polls calls.
-
+//!
+//! [`Stack`]: stack::Stack
+// A module that is turned off has no page, so its link leads to the list of features.
+#![cfg_attr(not(feature = "chaos"), doc = "[`chaos`]: guide::features")]
+#![cfg_attr(not(feature = "cache"), doc = "[`cache`]: guide::features")]
+#![cfg_attr(not(feature = "idempotency"), doc = "[`idempotency`]: guide::features")]
+#![cfg_attr(
+    not(feature = "coordination"),
+    doc = "[`coordination`]: guide::features"
+)]
+#![cfg_attr(not(feature = "grpc"), doc = "[`grpc`]: guide::features")]
+#![cfg_attr(not(feature = "status"), doc = "[`status`]: guide::features")]
+#![cfg_attr(not(feature = "shutdown"), doc = "[`shutdown`]: guide::features")]
+#![cfg_attr(not(feature = "test-util"), doc = "[`test_util`]: guide::features")]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 // With few features, parts of the core modules are unused. With all of them, unused code is an
 // error.
 #![cfg_attr(
@@ -162,6 +209,7 @@ pub mod classify;
 pub mod context;
 pub mod error;
 mod guess;
+pub mod guide;
 mod layer;
 pub mod replay;
 mod settings;
@@ -224,24 +272,7 @@ pub use context::{Attempt, Deadline, Degraded, Priority};
 pub use error::{ConfigError, Error, Executed, Kind, Rejection, StackError};
 pub use value::{Name, Rate, Ratio, Rng};
 
-/// The examples of the README and of the manual, as tests.
+/// The programs of the README, as tests.
 #[cfg(doctest)]
-mod manual {
-    macro_rules! pages {
-        ($($page:ident)+) => {$(
-            #[doc = include_str!(concat!("../docs/", stringify!($page), ".md"))]
-            mod $page {}
-        )+};
-    }
-
-    #[doc = include_str!("../README.md")]
-    mod readme {}
-
-    #[doc = include_str!("../docs/any-service.md")]
-    mod any_service {}
-
-    pages! {
-        balancing breaker bulkhead caching clients degradation errors grpc idempotency layers limits
-        migrating operations retry servers status testing timeout
-    }
-}
+#[doc = include_str!("../README.md")]
+mod readme {}

@@ -77,3 +77,33 @@ fn the_repository_follows_its_rules() {
         faults.join("\n")
     );
 }
+
+#[test]
+fn the_front_page_has_the_programs_of_the_readme() {
+    let lines = include_str!("../src/lib.rs").lines();
+    let lines = lines.filter_map(|line| line.strip_prefix("//!"));
+    let lines = lines.map(|line| line.strip_prefix(' ').unwrap_or(line));
+    let front_page = lines.collect::<Vec<_>>().join("\n");
+    let readme = include_str!("../README.md");
+    let (_, section) = readme.split_once("## Three programs").unwrap();
+    let (section, _) = section.split_once("```sh").unwrap();
+    let blocks: Vec<_> = section.split("```").skip(1).step_by(2).collect();
+    assert_eq!(blocks.len(), 4);
+    for block in blocks {
+        let (_, code) = block.split_once('\n').unwrap();
+        assert!(front_page.contains(code), "src/lib.rs lacks:\n{code}");
+    }
+}
+
+#[test]
+fn the_guide_has_every_page_of_the_manual() {
+    let guide = include_str!("../src/guide.rs");
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "md") {
+            let name = path.file_name().unwrap().to_string_lossy();
+            let include = format!("include_str!(\"../docs/{name}\")");
+            assert!(guide.contains(&include), "src/guide.rs lacks {name}");
+        }
+    }
+}

@@ -32,6 +32,7 @@ jobs:
           - kubernetes
           - mutants
           - newest
+          - pages
           - pairs
           - platforms
           - released-tests

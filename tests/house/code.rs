@@ -12,7 +12,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
 }
 
 /// A feature gates only whole items: functions, types, impls, uses and modules. Serde's attributes
-/// are exempt.
+/// are exempt, and so are the definitions of links, which only rustdoc reads.
 fn features(file: &Source) -> Vec<Fault> {
     let tokens = &file.tokens;
     let names_feature = |part: &[Token]| part.iter().any(|token| token.word() == Some("feature"));
@@ -42,7 +42,8 @@ fn features(file: &Source) -> Vec<Fault> {
         let is_serde = follows(&rest[hash..], "[ cfg_attr ( feature =")
             && rest.get(hash + 5).map(|token| &token.kind) == Some(&Kind::Text("serde".to_owned()));
         let is_item = is_cfg && at >= function_ends && begins_item(&rest[attribute.len()..]);
-        let exempt = is_crate_wide || is_serde || is_item;
+        let is_links = follows(&rest[hash..], "[ cfg_attr ( all ( doc , not ( doctest ) )");
+        let exempt = is_crate_wide || is_serde || is_links || is_item;
         if (is_cfg || is_cfg_attr) && names_feature(attribute) && !exempt {
             fault(tokens[at].line);
         }

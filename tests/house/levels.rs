@@ -22,6 +22,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("context", Level::Core),
     ("error", Level::Core),
     ("guess", Level::Core),
+    ("guide", Level::Core),
     ("layer", Level::Core),
     ("replay", Level::Core),
     ("settings", Level::Core),

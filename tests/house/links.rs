@@ -1,7 +1,8 @@
 //! Links in Markdown files lead to a file, a heading or an item that exists.
 //!
 //! A link to our API docs leads to the source file that holds them. That works in a clone, before a
-//! release, and for the version that the reader has. A page on docs.rs has none of these.
+//! release, and for the version that the reader has. A page on docs.rs has none of these. In
+//! rustdoc, the same link leads to the item: see `.ci/links.py`.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};

@@ -1,0 +1,259 @@
+"""Makes the links of the pages work both in the repository and in rustdoc.
+
+    links.py write   rewrites the pages, the attributes that include them, and src/guide/elsewhere.md
+    links.py check   fails if `write` would change a file
+
+Write an ordinary relative link, and run `write`. It turns `[text](retry.md)` into `[text][retry.md]`, and defines that
+label twice: at the end of the page for the repository, and in an attribute before the page for rustdoc. In Markdown,
+the first definition of a label wins. A link to a source file leads to its module in rustdoc, or to the item that the
+link's text names.
+"""
+
+import os
+import re
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote
+
+ELSEWHERE = Path("src/guide/elsewhere.md")
+ELSEWHERE_HEAD = """\
+# Other crates and files
+
+<!-- .ci/links.py writes this page for rustdoc. -->
+
+## Pages of the companion crates
+
+Each crate has its own API docs. The links below work once you have built them, as with
+`cargo doc --open -p mainstay-postgres`.
+
+| Crate | Page | File in the repository |
+|---|---|---|
+"""
+FILES_HEAD = "\n## Files\n\nOpen these in a clone of the repository:\n\n"
+
+INCLUDE = re.compile(
+    r'^(?<!#\[cfg\(doctest\)\]\n)#(!?)\[(?:cfg_attr\(\s*(?:doc|all\(doc, not\(doctest\)\)),\s*)?'
+    r'doc = include_str!\("([^"]+)"\)',
+    re.MULTILINE,
+)
+ATTRIBUTE = re.compile(r'(?ms)^#!?\[cfg_attr\(\s*all\(doc, not\(doctest\)\),\s*doc = "",.*?doc = ""\s*\)\]\n')
+DEFINITION = re.compile(r"^\[([^\]]+)\]: (?!https?:)(\S+)\n", re.MULTILINE)
+# Code is matched too, so that brackets in it are skipped.
+LINK = re.compile(r"(?ms)^```.*?^```|(`+).*?\1|\]\((?P<target>[^)#:\s][^):\s]*)\)|\]\[(?P<label>[^\]]+)\]")
+
+
+@dataclass(frozen=True)
+class Place:
+    """A module or an item in rustdoc. It exists if all its `conditions` hold."""
+
+    crate: str
+    path: tuple[str, ...] = ()
+    conditions: tuple[str, ...] = ()
+
+    def join(self, name: str) -> "Place":
+        return Place(self.crate, (*self.path, name), self.conditions)
+
+    def name(self, seen_from: str = "") -> str:
+        return "::".join(["crate" if self.crate == seen_from else self.crate, *self.path])
+
+    def html(self) -> str:
+        """Returns the file of a module or a struct."""
+        *folders, last = self.crate, *self.path
+        return "/".join([*folders, f"struct.{last}.html" if last[0].isupper() else f"{last}/index.html"])
+
+    def published(self) -> str:
+        return f"https://docs.rs/{self.crate.replace('_', '-')}/latest/{self.html()}"
+
+
+def read(path: Path) -> str:
+    return path.read_text(encoding="utf-8")
+
+
+def module_of(source: Path) -> Place:
+    """Returns the innermost public module that contains a source file."""
+    at = source.parts.index("src")
+    folder = Path(*source.parts[: at + 1])
+    crate = f"mainstay_{source.parts[at - 1]}" if at else "mainstay"
+    parent, is_public = folder / "lib.rs", True
+    path: list[str] = []
+    conditions: list[str] = []
+    for name in source.with_suffix("").parts[at + 1 :]:
+        if name in ("lib", "mod"):
+            break
+        declared = re.search(rf"(?m)^(?:#\[cfg\((.*)\)\]\n)?(pub )?(?:pub\(\w+\) )?mod {name};", read(parent))
+        if not declared:
+            sys.exit(f"{parent} does not declare the module of {source}")
+        is_public = is_public and bool(declared[2])
+        path += [name] if is_public else []
+        conditions += [declared[1]] if declared[1] else []
+        folder /= name
+        parent = folder / "mod.rs"
+    return Place(crate, tuple(path), tuple(conditions))
+
+
+def place_of(source: Path, include: re.Match[str]) -> Place:
+    """Returns the module or item whose docs include a page."""
+    item = re.compile(r"^pub (?:mod|struct) (\w+)", re.MULTILINE).search(include.string, include.end())
+    return module_of(source).join(item[1]) if item and not include[1] else module_of(source)
+
+
+def resolve(origin: Path, target: str) -> tuple[Path, str]:
+    file, mark, anchor = target.partition("#")
+    return Path(os.path.normpath(origin.parent / file)), mark + anchor
+
+
+def is_api(file: Path) -> bool:
+    return file.suffix == ".rs" and "src" in file.parts and file.parts[0] in ("src", "stores", "crates")
+
+
+def label_of(file: Path, text: str = "") -> str:
+    """Returns the path of an item, or a short name of a file that is unique in the repository."""
+    if is_api(file):
+        item = re.search(r"\[`(?:\w+::)*?([A-Z][\w:]*)`$", text)
+        return (module_of(file).join(item[1]) if item else module_of(file)).name()
+    if file == Path("docs/README.md"):
+        return str(file)
+    return "/".join(part for part in file.parts if part not in ("docs", "stores", "crates")) or str(file)
+
+
+def with_labels(page: Path) -> tuple[str, dict[str, str]]:
+    """Returns a page with a label in each relative link, and the target of each label."""
+    defined = dict(DEFINITION.findall(read(page)))
+    used: dict[str, str] = {}
+
+    def replace(link: re.Match[str]) -> str:
+        if label := link["label"]:
+            if label in defined:
+                used[label] = defined[label]
+            elif f"\n[{label}]: " not in link.string:
+                sys.exit(f"{page} does not define the link [{label}]")
+        if not link["target"]:
+            return link[0]
+        file, anchor = resolve(page, link["target"])
+        label = label_of(file, link.string[: link.start()]) + anchor
+        used[label] = link["target"]
+        return f"][{label}]"
+
+    text = LINK.sub(replace, DEFINITION.sub("", read(page))).rstrip() + "\n"
+    used = dict(sorted(used.items()))
+    definitions = "".join(f"[{label}]: {target}\n" for label, target in used.items())
+    return text + (f"\n{definitions}" if used else ""), used
+
+
+def picture(file: Path) -> str:
+    """Returns an image that names a file, because rustdoc copies no images."""
+    text = f"<text y='18' fill='gray'>The picture is {file} in the repository.</text>"
+    svg = f"<svg xmlns='http://www.w3.org/2000/svg' width='480' height='24'>{text}</svg>"
+    return "data:image/svg+xml," + quote(svg, safe="=':/")
+
+
+def anchor_of(file: Path) -> str:
+    return re.sub(r"\W+", "-", str(file).lower())
+
+
+class Manual:
+    """All pages that rustdoc shows."""
+
+    def __init__(self) -> None:
+        sources = [*Path().glob("src/**/*.rs"), *Path().glob("stores/*/src/**/*.rs")]
+        sources += Path().glob("crates/*/src/**/*.rs")
+        self.sources = [source for source in sorted(sources) if INCLUDE.search(read(source))]
+        # The front page has the sections of the README.
+        self.places = {Path("README.md"): Place("mainstay")}
+        for source in self.sources:
+            for include in INCLUDE.finditer(read(source)):
+                self.places[resolve(source, include[2])[0]] = place_of(source, include)
+        self.elsewhere: set[Path] = set()
+
+    def definitions(self, crate: str, label: str, file: Path, anchor: str) -> list[tuple[str, str]]:
+        """Returns the condition and the target of each definition of a label, for a page of `crate`."""
+        guide = Place("mainstay", ("guide",)).name(crate)
+        if file.suffix in (".png", ".svg"):
+            return [("", picture(file))]
+        file = file / "README.md" if file / "README.md" in self.places else file
+        place = self.places.get(file)
+        if is_api(file):
+            first, *path = label.partition("#")[0].split("::")
+            place = Place(first, tuple(path), module_of(file).conditions)
+        if place and place.crate in (crate, "mainstay"):
+            conditions = place.conditions if place.crate == crate else ()
+            missing = [(f"not({condition})", f"{guide}::features") for condition in conditions]
+            return [*missing, ("", place.name(crate) + anchor)]
+        # An intra-doc link cannot lead to a crate that is not a dependency.
+        if place and is_api(file):
+            file = next(page for page, its in self.places.items() if its == Place(place.crate))
+        self.elsewhere.add(file)
+        published = [("docsrs", self.places[file].published() + anchor)] if place else []
+        return [*published, ("", f"{guide}::elsewhere#{anchor_of(file)}")]
+
+    def elsewhere_page(self) -> tuple[str, list[tuple[str, str, str]]]:
+        """Returns the page that lists all targets outside of the crate, and the definitions of its links."""
+        pages, files = ELSEWHERE_HEAD, FILES_HEAD
+        definitions = []
+        for file in sorted(self.elsewhere):
+            name = f'<span id="{anchor_of(file)}">`{file}`</span>'
+            if not (place := self.places.get(file)):
+                files += f"- {name}\n"
+                continue
+            title = f"`{place.name()}`"
+            # A crate with its own lock file has its own target folder.
+            if not Path(*file.parts[:2], "Cargo.lock").exists():
+                title = f"[{title}][{label_of(file)}]"
+                definitions.append(("docsrs", label_of(file), place.published()))
+                definitions.append(("", label_of(file), f"../../../{place.html()}"))
+            pages += f"| {place.crate.replace('_', '-')} | {title} | {name} |\n"
+        return pages + files, definitions
+
+    def files(self) -> dict[Path, str]:
+        """Returns the wanted text of each page, and of each source file that includes one."""
+        files: dict[Path, str] = {}
+        links: dict[Path, list[tuple[str, str, str]]] = {}
+        for page, place in self.places.items():
+            if page.suffix != ".md" or page in (Path("README.md"), ELSEWHERE):
+                continue
+            files[page], labels = with_labels(page)
+            links[page] = [
+                (condition, label, url)
+                for label, target in labels.items()
+                for condition, url in self.definitions(place.crate, label, *resolve(page, target))
+            ]
+        files[ELSEWHERE], links[ELSEWHERE] = self.elsewhere_page()
+        for source in self.sources:
+            text = ATTRIBUTE.sub("", read(source))
+            for include in reversed(list(INCLUDE.finditer(text))):
+                wanted = attribute(include[1], links.get(resolve(source, include[2])[0], []))
+                text = text[: include.start()] + wanted + text[include.start() :]
+            files[source] = text
+        return files
+
+
+def attribute(bang: str, definitions: list[tuple[str, str, str]]) -> str:
+    """Doc tests do not get the definitions, so they keep the line numbers of their page."""
+    if not definitions:
+        return ""
+    lines = ["all(doc, not(doctest))", 'doc = ""']
+    for condition, label, url in definitions:
+        line = f'doc = "[{label}]: {url}"'
+        lines.append(f"cfg_attr({condition}, {line})" if condition else line)
+    return f"#{bang}[cfg_attr(\n" + "".join(f"    {line},\n" for line in lines) + '    doc = ""\n)]\n'
+
+
+def main() -> None:
+    if sys.argv[1:] not in (["write"], ["check"]):
+        sys.exit(__doc__)
+    os.chdir(Path(__file__).resolve().parent.parent)
+    # rustfmt breaks the lines of an attribute, so white space does not count.
+    files = Manual().files().items()
+    changed = {path: text for path, text in files if "".join(text.split()) != "".join(read(path).split())}
+    if changed and sys.argv[1] == "check":
+        sys.exit(f"run `python3 .ci/links.py write` for the links of: {', '.join(map(str, changed))}")
+    for path, text in changed.items():
+        path.write_text(text, encoding="utf-8")
+    if sources := [str(path) for path in changed if path.suffix == ".rs"]:
+        subprocess.run(["rustfmt", "--edition=2024", *sources], check=True)
+
+
+if __name__ == "__main__":
+    main()
