@@ -14,13 +14,15 @@ use std::{env, fs};
 use serde_json::Value;
 
 /// The crates that the programs may use.
-const CRATES: [&str; 7] = [
+const CRATES: [&str; 9] = [
     "anyhow",
     "axum",
     "mainstay",
     "reqwest",
     "reqwest_middleware",
     "tokio",
+    "tonic",
+    "tonic_health",
     "tower",
 ];
 

@@ -40,6 +40,7 @@ use super::{Rejection, boxed};
     message = "`{Self}` cannot hold the rejections of mainstay's layers",
     label = "the service below fails with `{Self}`, which cannot hold a `mainstay::Rejection`",
     note = "around axum's handlers, write `.layer(mainstay::http::route(layer))`: it turns rejections into responses",
+    note = "with tonic, a server needs `mainstay::grpc::RespondLayer` outermost and `mainstay::error::layer()` innermost; a channel needs `grpc::StatusLayer` and `grpc::ChannelLayer` in these places; see \"Single layers\" in `mainstay::guide::grpc`",
     note = "elsewhere, add `.layer(mainstay::error::layer())` as the innermost layer, directly above the service: it makes the error `mainstay::Error<{Self}>`",
     note = "`tower::BoxError` can hold rejections; for your own error type, implement `From<mainstay::Rejection>` and `mainstay::StackError`"
 )]
