@@ -82,7 +82,7 @@ for package in (packages[id] for id in sorted(linked(metadata))):
 faults += [f"{name} is missing; add it to `include` in Cargo.toml" for name in sorted(REQUIRED - packaged)]
 faults += [f"{name} must not be packaged; see `include`" for name in sorted(packaged) if name.startswith(KEPT_OUT)]
 for page in sorted(name for name in packaged if name.endswith(".md")):
-    for target in re.findall(r"\]\(([^):#]+)[)#]", Path(page).read_text(encoding="utf-8")):
+    for target in re.findall(r"(?m)(?:\]\(|^\[[^]]+\]: )([^):#\s]+)(?:[)#]|$)", Path(page).read_text(encoding="utf-8")):
         path = os.path.normpath(Path(page).parent / target)
         if not path.startswith(ELSEWHERE) and not any(f"{name}/".startswith(f"{path}/") for name in packaged):
             faults.append(f"{page} links to {path}, which is not packaged; see `include`")

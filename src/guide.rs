@@ -1,11 +1,190 @@
 // The pages of `docs`. Only rustdoc reads them, so a changed page does not rebuild the crate.
 // `.ci/links.py` writes the attributes that define links.
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[ARCHITECTURE.md]: crate::guide::elsewhere#architecture-md",
+    doc = "[CONTRIBUTING.md]: crate::guide::elsewhere#contributing-md",
+    doc = "[README.md#three-programs]: crate#three-programs",
+    doc = "[SECURITY.md]: crate::guide::elsewhere#security-md",
+    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
+    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[batching.md]: crate::guide::batching",
+    doc = "[benchmarks.md]: crate::guide::benchmarks",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[decisions/README.md]: crate::guide::elsewhere#docs-decisions-readme-md",
+    doc = "[degradation.md]: crate::guide::degradation",
+    doc = "[errors.md]: crate::guide::errors",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
+    ),
+    doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[examples]: crate::guide::elsewhere#examples",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
+    doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
+    doc = "[features.md]: crate::guide::features",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    cfg_attr(
+        docsrs,
+        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
+    ),
+    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
+    doc = "[layers.md]: crate::guide::layers",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    cfg_attr(
+        not(feature = "rate"),
+        doc = "[mainstay::rate#a-limit-for-several-processes]: crate::guide::features"
+    ),
+    doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
+    doc = "[measurements/README.md]: crate::guide::elsewhere#docs-measurements-readme-md",
+    doc = "[migrating.md]: crate::guide::migrating",
+    cfg_attr(
+        docsrs,
+        doc = "[opentelemetry/README.md]: https://docs.rs/mainstay-opentelemetry/latest/mainstay_opentelemetry/index.html"
+    ),
+    doc = "[opentelemetry/README.md]: crate::guide::elsewhere#crates-opentelemetry-readme-md",
+    doc = "[operations.md]: crate::guide::operations",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
+    ),
+    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
+    ),
+    doc = "[postgres/debezium.md]: crate::guide::elsewhere#stores-postgres-docs-debezium-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html"
+    ),
+    doc = "[postgres/outbox.md]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/replicas.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/replicas/index.html"
+    ),
+    doc = "[postgres/replicas.md]: crate::guide::elsewhere#stores-postgres-docs-replicas-md",
+    doc = "[recipes.md]: crate::guide::recipes",
+    doc = "[recipes.md#a-new-token-after-a-401]: crate::guide::recipes#a-new-token-after-a-401",
+    doc = "[recipes.md#a-server-without-a-proxy]: crate::guide::recipes#a-server-without-a-proxy",
+    doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
+    doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
+    doc = "[recipes.md#limits-by-plan]: crate::guide::recipes#limits-by-plan",
+    doc = "[recipes.md#no-retry-for-one-request]: crate::guide::recipes#no-retry-for-one-request",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md#failover]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#failover"
+    ),
+    doc = "[redis/README.md#failover]: crate::guide::elsewhere#stores-redis-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/README.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/index.html"
+    ),
+    doc = "[replication/README.md]: crate::guide::elsewhere#crates-replication-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/clocks.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/clock/index.html"
+    ),
+    doc = "[replication/clocks.md]: crate::guide::elsewhere#crates-replication-docs-clocks-md",
+    doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/register.md#in-a-partition]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html#in-a-partition"
+    ),
+    doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
+    doc = "[retry.md]: crate::guide::retry",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
+    ),
+    doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
+    doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
+    doc = "[settings.toml]: crate::guide::layer_settings",
+    doc = "[stability.md]: crate::guide::stability",
+    doc = "[stacks.toml]: crate::guide::stack_settings",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[testing.md]: crate::guide::testing",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[troubleshooting.md]: crate::guide::troubleshooting",
+    doc = ""
+)]
 #![cfg_attr(doc, doc = include_str!("../docs/README.md"))]
 #![cfg_attr(not(doc), allow(missing_docs, reason = "only rustdoc reads the pages"))]
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = "[errors.md]: crate::guide::errors",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency-serde"),
+        doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency::RecordValue]: crate::idempotency::RecordValue",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
 pub mod any_service {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[mainstay::balance]: crate::guide::features"
+    ),
+    doc = "[mainstay::balance]: crate::balance",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[mainstay::balance::Dns]: crate::guide::features"
+    ),
+    doc = "[mainstay::balance::Dns]: crate::balance::Dns",
+    doc = "[measurements/balancing.md]: crate::guide::elsewhere#docs-measurements-balancing-md",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[status.md#probes]: crate::guide::status#probes",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/balancing.md"))]
 pub mod balancing {}
 
@@ -13,85 +192,656 @@ pub mod balancing {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
 pub mod batching {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[decisions/stack.md#calls-without-a-service]: crate::guide::elsewhere#docs-decisions-stack-md",
+    cfg_attr(
+        not(feature = "stack"),
+        doc = "[mainstay::stack]: crate::guide::features"
+    ),
+    doc = "[mainstay::stack]: crate::stack",
+    doc = "[measurements/server.md]: crate::guide::elsewhere#docs-measurements-server-md",
+    doc = "[measurements/server.md#times-without-metrics]: crate::guide::elsewhere#docs-measurements-server-md",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/benchmarks.md"))]
 pub mod benchmarks {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = "[clients.md#the-order]: crate::guide::clients#the-order",
+    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
+    doc = "[grpc.md#errors]: crate::guide::grpc#errors",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker]: crate::breaker",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#outages]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#outages]: crate::breaker#outages",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#services-that-hang]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#services-that-hang]: crate::breaker#services-that-hang",
+    doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
+    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
 pub mod breaker {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead]: crate::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead#adaptive-limit]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead#adaptive-limit]: crate::bulkhead#adaptive-limit",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::SharedPermit]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
+    doc = "[mainstay::context::Priority]: crate::context::Priority",
+    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/bulkhead.md"))]
 pub mod bulkhead {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[mainstay::cache]: crate::guide::features"
+    ),
+    doc = "[mainstay::cache]: crate::cache",
+    doc = "[measurements/caching.md]: crate::guide::elsewhere#docs-measurements-caching-md",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/caching.md"))]
 pub mod caching {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[degradation.md]: crate::guide::degradation",
+    doc = "[errors.md]: crate::guide::errors",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[limits.md]: crate::guide::limits",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc]: crate::grpc",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc::ByCode]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc::ByCode]: crate::grpc::ByCode",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http#a-clients-stack]: crate::guide::features"
+    ),
+    doc = "[mainstay::http#a-clients-stack]: crate::http#a-clients-stack",
+    cfg_attr(
+        not(feature = "stack"),
+        doc = "[mainstay::stack#defaults]: crate::guide::features"
+    ),
+    doc = "[mainstay::stack#defaults]: crate::stack#defaults",
+    cfg_attr(
+        not(feature = "stack"),
+        doc = "[mainstay::stack::SendWith]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "reqwest"),
+        doc = "[mainstay::stack::SendWith]: crate::guide::features"
+    ),
+    doc = "[mainstay::stack::SendWith]: crate::stack::SendWith",
+    doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
+    doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/clients.md"))]
 pub mod clients {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
+    ),
+    doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
+    doc = "[examples/leader_peers.rs]: crate::guide::elsewhere#examples-leader_peers-rs",
+    cfg_attr(
+        docsrs,
+        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
+    ),
+    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination]: crate::coordination",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination#assumptions]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination#assumptions]: crate::coordination#assumptions",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination#effects-of-failures]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination#effects-of-failures]: crate::coordination#effects-of-failures",
+    doc = "[measurements/figures.md#lease-the-time-without-a-leader]: crate::guide::elsewhere#docs-measurements-figures-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"
+    ),
+    doc = "[postgres/README.md#a-job-on-one-replica]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md#leader-locks]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#leader-locks"
+    ),
+    doc = "[redis/README.md#leader-locks]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/coordination.md"))]
 pub mod coordination {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(
+        not(feature = "chaos"),
+        doc = "[mainstay::chaos]: crate::guide::features"
+    ),
+    doc = "[mainstay::chaos]: crate::chaos",
+    cfg_attr(
+        not(feature = "fallback"),
+        doc = "[mainstay::fallback]: crate::guide::features"
+    ),
+    doc = "[mainstay::fallback]: crate::fallback",
+    cfg_attr(
+        not(feature = "switch"),
+        doc = "[mainstay::switch]: crate::guide::features"
+    ),
+    doc = "[mainstay::switch]: crate::switch",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/degradation.md"))]
 pub mod degradation {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
+    doc = "[grpc.md#errors]: crate::guide::grpc#errors",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
+    doc = "[mainstay::error::Kind]: crate::error::Kind",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry#causes]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry#causes]: crate::retry#causes",
+    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
+    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[troubleshooting.md]: crate::guide::troubleshooting",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/errors.md"))]
 pub mod errors {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[layers.md]: crate::guide::layers",
+    doc = "[mainstay]: crate",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
+    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/drivers.md#sqlx]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/struct.Call.html#sqlx"
+    ),
+    doc = "[postgres/drivers.md#sqlx]: crate::guide::elsewhere#stores-postgres-docs-drivers-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/register.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/register/index.html"
+    ),
+    doc = "[postgres/register.md]: crate::guide::elsewhere#stores-postgres-docs-register-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/sagas.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/saga/index.html"
+    ),
+    doc = "[postgres/sagas.md]: crate::guide::elsewhere#stores-postgres-docs-sagas-md",
+    doc = "[stability.md#pin-a-commit]: crate::guide::stability#pin-a-commit",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/features.md"))]
 pub mod features {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[degradation.md]: crate::guide::degradation",
+    doc = "[errors.md]: crate::guide::errors",
+    doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
+    doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc::ByCode]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc::ByCode]: crate::grpc::ByCode",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc::StatusLayer]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(all(feature = "tonic", feature = "deadline")),
+        doc = "[mainstay::grpc::StatusLayer]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc::StatusLayer]: crate::grpc::StatusLayer",
+    doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]
 pub mod grpc {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
+    doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
+    doc = "[grpc.md]: crate::guide::grpc",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency]: crate::idempotency",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
+    ),
+    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
 pub mod idempotency {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[CONTRIBUTING.md#add-a-layer]: crate::guide::elsewhere#contributing-md",
+    doc = "[any-service.md]: crate::guide::any_service",
+    cfg_attr(
+        not(feature = "test-util"),
+        doc = "[mainstay::test_util]: crate::guide::features"
+    ),
+    doc = "[mainstay::test_util]: crate::test_util",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/layers.md"))]
 pub mod layers {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[bulkhead.md#defaults]: crate::guide::bulkhead#defaults",
+    cfg_attr(
+        not(feature = "hedge"),
+        doc = "[mainstay::hedge]: crate::guide::features"
+    ),
+    doc = "[mainstay::hedge]: crate::hedge",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::QuotaFields]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "quota"),
+        doc = "[mainstay::http::QuotaFields]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::QuotaFields]: crate::http::QuotaFields",
+    cfg_attr(
+        not(feature = "quota"),
+        doc = "[mainstay::quota]: crate::guide::features"
+    ),
+    doc = "[mainstay::quota]: crate::quota",
+    cfg_attr(
+        not(feature = "rate"),
+        doc = "[mainstay::rate]: crate::guide::features"
+    ),
+    doc = "[mainstay::rate]: crate::rate",
+    cfg_attr(
+        not(feature = "rate"),
+        doc = "[mainstay::rate#a-limit-for-several-processes]: crate::guide::features"
+    ),
+    doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
+    cfg_attr(
+        not(feature = "throttle"),
+        doc = "[mainstay::throttle]: crate::guide::features"
+    ),
+    doc = "[mainstay::throttle]: crate::throttle",
+    doc = "[measurements/figures.md#limits-and-hedges]: crate::guide::elsewhere#docs-measurements-figures-md",
+    doc = "[operations.md]: crate::guide::operations",
+    doc = "[servers.md#the-order]: crate::guide::servers#the-order",
+    doc = "[status.md#the-page]: crate::guide::status#the-page",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/limits.md"))]
 pub mod limits {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[errors.md]: crate::guide::errors",
+    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
+    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/migrating.md"))]
 pub mod migrating {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[balancing.md#replicas-and-a-second-region]: crate::guide::balancing#replicas-and-a-second-region",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    doc = "[mainstay::error::Kind]: crate::error::Kind",
+    cfg_attr(
+        not(feature = "stack"),
+        doc = "[mainstay::stack::Registry::load]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "stack-file"),
+        doc = "[mainstay::stack::Registry::load]: crate::guide::features"
+    ),
+    doc = "[mainstay::stack::Registry::load]: crate::stack::Registry::load",
+    doc = "[mainstay::telemetry]: crate::telemetry",
+    doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[settings.toml]: crate::guide::layer_settings",
+    doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
+    doc = "[stacks.toml]: crate::guide::stack_settings",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
 pub mod operations {}
 
 // `tests/recipes` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[batching.md]: crate::guide::batching",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/recipes.md"))]
 pub mod recipes {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[limits.md]: crate::guide::limits",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::ByStatus]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::ByStatus]: crate::http::ByStatus",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry#jobs]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry#jobs]: crate::retry#jobs",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]
 pub mod retry {}
 
 // `tests/recipes` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[balancing.md]: crate::guide::balancing",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
 pub mod scatter {}
 
 // The package `sdks` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/sdks.md"))]
 pub mod sdks {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#limits-and-keys]: crate::guide::idempotency#limits-and-keys",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::RespondLayer]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
+    doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/servers.md"))]
 pub mod servers {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[CHANGELOG.md]: crate::guide::elsewhere#changelog-md",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/stability.md"))]
 pub mod stability {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    cfg_attr(
+        not(feature = "shutdown"),
+        doc = "[mainstay::shutdown]: crate::guide::features"
+    ),
+    doc = "[mainstay::shutdown]: crate::shutdown",
+    cfg_attr(
+        not(feature = "status"),
+        doc = "[mainstay::status]: crate::guide::features"
+    ),
+    doc = "[mainstay::status]: crate::status",
+    doc = "[measurements/server.md#rolling-deployments]: crate::guide::elsewhere#docs-measurements-server-md",
+    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
+    doc = "[status.png]: data:image/svg+xml,%3Csvg%20xmlns='http://www.w3.org/2000/svg'%20width='480'%20height='24'%3E%3Ctext%20y='18'%20fill='gray'%3EThe%20picture%20is%20docs/status.png%20in%20the%20repository.%3C/text%3E%3C/svg%3E",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/status.md"))]
 pub mod status {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[coordination.md#a-test-that-takes-the-majority-down]: crate::guide::coordination#a-test-that-takes-the-majority-down",
+    doc = "[grpc.md#a-test]: crate::guide::grpc#a-test",
+    cfg_attr(
+        not(feature = "chaos"),
+        doc = "[mainstay::chaos]: crate::guide::features"
+    ),
+    doc = "[mainstay::chaos]: crate::chaos",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[operations.md#wrong-names]: crate::guide::operations#wrong-names",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/testing.md"))]
 pub mod testing {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    cfg_attr(
+        not(feature = "deadline"),
+        doc = "[mainstay::deadline]: crate::guide::features"
+    ),
+    doc = "[mainstay::deadline]: crate::deadline",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[mainstay::timeout]: crate::guide::features"
+    ),
+    doc = "[mainstay::timeout]: crate::timeout",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/timeout.md"))]
 pub mod timeout {}
 
 // mainstay-opentelemetry runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    cfg_attr(
+        not(feature = "trace"),
+        doc = "[mainstay::trace]: crate::guide::features"
+    ),
+    doc = "[mainstay::trace]: crate::trace",
+    cfg_attr(
+        docsrs,
+        doc = "[mainstay_opentelemetry]: https://docs.rs/mainstay-opentelemetry/latest/mainstay_opentelemetry/index.html"
+    ),
+    doc = "[mainstay_opentelemetry]: crate::guide::elsewhere#crates-opentelemetry-readme-md",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/tracing.md"))]
 pub mod tracing {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
+    doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
 pub mod troubleshooting {}
 
@@ -105,5 +855,85 @@ pub mod stack_settings {}
 #[doc = "```"]
 pub mod layer_settings {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    cfg_attr(
+        docsrs,
+        doc = "[opentelemetry/README.md]: https://docs.rs/mainstay-opentelemetry/latest/mainstay_opentelemetry/index.html"
+    ),
+    doc = "[opentelemetry/README.md]: ../../../mainstay_opentelemetry/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/README.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/index.html"
+    ),
+    doc = "[replication/README.md]: ../../../mainstay_replication/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/clocks.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/clock/index.html"
+    ),
+    doc = "[replication/clocks.md]: ../../../mainstay_replication/clock/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/register.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html"
+    ),
+    doc = "[replication/register.md]: ../../../mainstay_replication/struct.Register.html",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
+    ),
+    doc = "[saga/README.md]: ../../../mainstay_saga/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
+    ),
+    doc = "[etcd/README.md]: ../../../mainstay_etcd/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: ../../../mainstay_etcd/struct.SettingsWatch.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
+    ),
+    doc = "[postgres/README.md]: ../../../mainstay_postgres/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
+    ),
+    doc = "[postgres/debezium.md]: ../../../mainstay_postgres/outbox/debezium/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/drivers.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/struct.Call.html"
+    ),
+    doc = "[postgres/drivers.md]: ../../../mainstay_postgres/struct.Call.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html"
+    ),
+    doc = "[postgres/outbox.md]: ../../../mainstay_postgres/outbox/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/register.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/register/index.html"
+    ),
+    doc = "[postgres/register.md]: ../../../mainstay_postgres/register/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/replicas.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/replicas/index.html"
+    ),
+    doc = "[postgres/replicas.md]: ../../../mainstay_postgres/replicas/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/sagas.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/saga/index.html"
+    ),
+    doc = "[postgres/sagas.md]: ../../../mainstay_postgres/saga/index.html",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: ../../../mainstay_redis/index.html",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("guide/elsewhere.md"))]
 pub mod elsewhere {}

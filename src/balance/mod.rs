@@ -1,7 +1,7 @@
 //! Spreads calls over several endpoints, and keeps them away from those that fail or are slow.
 //!
 //! Use it if a service has replicas that the client can reach, a second region or a second
-//! provider. `docs/balancing.md` has a recipe for each client.
+//! provider. [`guide::balancing`](crate::guide::balancing) has a recipe for each client.
 //!
 //! Do **not** use it
 //!

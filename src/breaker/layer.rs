@@ -107,7 +107,7 @@ impl<K, X, H> BreakerLayer<K, X, H> {
     }
 
     /// Makes the services not ready while the circuit rejects calls. By default they are ready, and
-    /// [`call`](tower::Service::call) returns the rejection.
+    /// `call` returns the rejection.
     ///
     /// Use it below a load balancer, which sends calls to any service that is ready. A waiting task
     /// is woken when:

@@ -275,7 +275,7 @@
 //! # A trial
 //! With [`trial`](BreakerConfig::trial), the circuit decides as usual, but rejects no call.
 //! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs
-//! it at level debug. `docs/limits.md` shows a rollout.
+//! it at level debug. [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
 //! - A call that passes only because of the trial is not a probe, and its result is not recorded.
 //! - The handle, its watch, the metrics and the log show a closed circuit, and the service stays

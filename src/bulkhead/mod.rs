@@ -214,7 +214,7 @@
 //! # A trial
 //! With [`trial`](BulkheadConfig::trial), the layer decides as usual, but rejects no call. It
 //! counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it
-//! at level debug. `docs/limits.md` shows a rollout.
+//! at level debug. [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
 //! - A call that passes only because of the trial takes no permit, and does not count for its key.
 //!   It is not among the calls [in flight](BulkheadHandle::in_flight), also after the trial.

@@ -2,7 +2,8 @@
 //! result while the service is down.
 //!
 //! Use it for reads that many calls repeat, or for which an old result is better than none.
-//! **A cache belongs to one client.** `docs/caching.md` shows how to keep users apart.
+//! **A cache belongs to one client.** [`guide::caching`](crate::guide::caching) shows how to keep
+//! users apart.
 //!
 //! Do **not** use it
 //!

@@ -4,7 +4,7 @@
 //! Use a leader lock for work that one node must do, such as a scheduled job or a single writer. Do
 //! not use it if the work may run twice. Make such work idempotent instead. Do not use it alone to
 //! protect data either: combine it with a [gate](#with-a-gate-and-custom-settings), or with a
-//! database that compares tokens. The guide is `docs/coordination.md`.
+//! database that compares tokens. The guide is [`guide::coordination`](crate::guide::coordination).
 //!
 //! ```
 //! use mainstay::coordination::LeaderElection;
@@ -334,7 +334,6 @@
 //!
 //! A lock of another system needs fencing too: that of etcd alone does not keep two holders apart
 //! ([Jepsen, etcd 3.4.3](https://jepsen.io/analyses/etcd-3.4.3)).
-#![cfg_attr(doctest, doc = include_str!("../../docs/coordination.md"))]
 
 mod acceptor;
 mod clock;

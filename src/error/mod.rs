@@ -35,7 +35,7 @@
 //! # }
 //! ```
 //!
-#![doc = include_str!("../../docs/troubleshooting.md")]
+//! [`guide::troubleshooting`](crate::guide::troubleshooting) explains the compiler's errors.
 
 mod boxed;
 mod kind;

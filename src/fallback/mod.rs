@@ -27,7 +27,7 @@
 //! ```
 //!
 //! The answer is a [`value`], a function in [`from_fn`], or a second [`service()`].
-//! `docs/degradation.md` has an example of each.
+//! [`guide::degradation`](crate::guide::degradation) has an example of each.
 //!
 //! # Which calls get it
 //! | Result of the call | Safe request | Other request |

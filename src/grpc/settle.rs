@@ -26,7 +26,7 @@ use super::{ByCode, Code};
 /// it is a probe: then the probe's lease ends it.
 ///
 /// A passed deadline is not a failure of the service. It is recognised by its
-/// [`Rejection`](crate::Rejection) in a [`BoxError`](tower::BoxError), the error of
+/// [`Rejection`](crate::Rejection) in a `BoxError`, the error of
 /// [`http::TimedBody`](crate::http::TimedBody). If an error of another type wraps the rejection, it
 /// counts as a failure.
 ///

@@ -17,9 +17,9 @@ use super::ReplayBody;
 
 /// A service around reqwest's client, as the innermost service of a stack.
 ///
-/// The body of a request is anything that converts into [`reqwest::Body`](::reqwest::Body), such as
+/// The body of a request is anything that converts into `reqwest::Body`, such as
 /// `Bytes` or `String`. The URL must be absolute. A response that is converted back into a
-/// [`reqwest::Response`](::reqwest::Response) has the URL that answered, after all redirects.
+/// `reqwest::Response` has the URL that answered, after all redirects.
 ///
 /// ```no_run
 /// use bytes::Bytes;

@@ -144,8 +144,8 @@
 //!
 //! # A trial
 //! With [`trial`](RateConfig::trial), the layer decides as usual, but rejects no call. It counts
-//! each call that it would have rejected, and logs it at level debug. `docs/limits.md` shows a
-//! rollout.
+//! each call that it would have rejected, and logs it at level debug.
+//! [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
 //! - A call that passes only because of the trial costs nothing, as a rejected call does. So the
 //!   counts are those of an enforcing layer, and each key keeps its used units when the trial ends.

@@ -6,7 +6,7 @@ use crate::error::ConfigError;
 
 /// Kubernetes kills a process 30 s after its SIGTERM.
 const LIMIT: Duration = Duration::from_secs(25);
-/// The period of the readiness probe in `docs/status.md`.
+/// The period of the readiness probe in [`guide::status`](crate::guide::status).
 const NOTICE: Duration = Duration::from_secs(5);
 
 /// Settings of a [`Shutdown`](super::Shutdown).

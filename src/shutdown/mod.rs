@@ -57,8 +57,8 @@
 //!
 //! # Work that the shutdown cannot see
 //! axum waits neither for a WebSocket nor for a task that a handler spawns. They are dropped at the
-//! end of `main`, **and `run` does not report them**. `docs/status.md` shows a worker that waits
-//! for them.
+//! end of `main`, **and `run` does not report them**. [`guide::status`](crate::guide::status) shows
+//! a worker that waits for them.
 //!
 //! tokio waits for `spawn_blocking` after `main`, without a limit. If such work can be long, end
 //! `main` with `std::process::exit`.

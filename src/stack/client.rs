@@ -261,7 +261,7 @@ impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr,
     }
 
     /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
-    /// [`BoxError`](tower::BoxError).
+    /// `BoxError`.
     pub fn own_error(mut self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
         if self.has_attempt_layers {
             let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");

@@ -1,6 +1,6 @@
 //! The stacks of gRPC clients and servers.
 
-use std::error::Error as _;
+use std::error::Error as StdError;
 
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -12,7 +12,7 @@ use crate::bulkhead::{BulkheadConfig, BulkheadLayer};
 use crate::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use crate::error::{ErrorLayer, Executed, Kind};
+use crate::error::{Error, ErrorLayer, Executed, Kind};
 use crate::grpc::{
     AtTrailers, BoxedErrorsLayer, ByCode, ChannelLayer, CoverStream, IdempotentMethods,
     RespondLayer, StatusLayer,
@@ -163,7 +163,7 @@ impl Stack {
 
 impl<O, R, M, K, C, Y, T, Tr, D> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, ChannelLayer>> {
     /// Lets a [tonic client](Stack::tonic_client) take a transport that fails with
-    /// [`BoxError`](tower::BoxError), such as a channel below tower's `timeout` or `buffer`. Call it
+    /// `BoxError`, such as a channel below tower's `timeout` or `buffer`. Call it
     /// before [`around_attempt`](Self::around_attempt).
     ///
     /// ```no_run
@@ -227,6 +227,11 @@ impl<T> Outage for Result<T, Status> {
 /// `UNKNOWN` or `INTERNAL`. A status that a server has sent has no source.
 fn is_of_connection(status: &Status) -> bool {
     std::iter::successors(status.source(), |&cause| cause.source()).any(|cause| {
-        cause.is::<hyper::Error>() || cause.is::<h2::Error>() || cause.is::<std::io::Error>()
+        is::<hyper::Error>(cause) || is::<h2::Error>(cause) || is::<std::io::Error>(cause)
     })
+}
+
+/// Also finds an `E` that the transport itself has returned: `Error::source` skips that one.
+fn is<E: StdError + 'static>(cause: &(dyn StdError + 'static)) -> bool {
+    cause.is::<E>() || matches!(cause.downcast_ref(), Some(Error::<E>::Inner(_)))
 }

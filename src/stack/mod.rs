@@ -119,6 +119,7 @@
 //! | `deadline.total` of a preset | the preset's, but at least a `timeout.limit` that you set |
 //! | `breaker.probe_lease`, `body_timeout.first`, `body_timeout.idle` | 30 s, but at least `timeout.limit`, unless attempts have no limit |
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
+//! | `retry.base_overload`, `retry.max_delay` | their defaults, but [at least](crate::retry#defaults) `retry.base_delay` |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
 //! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
 //! | `request_body.idle` | 10 s, but at most half of `timeout.limit` |
@@ -151,7 +152,8 @@
 //! ```
 //!
 //! Several files and environment variables add up, and a stack that is built later gets its table
-//! too. See `Registry::load`, `Registry::load_env`, `Registry::watch` and `docs/operations.md`.
+//! too. See `Registry::load`, `Registry::load_env`, `Registry::watch` and
+//! [`guide::operations`](crate::guide::operations).
 //!
 //! # Telemetry
 //! Each layer has its own metrics, under the name of the stack. In addition:

@@ -168,6 +168,7 @@ impl<A: HasFront, N> HasFront for (A, N) {
 }
 
 /// The layer next to the transport, which stays there when the layer `N` is added.
+#[doc(hidden)]
 pub trait Innermost<N> {
     /// Both layers, the outer one first.
     type Layers;

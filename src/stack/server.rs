@@ -154,7 +154,7 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Runs each request with an idempotency key once. The layer is the innermost one, and a part
-    /// of the stack. `docs/servers.md` has an example.
+    /// of the stack. [`guide::servers`](crate::guide::servers) has an example.
     #[cfg(feature = "idempotency")]
     #[expect(clippy::type_complexity, reason = "the type lists all layers")]
     pub fn idempotency<P, A, S: Store, F, X>(

@@ -38,8 +38,9 @@
 //! | `/state.json` | the same for programs |
 //!
 //! The page shows which stack fails, since when and why. A degraded stack does not affect
-//! readiness, unless you name it in [`Health::essential_circuit`]. `docs/status.md` gives the
-//! reason, and shows how to keep the page private.
+//! readiness, unless you name it in [`Health::essential_circuit`].
+//! [`guide::status`](crate::guide::status) gives the reason, and shows how to keep the page
+//! private.
 //!
 //! **Place in a stack**: none. Add the router outside of all layers that may reject a request.
 //!

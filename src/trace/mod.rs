@@ -147,7 +147,7 @@
 //! Use it for a service without spans that is between services with spans.
 //!
 //! **In this service.** The crate `mainstay-opentelemetry` adds a span for each request and each
-//! attempt. `docs/tracing.md` shows the set-up.
+//! attempt. [`guide::tracing`](crate::guide::tracing) shows the set-up.
 //!
 //! If another library writes the headers, such as `tower-otel`, use these layers to correct the
 //! headers that it reads and writes. OpenTelemetry's propagator for Rust (0.33) takes the first of

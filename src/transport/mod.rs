@@ -31,13 +31,13 @@
 //! | hyper-util's client: the connection closed before the request was written | any method | no |
 //! | hyper and tonic: the connection closed, and the request was cancelled. It may have been sent | if safe to retry | no |
 //! | a connection attempt of another caller, which that caller abandoned | any method | no |
-//! | tower's `Overloaded` in a [`BoxError`](tower::BoxError): `load_shed` never called its service | any method, after a longer wait | no |
+//! | tower's `Overloaded` in a `BoxError`: `load_shed` never called its service | any method, after a longer wait | no |
 //! | an invalid URL or scheme, an invalid header, a failed request body, a redirect loop | no | no |
 //! | all others | if safe to retry | yes |
 //!
 //! # Wrapped errors
 //! An error is classified only if it is the client's own error, either directly or in a
-//! [`BoxError`](tower::BoxError). An error that wraps a client error counts as a failure of the
+//! `BoxError`. An error that wraps a client error counts as a failure of the
 //! service. It proves nothing about the call: the service may have charged a card before it failed
 //! to reach its mail server.
 //!

@@ -85,7 +85,7 @@ fn lists_of_pairs_keep_other_fields_and_ignore_case() -> Result<(), BoxError> {
 async fn list_of_pairs_is_a_request_with_a_trace() -> Result<(), BoxError> {
     let stack = Stack::plain_client("a").trace().build()?;
     let echo = service_fn(async |pairs: Vec<(String, String)>| Ok::<_, BoxError>(pairs));
-    let sent = stack.service(echo).oneshot(Vec::new()).await?;
+    let sent = stack.service(echo).oneshot(Vec::new()).await.unwrap();
     assert!(TraceContext::extract(&sent).is_some(), "{sent:?}");
     Ok(())
 }

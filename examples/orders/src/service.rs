@@ -94,8 +94,8 @@ impl Service {
             .merge(metrics_route(self.metrics.clone()));
 
         // All stacks exist now. A mistake in the file ends the program here. Later it is only
-        // reported. A load logs each value that it changes, which the first time is the whole file.
-        telemetry::quietly(|| self.registry.load(&environment.settings))?;
+        // reported.
+        self.registry.load_quietly(&environment.settings)?;
         let watch = self.registry.watch(environment.settings);
 
         // Give the notice the time that your load balancer needs to remove a replica.

@@ -10,7 +10,6 @@ use opentelemetry_otlp::SpanExporter;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use tokio::time::sleep;
 use tower::BoxError;
-use tracing::Level;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
@@ -57,12 +56,6 @@ pub(crate) async fn drain_samples(metrics: PrometheusHandle) {
         metrics.run_upkeep();
         sleep(Duration::from_secs(5)).await;
     }
-}
-
-/// Runs `work`, and logs only its warnings and errors.
-pub(crate) fn quietly<T>(work: impl FnOnce() -> T) -> T {
-    let warnings = tracing_subscriber::fmt().with_max_level(Level::WARN);
-    tracing::subscriber::with_default(warnings.finish(), work)
 }
 
 /// Returns the text of an error and of all its causes.

@@ -17,9 +17,9 @@ use super::{FileWatch, SettingsError, environment};
 impl Registry {
     /// Applies a TOML file to the listed stacks, and to those that are built later.
     ///
-    /// Each table has the name of a stack, and contains a table for each part. `docs/stacks.toml`
-    /// in the repository has every setting with its default. `docs/operations.md` explains the
-    /// file.
+    /// Each table has the name of a stack, and contains a table for each part.
+    /// [`guide::stack_settings`](crate::guide::stack_settings) has every setting with its default.
+    /// [`guide::operations`](crate::guide::operations) explains the file.
     ///
     /// - **A setting that the file leaves out has its value from the code.** When a setting is
     ///   removed from the file, that value returns. Settings that are set nowhere

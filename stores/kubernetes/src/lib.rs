@@ -1,3 +1,13 @@
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[coordination.md#a-scheduled-job]: mainstay::guide::coordination#a-scheduled-job",
+    doc = "[mainstay::coordination]: mainstay::coordination",
+    doc = "[mainstay::coordination#telemetry]: mainstay::coordination#telemetry",
+    doc = "[measurements/stores.md#kubernetes]: mainstay::guide::elsewhere#docs-measurements-stores-md",
+    doc = "[stability.md#pin-a-commit]: mainstay::guide::stability#pin-a-commit",
+    doc = ""
+)]
 #![doc = include_str!("../README.md")]
 #![warn(
     clippy::arithmetic_side_effects,

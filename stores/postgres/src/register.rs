@@ -1,3 +1,13 @@
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/register.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html"
+    ),
+    doc = "[replication/register.md]: mainstay::guide::elsewhere#crates-replication-docs-register-md",
+    doc = ""
+)]
 #![doc = include_str!("../docs/register.md")]
 
 use std::ops::Range;

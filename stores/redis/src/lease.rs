@@ -197,7 +197,12 @@ impl<C: Connection> LeaseStore for RedisLease<C> {
         self.held = None;
         if self.is_requested {
             let released = self.run(&RELEASE_LEASE, |command| self.owner(command));
-            self.is_requested = released.await.is_err();
+            let released = released.await;
+            self.is_requested = released.is_err();
+            if let Err(error) = released {
+                let detail = mainstay::telemetry::without_secrets(error);
+                tracing::warn!(target: "mainstay", detail, "lease not released: the next leader may have to wait until it ends");
+            }
         }
     }
 }

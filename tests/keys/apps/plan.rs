@@ -97,15 +97,8 @@ fn pick<T: Copy>(rng: &Rng, all: &[T]) -> T {
 
 /// Returns up to four steps. About a quarter of them are from `rare`.
 fn some_steps(rng: &Rng, rare: &[Step]) -> Vec<Step> {
-    let one = |_| {
-        pick(
-            rng,
-            pick(
-                rng,
-                &[&WITHOUT_EFFECT[..], &WITHOUT_EFFECT, &WITHOUT_EFFECT, rare],
-            ),
-        )
-    };
+    let lists = [&WITHOUT_EFFECT[..], &WITHOUT_EFFECT, &WITHOUT_EFFECT, rare];
+    let one = |_| pick(rng, pick(rng, &lists));
     (0..pick(rng, &[0, 1, 2, 4])).map(one).collect()
 }
 
@@ -120,7 +113,9 @@ impl Plan {
             ];
             pick(rng, &with_limit)
         } else {
-            let before_limit = some_steps(rng, &[&EFFECTS[..], &[Step::Twice]].concat());
+            let mut before_limit = some_steps(rng, &[&EFFECTS[..], &[Step::Twice]].concat());
+            // Inside of `Twice`, the app itself would run an effect twice.
+            before_limit.sort_by_key(|step| *step != Step::Twice);
             let may_declare = before_limit
                 .iter()
                 .all(|step| WITHOUT_EFFECT.contains(step));

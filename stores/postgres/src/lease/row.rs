@@ -135,6 +135,8 @@ impl LeaseRow {
                 return;
             }
         }
+        let name = &*self.name;
+        tracing::warn!(target: "mainstay", name, "lease not released: the next leader may have to wait until it ends");
     }
 
     async fn find_or_create(&self, connection: &mut Connection<'_>) -> Result<Found, Error> {

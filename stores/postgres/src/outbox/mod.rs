@@ -1,3 +1,10 @@
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[postgres/debezium.md]: crate::outbox::debezium",
+    doc = "[postgres/drivers.md#functions]: crate::Call#functions",
+    doc = ""
+)]
 #![doc = include_str!("../../docs/outbox.md")]
 
 mod claims;

@@ -1,3 +1,10 @@
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[measurements/stores.md#reads-from-replicas]: mainstay::guide::elsewhere#docs-measurements-stores-md",
+    doc = "[postgres/README.md#tenants]: crate#tenants",
+    doc = ""
+)]
 #![doc = include_str!("../../docs/replicas.md")]
 
 mod config;
