@@ -210,7 +210,7 @@ fn closing_resets_the_open_duration_b3() {
 
 #[test]
 fn hung_probe_reopens_circuit_from_the_end_of_its_lease_b4() {
-    let config = config().probes(1).probe_successes(1);
+    let config = config().probes(1).probe_successes(1).forget_failures(true);
     let mut fixture = Fixture::new(config);
     fixture.trip();
     fixture.now = fixture.open_until().unwrap();

@@ -10,7 +10,8 @@
 //!   the user, or a new one that sends a request twice, still lets a rejection free its key.
 //! - If neither name of octocrab's body matches, a retry sends an empty body.
 //! - If the text of an error keeps its words and changes its meaning, a POST can be sent again.
-//! - If reqwest hides an identity in a new place, a cache can give one user another user's response.
+//! - If reqwest hides an identity in a new place, a cache can give one user another user's
+//!   response.
 //! - If no sign shows a redirect, a POST that has run can be sent again.
 //!
 //! | Guess | It decides | If it no longer matches | Test |

@@ -174,8 +174,8 @@ impl<O, R, M, K, C, Y, T, Tr, D> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D,
     /// # async fn main() -> Result<(), mainstay::ConfigError> {
     /// let channel = Endpoint::from_static("http://stock:50051").connect_lazy();
     /// let transport = tower::ServiceBuilder::new().load_shed().service(channel);
-    /// let stack = Stack::tonic_client("stock", IdempotentMethods::default()).boxed_errors().build()?;
-    /// let stock = stack.boxed(transport);
+    /// let stack = Stack::tonic_client("stock", IdempotentMethods::default()).boxed_errors();
+    /// let stock = stack.build()?.boxed(transport);
     /// # let _: mainstay::stack::TonicChannel = stock;
     /// # Ok(())
     /// # }

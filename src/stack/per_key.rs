@@ -107,17 +107,48 @@ struct Family<L> {
 /// The stack of one key.
 struct Instance<L> {
     layer: StackLayer<L>,
-    services: Arc<Services>,
+    services: Arc<Lock<Services>>,
 }
 
 /// The services of one key, by the number of their inner service. axum makes an inner service for
 /// each route of each connection.
-type Services = Lock<HashMap<usize, Box<dyn Any + Send>>>;
+#[derive(Default)]
+struct Services {
+    /// A client has one inner service, and then the map allocates nothing.
+    first: Option<(usize, AnyService)>,
+    others: HashMap<usize, AnyService>,
+}
+
+type AnyService = Box<dyn Any + Send>;
+
+impl Services {
+    fn get(&self, number: usize) -> Option<&AnyService> {
+        match &self.first {
+            Some((first, service)) if *first == number => Some(service),
+            _ => self.others.get(&number),
+        }
+    }
+
+    fn insert(&mut self, number: usize, service: AnyService) {
+        if self.first.is_none() {
+            self.first = Some((number, service));
+        } else {
+            self.others.insert(number, service);
+        }
+    }
+
+    fn remove(&mut self, number: usize) -> Option<AnyService> {
+        match self.first.take_if(|(first, _)| *first == number) {
+            Some((_, service)) => Some(service),
+            None => self.others.remove(&number),
+        }
+    }
+}
 
 /// Identifies an inner service and its clones. Its end removes their services from all keys.
 #[derive(Default)]
 struct InnerId {
-    keys: Lock<Vec<Weak<Services>>>,
+    keys: Lock<Vec<Weak<Lock<Services>>>>,
 }
 
 impl InnerId {
@@ -126,7 +157,7 @@ impl InnerId {
         ptr::from_ref(self).addr()
     }
 
-    fn add_key(&self, services: &Arc<Services>) {
+    fn add_key(&self, services: &Arc<Lock<Services>>) {
         let mut keys = self.keys.lock();
         if keys.len() == keys.capacity() {
             keys.retain(|key| key.strong_count() > 0);
@@ -142,7 +173,7 @@ impl Drop for InnerId {
     fn drop(&mut self) {
         let keys = mem::take(&mut *self.keys.lock());
         for services in keys.iter().filter_map(Weak::upgrade) {
-            let service = services.lock().remove(&self.number());
+            let service = services.lock().remove(self.number());
             // Without the lock, because a transport may have much to close.
             drop(service);
         }
@@ -275,7 +306,7 @@ impl<L> Instance<L> {
         // in `docs/decisions/telemetry.md`.
         self.layer.handle().parts().iter().for_each(Part::preload);
         let mut services = self.services.lock();
-        let known = services.get(&inner.id.number());
+        let known = services.get(inner.id.number());
         if let Some(service) = known.and_then(|service| service.downcast_ref::<L::Service>()) {
             return service.clone();
         }

@@ -139,7 +139,7 @@ async fn not_modified_renews_the_stored_response() {
     // This 304 confirms the caller's own copy. So it renews nothing, and no other caller gets it.
     let other = web.get("/", "if-none-match: \"b\"").await;
     assert_eq!(web.last().headers["if-none-match"], "\"b\"");
-    assert_eq!((other.code, &*other.text), (304, ""));
+    assert_eq!((other.code, web.fetches()), (304, 2));
 
     let (renewed, shared) = futures::join!(web.get("/", ""), web.get("/", ""));
     assert_eq!(web.last().headers["if-none-match"], "\"a\"");

@@ -114,7 +114,7 @@ impl Service {
             .worker("metrics", |stop| {
                 stop.cancels(telemetry::drain_samples(self.metrics))
             })
-            // The file is watched until `watch` is dropped. This worker keeps it until the shutdown.
+            // The file is watched until `watch` is dropped, which this worker does at the shutdown.
             .worker("settings", |stop| async move {
                 stop.await;
                 drop(watch);

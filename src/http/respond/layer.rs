@@ -34,8 +34,8 @@ use super::{Answer, Answers, Registries, Respond};
 /// | any other error | 500 |
 ///
 /// An error that is not a rejection is also counted in `mainstay_respond_errors_total` and logged
-/// as an event. A rejection that tower's `buffer`, `timeout` or `load_shed` has boxed still gets its
-/// status.
+/// as an event. A rejection that tower's `buffer`, `timeout` or `load_shed` has boxed still gets
+/// its status.
 ///
 /// # Content
 /// | Member | Value |
@@ -152,7 +152,8 @@ impl RespondLayer {
     /// let app: Router = Router::new().route("/refunds", post(async || "refunded").layer(layers));
     ///
     /// // The same for the stack of a nested router.
-    /// let stack = Stack::server("refunds").rate(limit).map_respond(RespondLayer::frees_key).build()?;
+    /// let stack = Stack::server("refunds").rate(limit);
+    /// let stack = stack.map_respond(RespondLayer::frees_key).build()?;
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     ///

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{MatchedPath, Request};
 use axum::middleware::{Next, from_fn, map_request};
 use axum::routing::post;
 use mainstay::http::{ReadBody, RespondLayer, route};
@@ -86,8 +86,10 @@ fn with_effect(
     effect: impl Fn() + Clone + Send + Sync + 'static,
 ) -> Router {
     let (inner, before) = (router.clone(), effect.clone());
-    let forward = async move |request: Request| {
+    let forward = async move |mut request: Request| {
         before();
+        // A debug build of axum panics if a nested router gets a request with a matched path.
+        request.extensions_mut().remove::<MatchedPath>();
         inner.oneshot(request).await
     };
     match place {

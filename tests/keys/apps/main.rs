@@ -1,4 +1,4 @@
-//! Builds random apps on axum and tonic, sends one keyed request three times, and counts its effects.
+//! Builds random apps on axum and tonic, sends a keyed request three times, and counts its effects.
 //!
 //! A limit rejects the first of the three. The test reads only its own counters and the statuses.
 

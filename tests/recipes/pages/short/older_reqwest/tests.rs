@@ -14,7 +14,7 @@ fn stock() -> Stock {
 
 #[tokio::test]
 async fn after_a_503_only_a_safe_request_is_sent_again() {
-    for (method, status, attempts) in [("PUT", 200, 2), ("POST", 503, 1)] {
+    for (method, status, attempts) in [("GET", 200, 2), ("POST", 503, 1)] {
         let requests = Arc::new(AtomicU32::new(0));
         let seen = Arc::clone(&requests);
         let app =
