@@ -27,6 +27,8 @@ FLAGS = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    # Only fatal errors, such as a sandbox that cannot start.
+    "--log-level=3",
 ]
 
 
@@ -101,7 +103,7 @@ def chromium() -> Iterator[Browser]:
     script = f'exec "$@" 3<&{commands[0]} 4>&{replies[1]}'
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         command = ["bash", "-c", script, "bash", path, *flags, f"--user-data-dir={folder}"]
-        with subprocess.Popen(command, pass_fds=(commands[0], replies[1]), stderr=subprocess.DEVNULL) as process:
+        with subprocess.Popen(command, pass_fds=(commands[0], replies[1])) as process:
             os.close(commands[0])
             os.close(replies[1])
             try:

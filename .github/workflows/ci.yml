@@ -69,6 +69,8 @@ jobs:
         with:
           cache: examples
       - run: .ci/run examples
+      # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run interop status cache-suite
 
   compatibility:
@@ -99,8 +101,10 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y protobuf-compiler libprotobuf-dev
       - run: cargo +1.85 check --locked --lib --all-features -p mainstay --package=mainstay-{etcd,opentelemetry,replication,saga}
       - run: cargo +1.85 check --locked --lib -p mainstay-postgres --features saga,replication,sqlx,deadpool-postgres-0_15
-      - run: rustup toolchain install 1.94 --profile minimal
-      - run: cargo +1.94 check --locked --lib --all-features -p mainstay-postgres -p mainstay-redis
+      - run: rustup toolchain install 1.88 1.94 1.95 --profile minimal
+      - run: cargo +1.88 check --locked --lib --all-features -p mainstay-redis
+      - run: cargo +1.94 check --locked --lib --all-features -p mainstay-postgres
+      - run: cargo +1.95 check --locked --lib --manifest-path stores/kubernetes/Cargo.toml --features k8s-openapi/earliest
 
   deny:
     runs-on: ubuntu-24.04
