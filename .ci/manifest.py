@@ -25,8 +25,9 @@ REQUIRED = {
 }
 FIGURES = "docs/measurements/figures/"
 # Pages may link to these, though they are not in the package. `tests/house` checks that the targets exist.
-ELSEWHERE = (FIGURES, "crates/", "stores/", "examples/orders", "examples/grpc", "examples/consumer")
-KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "justfile", "deny.toml")
+ELSEWHERE = (FIGURES, "crates/", "stores/", "examples")
+# Examples and benches need the dependency of the crate on itself, which publishing removes.
+KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "examples/", "benches/", "justfile", "deny.toml")
 
 
 def version(text):
@@ -94,6 +95,9 @@ for store in [*Path().glob("stores/*/README.md"), *Path().glob("crates/*/README.
     locked = tomllib.loads(lock.read_text(encoding="utf-8"))["package"] if lock.is_file() else []
     names = {package["name"] for package in metadata["packages"]}
     faults += page_faults(store, metadata["packages"] + [it for it in locked if it["name"] not in names])
+shared = tomllib.loads(Path("Cargo.toml").read_text(encoding="utf-8"))["workspace"]["package"]
+copy = tomllib.loads(Path("stores/kubernetes/Cargo.toml").read_text(encoding="utf-8"))["package"]
+faults += [f"stores/kubernetes/Cargo.toml must have {key} = {it!r}" for key, it in shared.items() if copy.get(key) != it]
 present = packages[metadata["resolve"]["root"]]["version"]
 logged = re.findall(r"^## \[(.+?)\]", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
 if logged[0] != present:

@@ -12,9 +12,6 @@ use super::member::Listing;
 const HEAVIEST: u32 = 1_000_000;
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The longest ejection that an endpoint can request with `Retry-After`, by default.
-const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
-
 /// Settings of a [`Balance`](super::Balance), or of its form as a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -45,19 +42,16 @@ impl Default for BalanceConfig {
 
 impl BalanceConfig {
     crate::settings::setters! {
-        /// The consecutive failures that [eject](super#ejection) an endpoint. Default: 5, or more
-        /// while its whole tier fails often. Any other value is not raised. Range: at least 1.
+        /// The fewest consecutive failures that [eject](super#ejection) an endpoint. Default: 5.
+        /// Range: at least 1.
         pub const fn eject_after(failures: u32);
 
-        /// The longest time until the next probe of an ejected endpoint is due. The time starts at
-        /// 1 s and doubles. If calls are rare, a probe also waits for up to 32 of them. Default:
-        /// 30 s, which a `Retry-After` extends up to 5 min. Any other value is also the limit for
-        /// a `Retry-After`. Range: 1 s to 1 h.
+        /// The longest time between two probes of an ejected endpoint. The time starts at 1 s and
+        /// doubles. Default: 30 s. Range: 1 s to 1 h.
         pub const fn max_ejection(max_ejection: Duration);
 
         /// The time in which a new or returned endpoint grows from a tenth to all of its calls.
-        /// Default: 10 s, or none if one caller may have caused the ejection. Any other value
-        /// applies then too. Range: up to 1 h.
+        /// Default: 10 s. Range: up to 1 h.
         pub const fn slow_start(slow_start: Duration);
     }
 
@@ -111,25 +105,6 @@ impl BalanceConfig {
         }
         let mut weights = self.weights.iter();
         weights.try_for_each(|(name, weight)| check_weight("weights", name, *weight))
-    }
-
-    // A heuristic may change a default, but never a value that the user has chosen.
-
-    pub(super) fn has_default_eject_after(&self) -> bool {
-        self.eject_after == Self::default().eject_after
-    }
-
-    pub(super) fn has_default_slow_start(&self) -> bool {
-        self.slow_start == Self::default().slow_start
-    }
-
-    /// Returns the longest ejection that an endpoint can request with `Retry-After`.
-    pub(super) fn longest_requested(&self) -> Duration {
-        if self.max_ejection == Self::default().max_ejection {
-            LONGEST_REQUESTED
-        } else {
-            self.max_ejection
-        }
     }
 
     pub(super) fn weight_of(&self, listing: &Listing) -> u32 {

@@ -182,7 +182,6 @@ impl Policy {
     ) -> Option<()> {
         let eject_after = self.config.eject_after;
         let is_reduced = self.out.has_any;
-        let may_skip_ramp = self.config.has_default_slow_start();
         self.may_be_burst = false;
         let (member, tier) = self.at(index)?;
         let is_late = tier.is_late(ticket.elapsed(now), CLEARLY_LATE, is_reduced);
@@ -191,7 +190,7 @@ impl Policy {
         let was_down = tier.is_down(eject_after);
         let latency = Some(ticket.elapsed(now)).filter(|_| ending == Ending::Success);
         tier.record_success(latency, now);
-        member.record_success(ticket, may_skip_ramp, now);
+        member.record_success(ticket, now);
         let refutes_checks = member.checked.record_success(ticket.began);
         if was_ejected {
             tier.calls_until_probe = 0;
@@ -273,7 +272,7 @@ impl Policy {
         let has_next = number < self.last;
         member.is_failing |= failures >= config.eject_after
             && outweighs(failures, member.in_flight)
-            && (!config.has_default_eject_after() || tier.is_outlier(failures, has_next));
+            && tier.is_outlier(failures, has_next);
         // If the checks fail too, one failure is enough.
         let confirms_checks = member.checked.suspects()
             && !self.ignores_checks
@@ -282,7 +281,7 @@ impl Policy {
             || confirms_checks
             || (member.is_failing && (has_next || tier.can_spare_one()));
         if ejects {
-            member.eject(config, wait, now);
+            member.eject(config.max_ejection, wait, now);
             tier.space_probes(member.ejections);
         }
         let is_down = tier.is_down(config.eject_after);
@@ -293,7 +292,7 @@ impl Policy {
             for member in self.members.iter_mut().filter(is_in) {
                 member.may_be_innocent = may_be_innocent;
                 member.expiry.record(began, now);
-                member.eject(config, Duration::ZERO, now);
+                member.eject(config.max_ejection, Duration::ZERO, now);
             }
         }
         if ejects || leaves || is_down != was_down {

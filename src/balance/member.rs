@@ -7,7 +7,6 @@ use crate::time::{self, Instant};
 use crate::value::hash::hash;
 use crate::verdict::Expiry;
 
-use super::BalanceConfig;
 use super::capacity::Capacity;
 use super::checked::Checked;
 use super::policy::Ticket;
@@ -39,6 +38,9 @@ const FIRST_EJECTION: Duration = Duration::from_secs(1);
 /// flight. By chance, at most a third of all calls are late.
 const LATE_RESPONSES: u32 = 10;
 const QUEUED_CALLS: u32 = 4;
+
+/// The longest ejection that an endpoint can request with `Retry-After`.
+const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
 
 /// An endpoint as the user lists it, without its service.
 #[derive(Clone, Debug)]
@@ -300,7 +302,7 @@ impl Member {
     }
 
     /// Ends a run of failures, and an ejection.
-    pub(super) fn record_success(&mut self, ticket: Ticket, may_skip_ramp: bool, now: Instant) {
+    pub(super) fn record_success(&mut self, ticket: Ticket, now: Instant) {
         self.last_served = self.last_served.max(Some(ticket.began));
         self.consecutive_failures = 0;
         self.is_failing = false;
@@ -311,10 +313,8 @@ impl Member {
             self.restore(now);
             // It has worked all the time, so it needs no slow start.
             if self.may_be_innocent {
+                self.state = State::Serving;
                 self.ejections = 0;
-                if may_skip_ramp {
-                    self.state = State::Serving;
-                }
             }
         }
     }
@@ -333,17 +333,14 @@ impl Member {
     }
 
     /// Ejects the endpoint for twice as long as the last time, and at least for `requested`.
-    pub(super) fn eject(&mut self, config: &BalanceConfig, requested: Duration, now: Instant) {
-        let longest = config.max_ejection;
+    pub(super) fn eject(&mut self, longest: Duration, requested: Duration, now: Instant) {
         let healthy = self.last_return.take();
         let healthy = healthy.map(|since| now.saturating_duration_since(since));
         if healthy.is_some_and(|healthy| healthy > longest.saturating_mul(2)) {
             self.ejections = 0;
         }
         let doubled = FIRST_EJECTION.saturating_mul(2_u32.saturating_pow(self.ejections));
-        let duration = doubled
-            .min(longest)
-            .max(requested.min(config.longest_requested()));
+        let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
         self.checked.record_ejection();

@@ -145,14 +145,6 @@
 //! | [`weights`](BalanceConfig::weight) | those of the endpoints | up to 1,000,000 |
 //! | [`failover_on`](BalanceConfig::failover_on) | none | 400 to 599, and 1 to 16 for gRPC |
 //!
-//! Three rules of [ejection](#ejection) apply only while their setting has its default value:
-//!
-//! | With another value for | Effect |
-//! |---|---|
-//! | `eject_after` | an ejection needs no more failures if the whole tier fails often |
-//! | `max_ejection` | it is also the limit for a `Retry-After`, instead of 5 min |
-//! | `slow_start` | it also follows an ejection by 429s or cancelled calls |
-//!
 //! A balancer rejects no calls, and has no off switch.
 //!
 //! # Telemetry

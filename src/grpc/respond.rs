@@ -42,7 +42,7 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 ///
 /// | Header | Present if |
 /// |---|---|
-/// | `grpc-retry-pushback-ms` | the layer has a time for a retry, and the call did not run ([`Executed::No`]): the header asks clients to retry. Rounded up to whole milliseconds, at most 2³¹ − 1 |
+/// | `grpc-retry-pushback-ms` | the layer has a time for a retry, and the call did not run ([`Executed::No`]): the header asks clients to retry. Rounded up to whole milliseconds, at most 2³¹ − 1. For `BodyTooLarge` it is -1, which forbids a retry |
 /// | `idempotency-status` | `OutcomeUnknown` and `ResultUnavailable`: the label of the kind, so that a client does not take the code for a decision of the handler |
 /// | `fencing-token-high` | the fencing token was stale: the highest token seen |
 /// | `leader-node` | the node is not the leader: the id of the leader |
@@ -152,6 +152,10 @@ pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) ->
     }
     if let Some(wait) = pushback(rejection) {
         headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(wait));
+    }
+    if rejection.kind() == Kind::BodyTooLarge {
+        // Clients retry its code, and the same message would be rejected again.
+        headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(-1));
     }
     key_status::write(rejection.kind(), &mut headers);
     if let Some((name, value)) = hint(rejection) {
@@ -313,6 +317,13 @@ mod tests {
         assert_eq!(pushback(most).unwrap(), "2147483647");
         assert_eq!(pushback(most + millis(1)).unwrap(), "2147483647");
         assert_eq!(pushback(Duration::MAX).unwrap(), "2147483647");
+    }
+
+    #[test]
+    fn message_that_is_too_large_forbids_a_retry() {
+        let too_large = rejection(Kind::BodyTooLarge, Executed::No);
+        let response = answer(Some(&too_large), &RespondLayer::new());
+        assert_eq!(header(&response, "grpc-retry-pushback-ms"), Some("-1"));
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl Disposition {
     /// - [`Executed::Unknown`] is [`Unknown`](Self::Unknown).
     /// - [`Executed::Yes`] keeps the fact that the request ran.
     ///
-    /// That also holds if a layer of tower has boxed the rejection. tower's own `timeout` never
+    /// A rejection that a layer of tower has boxed counts as forwarded. tower's own `timeout` never
     /// frees the key. `otherwise` applies to all other errors.
     ///
     /// The handler may also have forwarded a rejection from one of its own clients. Such a

@@ -156,10 +156,11 @@
 //! rejection without the wrapper comes from a layer. The compiler does not ask for it if the
 //! handler fails with `BoxError`.
 //!
-//! Without `error::layer()`, or if a boxed service, a `buffer` or a layer of your own hides it,
-//! both kinds of rejection look the same. The request may then have run, so the key stays claimed,
-//! and one warning is logged. If your handler forwards no rejections, and those layers have no
-//! effect, call [`IdempotencyLayer::trust_rejections`]: a rejection then frees the key.
+//! Without `error::layer()`, or if a boxed service or a layer of your own hides it, both kinds of
+//! rejection look the same. The request may then have run, so the key stays claimed, and one
+//! warning is logged. If your handler forwards no rejections, and those layers have no effect, call
+//! [`IdempotencyLayer::trust_rejections`]: a rejection then frees the key. A rejection that tower's
+//! `buffer` has boxed is never trusted, because a handler's `?` makes the same error.
 //!
 //! With [`IdempotencyConfig::at_least_once`], an error frees the key too, and so does a 5xx.
 //!

@@ -9,11 +9,10 @@ use tower::util::BoxCloneSyncService;
 use crate::error::ConfigError;
 use crate::http::Registries;
 use crate::layer::{Phase, StackDeadline};
-use crate::telemetry::{Scope, warning};
 use crate::value::Name;
 
-use super::deadline::{ClientDeadline, outermost_layer};
-use super::handle::{Sources, missing};
+use super::deadline::ClientDeadline;
+use super::handle::{Sources, missing, warn_of_replaced};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
 /// Puts layers together in the documented order; created by the functions of
@@ -152,23 +151,24 @@ impl<L> StackBuilder<L> {
         self
     }
 
-    /// Unlists the parts whose layers a closure of the user has dropped. Their settings would
-    /// change nothing.
-    fn unlist_replaced(&mut self) {
+    /// Unlists the parts whose layers a closure of the user has dropped, and returns their settings.
+    fn unlist_replaced(&mut self) -> Vec<PartConfig> {
+        let mut replaced = Vec::new();
         for part in mem::take(&mut self.parts) {
-            let kind = part.kind();
+            let config = part.config();
             let weak = part.downgrade();
             drop(part);
             match weak.upgrade() {
                 Some(part) => self.parts.push(part),
-                None if self.configured.contains(&kind) => warning(
-                    &Scope::new(kind, self.name.clone()),
-                    "a setting has no effect",
-                    format_args!("its layer was replaced; give the setting to the new layer"),
-                ),
-                None => {}
+                None => replaced.push(config),
             }
         }
+        for kind in replaced.iter().map(PartConfig::kind) {
+            if self.configured.contains(&kind) {
+                warn_of_replaced(kind, &self.name);
+            }
+        }
+        replaced
     }
 
     /// Checks all settings together and returns the layer.
@@ -178,14 +178,12 @@ impl<L> StackBuilder<L> {
     /// if [`part`](Self::part) has added a kind of part that the stack already has.
     pub fn build(mut self) -> Result<StackLayer<L>, ConfigError> {
         self.wrong.clone()?;
-        let outermost = outermost_layer(&self.parts);
-        self.unlist_replaced();
-        // A deadline that starts inside a replaced layer would not limit the whole call.
-        let spans_call = outermost == outermost_layer(&self.parts);
+        let mut replaced = self.unlist_replaced();
+        replaced.retain(|old| self.added.iter().all(|new| new.kind() != old.kind()));
+        self.sources.replaced = replaced.into();
         let deadline = self
             .deadline
-            .and_then(|deadline| deadline.link(&self.parts, &self.added))
-            .filter(|_| spans_call);
+            .and_then(|deadline| deadline.link(&self.parts, &self.added));
         for part in self.added {
             if self.parts.iter().any(|other| other.kind() == part.kind()) {
                 let allowed = "of a kind that the stack does not have yet";

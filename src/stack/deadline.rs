@@ -73,12 +73,6 @@ impl ClientDeadline {
     }
 }
 
-/// Returns the kind of the first part that can start a call.
-pub(super) fn outermost_layer(parts: &[Part]) -> Option<&'static str> {
-    let first = parts.iter().find(|part| call_layer(part).is_some());
-    first.map(Part::kind)
-}
-
 /// Returns the link of a part that can start and end a call.
 fn call_layer(part: &Part) -> Option<&StackDeadline> {
     match part {

@@ -39,6 +39,9 @@ pub(super) struct Sources {
     pub(super) shares_tables: bool,
     /// True if this is the stack of a key, and a source has a table for that key.
     pub(super) has_key_table: bool,
+    /// The settings of the layers that the user has replaced, and whose successors are not listed.
+    /// They are all that is known of those successors, so the defaults of other parts follow them.
+    pub(super) replaced: Box<[PartConfig]>,
 }
 
 impl Sources {
@@ -151,7 +154,8 @@ impl StackHandle {
     /// all other parts.
     ///
     /// If a stack has two parts of one kind, such as two rate limits, the first settings of that
-    /// kind are for the first part, and the second for the second.
+    /// kind are for the first part, and the second for the second. Settings for a layer that was
+    /// [replaced](super#a-layer-that-is-replaced) are skipped, with a warning.
     ///
     /// # Errors
     /// If a part is missing in the stack, if a setting is out of range, or if two parts contradict
@@ -160,7 +164,8 @@ impl StackHandle {
         &self,
         configs: impl IntoIterator<Item = PartConfig>,
     ) -> Result<(), ConfigError> {
-        let configs = self.assign(configs);
+        let mut configs = self.assign(configs);
+        self.skip_replaced(&mut configs);
         let mut changes = self.keys.as_ref().map(|keys| keys.changes().lock());
         let sources = self.sources.lock();
         self.check(&configs, &sources).map_err(|(_, error)| error)?;
@@ -174,6 +179,16 @@ impl StackHandle {
             stack.share_settings(self);
         }
         Ok(())
+    }
+
+    /// Programs pass all settings of a preset, also to a stack with a layer of their own.
+    fn skip_replaced(&self, configs: &mut Configs) {
+        let replaced = self.sources.lock().replaced.clone();
+        for kind in replaced.iter().map(PartConfig::kind) {
+            if configs.remove(&Slot::first(kind)).is_some() {
+                warn_of_replaced(kind, &self.name);
+            }
+        }
     }
 
     /// Gives a new stack the defaults that follow from its other settings.
@@ -242,7 +257,9 @@ impl StackHandle {
             configs.get(&slot).cloned().unwrap_or_else(|| part.config())
         };
         let mut all: Vec<_> = self.tables().map(config).collect();
+        all.extend_from_slice(&sources.replaced);
         defaults::follow(&mut all, sources.preset(), sources.is_client);
+        all.truncate(self.parts.len());
         all
     }
 
@@ -287,6 +304,14 @@ impl StackHandle {
             sources: Arc::clone(&self.sources),
         }
     }
+}
+
+pub(super) fn warn_of_replaced(kind: &'static str, stack: &Name) {
+    warning(
+        &Scope::new(kind, stack.clone()),
+        "a setting has no effect",
+        format_args!("its layer was replaced; give the setting to the new layer"),
+    );
 }
 
 /// A reference that does not keep a stack alive.

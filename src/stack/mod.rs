@@ -106,7 +106,11 @@
 //! ```
 //!
 //! The old layer counts as dropped only if you keep no handle of it, and no clone of the builder.
-//! If you replace the retry, a file can set a deadline only if the code calls `deadline`.
+//! Until you list the new layer, other [defaults](#defaults) follow the settings of the old one.
+//!
+//! **If you replace the retry, call `deadline` in the code too.** Otherwise a deadline from a file
+//! starts inside your layer, and limits each attempt. If several stacks list one layer, give its
+//! settings to only one of them: the last change wins.
 //!
 //! # Defaults
 //! A setting that you do not set follows those that you set: in the code, through the handle, or in

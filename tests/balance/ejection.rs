@@ -64,8 +64,6 @@ async fn ejection_needs_consecutive_failures() {
         (5, Act::Hangs),
         (4, Act::Rests(1)),
         (8, Act::Refuses),
-        (1, Act::Refuses),
-        (2, Act::Refuses),
     ] {
         let pair = Pair::new(BalanceConfig::default().eject_after(failures), act).await;
         in_turn(&pair.stack, failures - 1).await;
@@ -95,36 +93,6 @@ async fn retry_after_extends_an_ejection_up_to_5_minutes() {
         let pair = Pair::ejected(BalanceConfig::default(), Act::Rests(asked)).await;
         pair.fleet.set([0], Act::Takes(500 * MS));
         assert_eq!(pair.next_probe().await, expected);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn chosen_max_ejection_limits_a_retry_after() {
-    for (longest, asked, expected) in [(10, 45, 10), (900, 600, 600), (900, u32::MAX, 900)] {
-        let config = BalanceConfig::default().max_ejection(longest * SECOND);
-        let pair = Pair::ejected(config, Act::Rests(asked)).await;
-        pair.fleet.set([0], Act::Takes(500 * MS));
-        assert_eq!(pair.next_probe().await, expected);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn chosen_slow_start_also_follows_an_ejection_by_429() {
-    for (slow_start, expected) in [(10, 100..101), (600, 1..30)] {
-        let fleet = Fleet::new([Act::Limits(1), WORKS]);
-        let pool = fleet.tiers(1);
-        let config = BalanceConfig::default().slow_start(slow_start * SECOND);
-        pool.handle().reconfigure(config).unwrap();
-        let client = boxed(pool.clone());
-        in_turn(&client, 5).await;
-        assert_eq!(ejected(&pool.handle()), [0]);
-        fleet.set([0], WORKS);
-        sleep(SECOND).await;
-        in_turn(&client, 4).await;
-        fleet.take();
-        in_turn(&client, 100).await;
-        let served = fleet.counts()[0];
-        assert!(expected.contains(&served), "{served}");
     }
 }
 

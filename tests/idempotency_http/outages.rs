@@ -86,7 +86,14 @@ async fn http_503_is_an_outage_and_opens_the_circuit() {
 async fn lost_result_is_an_outage_but_a_handler_409_is_not() {
     let not_stored = post(async || (axum::Extension(Verdict::Tombstone), "paid"));
     let conflict = post(StatusCode::CONFLICT);
-    for (handler, outage) in [(not_stored, Some(Executed::Unknown)), (conflict, None)] {
+    let status = [("idempotency-status", "result_unavailable")];
+    let forwarded = post((StatusCode::CONFLICT, status));
+    let unknown = Some(Executed::Unknown);
+    for (handler, outage) in [
+        (not_stored, unknown),
+        (forwarded, unknown),
+        (conflict, None),
+    ] {
         let client = http_client(handler, true);
         for _ in 0..100 {
             let result = client.clone().oneshot(payment()).await;

@@ -142,13 +142,20 @@ async fn rejection_that_the_handler_has_boxed_is_no_proof() {
         let of_client = mainstay::Error::<io::Error>::Rejected(open);
         std::future::ready(Err::<u8, BoxError>(of_client.into()))
     });
-    let keys = releasing_keys().capture(RecordValue::new()).single_tenant();
-    let service = keys.layer(handler);
-    for _ in 0..2 {
-        let error = service.clone().oneshot(7).await.unwrap_err();
-        assert_eq!(error.rejection().unwrap().executed(), Executed::Unknown);
+    let keys = || releasing_keys().capture(RecordValue::new()).single_tenant();
+    for (keys, total) in [(keys(), 1), (keys().trust_rejections(), 2)] {
+        let service = keys.layer(handler.clone());
+        for _ in 0..2 {
+            let error = service.clone().oneshot(7).await.unwrap_err();
+            assert_eq!(error.rejection().unwrap().executed(), Executed::Unknown);
+        }
+        assert_eq!(runs.count(), total);
     }
-    assert_eq!(runs.count(), 1);
+    let wrapped = (keys(), error::layer()).layer(handler);
+    for _ in 0..2 {
+        wrapped.clone().oneshot(7).await.unwrap_err();
+    }
+    assert_eq!(runs.count(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -189,6 +196,24 @@ async fn tonic_client_retries_the_timeout_of_a_boxed_transport() {
         assert_eq!(result.outage().is_some(), expected.is_err());
         assert_eq!(result.map_err(|status| status.code()), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeout_of_a_connector_is_retried_for_a_write() {
+    let connects = RunCounter::default();
+    let counted = connects.clone();
+    let hangs = service_fn(move |_: http::Uri| {
+        counted.count_run();
+        pending::<io::Result<hyper_util::rt::TokioIo<tokio::io::DuplexStream>>>()
+    });
+    let connector = tower::timeout::Timeout::new(hangs, SECOND);
+    let endpoint = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");
+    let channel = endpoint.connect_with_connector_lazy(connector);
+    let stack = Stack::tonic_client("kit", IdempotentMethods::default());
+    let mut client = KitClient::new(stack.build().unwrap().boxed(channel));
+    let result = client.unary("/kit.Kit/Pay", Bytes::new()).await;
+    assert_eq!(result.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(connects.count(), 3);
 }
 
 #[tokio::test(start_paused = true)]

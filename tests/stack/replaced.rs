@@ -4,8 +4,8 @@ use std::future::pending;
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::bulkhead::BulkheadLayer;
-use mainstay::retry::RetryLayer;
-use mainstay::stack::{PerKeyLayer, Registry, Stack, StackHandle};
+use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::{PerKeyLayer, Preset, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::TraceConfig;
 use serde_json::{Value, json};
@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use tower::layer::util::Identity;
 use tower::{BoxError, ServiceExt as _, service_fn};
 
+use crate::defaults::value;
 use crate::support::{Events, SECOND};
 
 fn breaker() -> BreakerLayer {
@@ -122,11 +123,39 @@ async fn deadline_ends_a_call_without_the_replaced_timeout() -> Result<(), BoxEr
 }
 
 #[test]
-fn deadline_that_could_not_span_the_retries_is_rejected() -> Result<(), BoxError> {
+fn file_still_sets_a_deadline_below_a_replaced_retry() -> Result<(), BoxError> {
     let registry = Registry::new();
     let stack = Stack::plain_client("a").map_retry(|_| RetryLayer::new("a", 3).unwrap());
     let stack = stack.registry(&registry).build()?;
     let table = json!({ "deadline": "2s" });
-    assert!(!accepts(stack.handle(), &registry, &table));
+    assert!(accepts(stack.handle(), &registry, &table));
+    Ok(())
+}
+
+#[test]
+fn defaults_follow_a_replaced_layer_or_its_successor() -> Result<(), BoxError> {
+    let own = TimeoutLayer::new("a", 60 * SECOND)?;
+    let replaced = || {
+        let stack = Stack::plain_client("a").timeout(120 * SECOND);
+        stack.map_timeout(|_| own.clone())
+    };
+    let lease = |stack: &StackHandle| value(stack, "breaker.probe_lease");
+    assert_eq!(lease(replaced().build()?.handle()), "2m");
+    assert_eq!(lease(replaced().part(own.handle()).build()?.handle()), "1m");
+
+    let job = Stack::preset(Preset::Batch, "a").map_retry(|_| Identity::new());
+    assert_eq!(value(job.build()?.handle(), "bulkhead.queue"), 100_000);
+    Ok(())
+}
+
+#[test]
+fn handle_skips_the_settings_of_a_replaced_layer() -> Result<(), BoxError> {
+    let stack = Stack::plain_client("a").map_breaker(|_| breaker());
+    let stack = stack.build()?;
+    let events = Events::capture();
+    let configs = [BreakerConfig::default().into(), RetryConfig::from(7).into()];
+    stack.handle().reconfigure(configs)?;
+    assert_eq!(value(stack.handle(), "retry.attempts"), 7);
+    assert!(events.fields()[0].contains("a setting has no effect layer=breaker"));
     Ok(())
 }

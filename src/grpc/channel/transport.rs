@@ -125,7 +125,8 @@ pub(super) fn timeout_of(
     error: &(dyn StdError + 'static),
     deadline: Option<Deadline>,
 ) -> Option<Rejection> {
-    if !is_timeout(error) {
+    // Deeper in the sources, `Elapsed` can be the timeout of a connector, and nothing was sent.
+    if !error.is::<Elapsed>() && !is_timeout(error) {
         return None;
     }
     let kind = if deadline.is_some_and(|deadline| deadline.has_passed(time::now())) {
@@ -139,7 +140,7 @@ pub(super) fn timeout_of(
 fn is_timeout(error: &(dyn StdError + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
-        if error.is::<TimeoutExpired>() || error.is::<Elapsed>() {
+        if error.is::<TimeoutExpired>() {
             return true;
         }
         cause = error.source();

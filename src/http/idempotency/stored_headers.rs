@@ -4,12 +4,11 @@ use http::HeaderMap;
 use http::header::{CONNECTION, HeaderName, HeaderValue};
 
 /// Headers that are never stored: connection headers (RFC 9110 §7.6.1), the length, which follows
-/// from the body, and the markers of replays.
+/// from the body, and the marker of a replay.
 const NEVER_STORED: &[&str] = &[
     "connection",
     "content-length",
     "idempotency-replayed",
-    "idempotency-status",
     "keep-alive",
     "proxy-authenticate",
     "proxy-authentication-info",

@@ -48,7 +48,9 @@ impl Proof {
             || is_overloaded(&error),
             |rejection| rejection.executed() == Executed::No,
         );
-        match (is_not_executed, trusts_rejections) {
+        // A handler's `?` boxes the error of its own client as a layer of tower does.
+        let is_trusted = trusts_rejections && boxed_rejection(&error).is_none();
+        match (is_not_executed, is_trusted) {
             (false, _) => (Err(error), Self::None),
             (true, true) => (Err(error), Self::NotCalled),
             (true, false) => {
@@ -82,7 +84,8 @@ impl Proof {
                 "a rejected request keeps its idempotency key, so its retry does not run",
                 format_args!(
                     "put the limit outside of the idempotency layer; or, if nothing before it has \
-                     an effect and the handler forwards no rejections, declare `trust_rejections`"
+                     an effect and the handler forwards no rejections, declare `trust_rejections`. \
+                     That does not cover a limit below tower's `buffer`, `timeout` or `load_shed`"
                 ),
             );
         });
