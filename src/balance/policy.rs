@@ -69,6 +69,7 @@ impl Ticket {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Policy {
     pub(super) config: BalanceConfig,
     pub(super) members: Vec<Member>,

@@ -180,6 +180,7 @@ impl<O, R, M, K, C, Y, T, Tr, D> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D,
     /// # Ok(())
     /// # }
     /// ```
+    #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn boxed_errors(
         self,
     ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, BoxedErrorsLayer>> {

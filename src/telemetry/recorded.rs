@@ -367,7 +367,9 @@ mod tests {
     impl GaugeFn for Overtaken {
         fn increment(&self, by: f64) {
             let other_thread = self.1.lock().unwrap().take();
-            other_thread.into_iter().for_each(|run| run());
+            for run in other_thread {
+                run();
+            }
             GaugeFn::increment(&*self.0, by);
         }
 
