@@ -70,7 +70,7 @@
 //!
 //! # A leader lock
 //! With the feature `coordination`, one node at a time is the leader.
-//! [Leader locks](guide::coordination) has the programs for one process and for several machines.
+//! [Leader locks](guide::coordination) has the programs, and says which lock to choose.
 //!
 //! # Limits
 //! - By default, [retries](guide::retry) are limited by a budget. A POST is retried only if it did

@@ -367,7 +367,7 @@ mod tests {
     impl GaugeFn for Overtaken {
         fn increment(&self, by: f64) {
             let other_thread = self.1.lock().unwrap().take();
-            for run in other_thread {
+            if let Some(run) = other_thread {
                 run();
             }
             GaugeFn::increment(&*self.0, by);
