@@ -38,7 +38,8 @@ pub trait Store: Send + Sync + 'static {
     /// The error of a store that cannot respond.
     type Error: Into<BoxError> + Send;
 
-    /// Claims the key.
+    /// Claims the key. Under a layer, [`Deadline::current`](crate::Deadline::current) is the end of
+    /// its `store_timeout`.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
 
     /// Returns false if no failed or dropped call of [`claim`](Self::claim) with this claim has

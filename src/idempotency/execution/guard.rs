@@ -2,14 +2,16 @@
 
 use std::error::Error as StdError;
 use std::fmt;
+use std::future::poll_fn;
 use std::mem;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use crate::context::{Deadline, Entered};
 use crate::idempotency::shared::{Cause, Shared, call_store_once};
 use crate::idempotency::{Claim, Claimed, IdempotencyConfig, Store, Stored};
 use crate::time::{self, Instant, runtime};
@@ -142,7 +144,15 @@ impl<T: Store> ClaimGuard<T> {
 
     async fn send(&self) -> Result<Claimed, Cause> {
         let SentClaim { shared, claim, .. } = &self.sent;
-        call_store_once(self.sent.config.store_timeout, || shared.store.claim(claim)).await
+        let timeout = self.sent.config.store_timeout;
+        let deadline = Deadline::within(timeout);
+        let mut sent = pin!(call_store_once(timeout, || shared.store.claim(claim)));
+        poll_fn(|cx| {
+            // It replaces the caller's deadline, because a claim continues without its caller.
+            let _entered = Entered::new(deadline);
+            sent.as_mut().poll(cx)
+        })
+        .await
     }
 
     /// Returns true if the store has granted the claim. Otherwise, its execution runs without one.

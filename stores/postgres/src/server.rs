@@ -5,7 +5,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mainstay::Rng;
+use mainstay::{Deadline, Rng};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
@@ -33,6 +33,8 @@ pub(crate) struct Server {
     pub(crate) is_shared: bool,
     /// True if callers drop an operation only when a timeout of their own ends.
     pub(crate) has_outer_timeout: bool,
+    /// The end of the wait for a connection of the pool.
+    pub(crate) pool_deadline: Deadline,
     limit: Duration,
     begin: Arc<str>,
     stall: Stall,
@@ -76,6 +78,7 @@ impl Server {
             is_prepared: false,
             is_shared: false,
             has_outer_timeout: false,
+            pool_deadline: Deadline::NEVER,
             limit,
             begin: begin(limit, &[]),
             stall,
@@ -246,7 +249,7 @@ impl Server {
 
     async fn lend(&self) -> Result<Box<dyn Link>, Error> {
         match &self.supply {
-            Supply::Pool => self.borrower.lend().await,
+            Supply::Pool => within(self.pool_deadline.time_left(), self.borrower.lend()).await,
             Supply::Reserve(reserve) => reserve.lend().await,
             #[cfg(feature = "saga")]
             Supply::PoolOrReserve(reserve) => reserve.lend_after_pool().await,

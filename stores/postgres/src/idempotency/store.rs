@@ -1,9 +1,12 @@
 //! The store of idempotency keys.
 
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use mainstay::Deadline;
 use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store, StoreKey, Stored};
+use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
@@ -28,6 +31,8 @@ const TRIES: usize = 30;
 pub struct PostgresStore<P = deadpool_postgres::Pool> {
     pub(super) server: Server,
     pub(super) statements: Arc<Statements>,
+    /// The time for which the last claim used its connection.
+    claim_time: Arc<Mutex<Duration>>,
     pool: PhantomData<P>,
 }
 
@@ -39,8 +44,29 @@ impl<P: Driver> PostgresStore<P> {
             // A statement that was prepared for a small table would go on reading all of it.
             server: server.with(server.limit(), &[PLANS]),
             statements: Arc::new(Statements::new(&database.tables)),
+            claim_time: Arc::default(),
             pool: PhantomData,
         }
+    }
+
+    fn claim_time(&self) -> MutexGuard<'_, Duration> {
+        self.claim_time
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the last instant at which a claim can get its connection and still end in time.
+    ///
+    /// A later claim would use a connection in vain. After a surge, every claim in the pool's queue
+    /// would do so, and that waste would keep the queue full.
+    fn last_start(&self) -> Deadline {
+        let Some(left) = Deadline::current().map(Deadline::time_left) else {
+            return Deadline::NEVER;
+        };
+        // Twice, because a pool may test the connection first. At most half of the time, so that
+        // one slow claim cannot keep all others from their connections.
+        let needed = self.claim_time().saturating_mul(2).min(left / 2);
+        Deadline::within(left.saturating_sub(needed))
     }
 
     /// Reads a key, and ends the transaction.
@@ -190,8 +216,14 @@ impl<P: Driver> Store for PostgresStore<P> {
     type Error = Error;
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, Error> {
-        let server = for_layer(&self.server);
-        let run = |connection| self.claim_on(connection, claim);
+        let mut server = for_layer(&self.server);
+        server.pool_deadline = self.last_start();
+        let run = |connection| async move {
+            let began = Instant::now();
+            let claimed = self.claim_on(connection, claim).await;
+            *self.claim_time() = began.elapsed();
+            claimed
+        };
         server.run("claim", run).await
     }
 

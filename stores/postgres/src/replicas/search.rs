@@ -19,7 +19,7 @@ use crate::server::within;
 use super::config::ReplicasConfig;
 use super::driver::ReplicaDriver;
 use super::loan::{Lender, Loan};
-use super::policy::{CHECK, Policy, Reason};
+use super::policy::{Policy, Reason};
 use super::position::Position;
 use super::status::{Role, Status};
 use super::telemetry;
@@ -122,23 +122,34 @@ impl<P: ReplicaDriver> Search<P> {
     }
 
     async fn check(self: Arc<Self>, index: usize) -> Option<(Loan<P::Client>, Status)> {
-        let pool = self.pools.get(index)?;
-        let mut check = pin!(within(CHECK, async {
-            let mut loan = pool.lend().await?;
+        let (pool, began) = (self.pools.get(index)?, Instant::now());
+        // A later check would use its connection in vain, and delay the checks behind it.
+        let Ok(lent) = timeout(self.wait, pool.lend()).await else {
+            self.pause_and_probe(index);
+            return None;
+        };
+        let mut check = pin!(async {
+            let mut loan = lent?;
             let status = within(self.wait.max(REPLY), loan.status()).await?;
             Ok((loan, status))
-        }));
-        if let Ok(checked) = timeout(self.wait, &mut check).await {
+        });
+        let left = self.wait.saturating_sub(began.elapsed());
+        if let Ok(checked) = timeout(left, &mut check).await {
             return self.record(index, checked);
         }
-        let now = Instant::now();
-        if self.policy().overdue(index, now) {
-            tokio::spawn(Arc::clone(&self).probe(index, now));
-        }
+        self.pause_and_probe(index);
         match check.await {
             // Only this connection may be dead. The probe decides.
             Err(Error::TimedOut(_)) => None,
             checked => self.record(index, checked),
+        }
+    }
+
+    /// Records that a check is overdue.
+    fn pause_and_probe(self: &Arc<Self>, index: usize) {
+        let now = Instant::now();
+        if self.policy().overdue(index, now) {
+            tokio::spawn(Arc::clone(self).probe(index, now));
         }
     }
 

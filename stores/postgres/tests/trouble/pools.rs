@@ -1,15 +1,19 @@
 //! A pool comes back after slow logins and silent connections, and a timeout names its cause.
 
+use std::error::Error as _;
 use std::time::Duration;
 
+use axum::{Router, body::Body, http::Request, routing::post};
 use deadpool_postgres::{Manager, Pool};
 use futures::future::join_all;
-use mainstay::idempotency::Store as _;
-use mainstay_postgres::{Database, Driver, PostgresStore};
+use mainstay::Rejection;
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, Store as _};
+use mainstay_postgres::{Database, Driver, Error, PostgresStore};
 use mainstay_store_tests::{Distance, Route, Weather};
 use metrics_util::debugging::DebuggingRecorder;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::NoTls;
+use tower::ServiceExt as _;
 
 use super::support::events::Events;
 use super::support::{Postgres, config, pool};
@@ -44,6 +48,34 @@ async fn login_outlasts_its_caller_and_joins_the_pool() {
     let route = Route::new(postgres.server.address(), distance).await;
     check(pool(route.address(), 1), &route).await;
     check(sqlx_pool(route.address(), 1), &route).await;
+}
+
+/// Otherwise each claim of a full queue would use its connection in vain, and the queue would stay.
+#[tokio::test]
+async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    postgres.database().await;
+    let distance = Distance {
+        round_trip: Duration::from_millis(150),
+        ..Distance::default()
+    };
+    let route = Route::new(postgres.server.address(), distance).await;
+    let pool = pool(route.address(), 1);
+    let store = PostgresStore::new(&Database::new(pool.clone()));
+    store.claim(&claim()).await.unwrap();
+    let _held = pool.get().await.unwrap();
+
+    let config = IdempotencyConfig::at_most_once().store_timeout(Duration::from_secs(3));
+    let once = IdempotencyLayer::http("payments", config, store).unwrap();
+    let app = Router::new().route("/", post(()));
+    let app = app.layer(mainstay::http::route(once.single_tenant()));
+    let request = Request::post("/").header("idempotency-key", "k");
+    let response = app.oneshot(request.body(Body::empty()).unwrap()).await;
+    let rejection: Rejection = response.unwrap().extensions_mut().remove().unwrap();
+    let cause = rejection.source().unwrap().downcast_ref();
+    assert!(matches!(cause, Some(Error::TimedOut(_))), "{rejection:?}");
 }
 
 /// The wait is longer than the limit for a silent login, and the user's queue never gets shorter.
