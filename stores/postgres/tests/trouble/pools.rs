@@ -67,7 +67,7 @@ async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
     store.claim(&claim()).await.unwrap();
     let _held = pool.get().await.unwrap();
 
-    let config = IdempotencyConfig::at_most_once().store_timeout(Duration::from_secs(3));
+    let config = IdempotencyConfig::at_most_once().store_timeout(Duration::from_secs(1));
     let once = IdempotencyLayer::http("payments", config, store).unwrap();
     let app = Router::new().route("/", post(()));
     let app = app.layer(mainstay::http::route(once.single_tenant()));
