@@ -151,7 +151,7 @@ impl<L> StackBuilder<L> {
         self
     }
 
-    /// Unlists the parts whose layers a closure of the user has dropped, and returns their settings.
+    /// Unlists the parts whose layers the user has dropped, and returns their settings.
     fn unlist_replaced(&mut self) -> Vec<PartConfig> {
         let mut replaced = Vec::new();
         for part in mem::take(&mut self.parts) {
