@@ -65,7 +65,8 @@ impl<P: Driver> PostgresStore<P> {
         };
         // Twice, because a pool may test the connection first. At most half of the time, so that
         // one slow claim cannot keep all others from their connections.
-        let needed = self.claim_time().saturating_mul(2).min(left / 2);
+        let half = left.checked_div(2).unwrap_or_default();
+        let needed = self.claim_time().saturating_mul(2).min(half);
         Deadline::within(left.saturating_sub(needed))
     }
 

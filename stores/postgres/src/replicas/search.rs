@@ -133,8 +133,8 @@ impl<P: ReplicaDriver> Search<P> {
             let status = within(self.wait.max(REPLY), loan.status()).await?;
             Ok((loan, status))
         });
-        let left = self.wait.saturating_sub(began.elapsed());
-        if let Ok(checked) = timeout(left, &mut check).await {
+        let remaining = self.wait.saturating_sub(began.elapsed());
+        if let Ok(checked) = timeout(remaining, &mut check).await {
             return self.record(index, checked);
         }
         self.pause_and_probe(index);
