@@ -268,7 +268,8 @@ mod tests {
             let has_no_result = matches!(kind, Kind::OutcomeUnknown | Kind::ResultUnavailable);
             let key_status = header(&response, "idempotency-status");
             assert_eq!(key_status, has_no_result.then(|| kind.label()));
-            assert_eq!(response.headers().len(), 3 + usize::from(has_no_result));
+            let has_advice = has_no_result || kind == Kind::BodyTooLarge;
+            assert_eq!(response.headers().len(), 3 + usize::from(has_advice));
         }
     }
 

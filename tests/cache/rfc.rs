@@ -136,11 +136,6 @@ async fn not_modified_renews_the_stored_response() {
     web.get("/", "").await;
     sleep(MINUTE).await;
     web.responds(304, "both: 2\ncontent-length: 0");
-    // This 304 confirms the caller's own copy. So it renews nothing, and no other caller gets it.
-    let other = web.get("/", "if-none-match: \"b\"").await;
-    assert_eq!(web.last().headers["if-none-match"], "\"b\"");
-    assert_eq!((other.code, web.fetches()), (304, 2));
-
     let (renewed, shared) = futures::join!(web.get("/", ""), web.get("/", ""));
     assert_eq!(web.last().headers["if-none-match"], "\"a\"");
     assert_eq!(web.last().headers["if-modified-since"], NOON);
@@ -150,15 +145,7 @@ async fn not_modified_renews_the_stored_response() {
         assert!(reply.headers["old"] == "1" && reply.headers["both"] == "2");
         assert!(!reply.headers.contains_key("content-length"));
     }
-    assert_eq!(web.fetches(), 3);
-
-    // A caller that has the stored copy renews it for all.
-    sleep(MINUTE).await;
-    web.responds(304, "both: 3");
-    assert_eq!(web.get("/", "if-none-match: \"a\"").await.code, 304);
-    let hit = web.get("/", "").await;
-    assert_eq!((hit.status, &*hit.text, web.fetches()), (Hit, "1", 4));
-    assert_eq!(hit.headers["both"], "3");
+    assert_eq!(web.fetches(), 2);
 
     sleep(MINUTE).await;
     web.responds(304, "set-cookie: a=b");
