@@ -34,12 +34,9 @@ const PLACES: usize = 20;
 /// slow login. A login that has vanished keeps its place for this long, and with 5 s a busy pool
 /// took over 10 s to recover.
 const LOGIN: Duration = Duration::from_millis(2_500);
-/// The same for a patient login, if the pool has no shorter timeout. It is twice the default
-/// `acquire_timeout` of `sqlx`.
-const PATIENT: Duration = Duration::from_secs(60);
-/// The same if no other login can show that the server is back. It is just above the common
+/// The same for a patient login, if the pool has no shorter timeout. It is just above the common
 /// `connect_timeout` of 10 s.
-const PATIENT_ALONE: Duration = Duration::from_secs(12);
+const PATIENT: Duration = Duration::from_secs(12);
 /// How often a patient login checks whether another login has overtaken it.
 const RECHECK: Duration = Duration::from_millis(250);
 /// How long an idle connection may take to respond in a sweep, and the least time between sweeps.
@@ -279,9 +276,7 @@ impl<T: 'static> Request<T> {
 
     /// Returns true if a silent login may go on waiting.
     fn stays_patient(&mut self) -> bool {
-        let pool = &self.borrower.pool;
-        let is_alone = pool.usage().is_none() || pool.size() == Some(1);
-        if self.progress.elapsed() >= if is_alone { PATIENT_ALONE } else { PATIENT } {
+        if self.progress.elapsed() >= PATIENT {
             return false;
         }
         let last_login = *self.borrower.last_login();
