@@ -85,7 +85,7 @@ impl Proof {
                 format_args!(
                     "put the limit outside of the idempotency layer; or, if nothing before it has \
                      an effect and the handler forwards no rejections, declare `trust_rejections`. \
-                     That does not cover a limit below tower's `buffer`, `timeout` or `load_shed`"
+                     A limit below tower's `buffer`, `timeout` or `load_shed` must move outside"
                 ),
             );
         });

@@ -58,7 +58,7 @@ pub(crate) enum Keys {
     InStack,
     /// The limit that rejects is in the same stack, where it stands outside of the keys.
     InStackWithLimit,
-    /// That limit stands directly below the keys, so its rejection is still an error.
+    /// The limit stands directly below the keys, so its rejection is still an error.
     AboveLimit,
     /// The same, with a layer between the two that causes an effect.
     AboveEffectAndLimit,
