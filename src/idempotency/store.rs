@@ -52,6 +52,16 @@ pub trait Store: Send + Sync + 'static {
         true
     }
 
+    /// Returns how long the running `renew` or `finish` of this claim has waited for a connection.
+    ///
+    /// If no caller waits for that update, this time does not count against the `store_timeout`. So
+    /// the update keeps its place in a busy pool, and the execution keeps its key. The default is
+    /// zero. A store that wraps another one forwards this.
+    fn time_queued(&self, claim: &Claim) -> Duration {
+        let _ = claim;
+        Duration::ZERO
+    }
+
     /// Restarts the lease. The layer sends a lease of zero when an execution has ended without a
     /// result. A store that cannot shorten a lease shows the key as in flight until it lapses.
     fn renew(&self, claim: &Claim) -> impl Future<Output = Result<Fenced, Self::Error>> + Send;

@@ -47,6 +47,39 @@ async fn on_lapse_decides_after_the_lease_of_a_dead_process() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn updates_keep_their_place_in_a_long_queue() {
+    for wait in [SECOND + MS, 2 * SECOND, 9 * SECOND] {
+        let store = MapStore::default();
+        let busy = App::with(&store, at_least_once(), [Act::RespondAfter(LEASE * 2)]);
+        busy.node.always(Op::Renew, Fault::Queued(wait));
+        busy.node.always(Op::Finish, Fault::Queued(wait));
+        let first = busy.start(pay()).await;
+
+        let app = App::with(&store, at_least_once(), []);
+        sleep(just_before(LEASE * 2)).await;
+        assert_eq!(kind(&app.call(pay()).await), Kind::InFlight, "{wait:?}");
+        // The caller waits only for the two attempts of `store_timeout`.
+        sleep(2 * SECOND + 2 * MS).await;
+        assert!(first.is_finished(), "{wait:?}");
+        sleep(LEASE * 2).await;
+        assert!(app.call(pay()).await.unwrap().is_replay, "{wait:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_reply_after_a_queue_ends_at_the_store_timeout() {
+    let store = MapStore::default();
+    let busy = App::with(&store, at_least_once(), [Act::Hang]);
+    busy.node.next(Op::Renew, Fault::QueuedToHang(2 * SECOND));
+    let _call = busy.start(pay()).await;
+    // A third of the lease, the queue, the timeout, and the pause of a tenth of the lease.
+    sleep(just_before(LEASE / 3 + 3 * SECOND + LEASE / 10)).await;
+    assert_eq!(busy.node.operations(Op::Renew), 1);
+    sleep(2 * MS).await;
+    assert_eq!(busy.node.operations(Op::Renew), 2);
+}
+
 /// Fault 11: both clients get the stored result, never two different ones.
 #[tokio::test(start_paused = true)]
 async fn superseded_execution_returns_the_result_of_the_winner() {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tower::BoxError;
 
 use crate::map_store::MapStore;
@@ -33,6 +33,10 @@ pub(crate) enum Fault {
     Delay(Duration),
     /// The operation is applied at once, but returns after a delay.
     SlowReply(Duration),
+    /// The operation waits for a connection, and is then applied.
+    Queued(Duration),
+    /// The operation waits for a connection, and then never returns.
+    QueuedToHang(Duration),
     /// The operation is applied twice.
     Twice,
     /// The operation returns an error at once, but is applied after a delay.
@@ -58,6 +62,8 @@ struct Faults {
     always: Mutex<HashMap<Op, Fault>>,
     chooser: Mutex<Option<Chooser>>,
     operations: Mutex<Vec<Op>>,
+    /// The start and the length of the last wait for a connection.
+    queue: Mutex<Option<(Instant, Duration)>>,
 }
 
 impl Node {
@@ -115,10 +121,15 @@ impl Node {
         op: Op,
         apply: impl Fn(&MapStore) -> R + Send + 'static,
     ) -> Result<R, BoxError> {
-        match self.next_fault(op) {
-            Fault::None => Ok(apply(&self.store)),
+        let fault = self.next_fault(op);
+        if let Fault::Queued(wait) | Fault::QueuedToHang(wait) = fault {
+            *self.faults.queue.lock().unwrap() = Some((Instant::now(), wait));
+            sleep(wait).await;
+        }
+        match fault {
+            Fault::None | Fault::Queued(_) => Ok(apply(&self.store)),
             Fault::Error => Err("the store is unavailable".into()),
-            Fault::Hang => std::future::pending().await,
+            Fault::Hang | Fault::QueuedToHang(_) => std::future::pending().await,
             Fault::LoseReply => {
                 apply(&self.store);
                 Err("the reply was lost".into())
@@ -166,6 +177,11 @@ impl Store for Node {
     async fn claim(&self, claim: &Claim) -> Result<Claimed, BoxError> {
         let claim = *claim;
         self.call(Op::Claim, move |store| store.claim(&claim)).await
+    }
+
+    fn time_queued(&self, _claim: &Claim) -> Duration {
+        let queue = *self.faults.queue.lock().unwrap();
+        queue.map_or(Duration::ZERO, |(since, wait)| since.elapsed().min(wait))
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Fenced, BoxError> {

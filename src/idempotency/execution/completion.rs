@@ -1,9 +1,13 @@
 //! The end of a claim: the key is finished or released, and the caller gets the response.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tower::BoxError;
+
 use crate::error::{Executed, Kind};
+use crate::idempotency::limit::TimeLimited;
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::{Cause, Shared, call_store, call_store_once};
 use crate::idempotency::{Capture, Claim, Disposition, Fenced, OnLeaseExpired, Store, Stored};
@@ -73,6 +77,38 @@ impl<T: Store> SentClaim<T> {
         update.result(response)
     }
 
+    /// Calls the store for an update that no caller waits for, and waits at most `longest`.
+    ///
+    /// The time in the store's queue does not count against the timeout. Otherwise, on a busy pool,
+    /// each attempt would begin again at the back, and the lease would lapse.
+    pub(super) async fn call_in_turn<F, R, E>(
+        &self,
+        longest: Duration,
+        update: impl Fn() -> F,
+    ) -> Result<R, Cause>
+    where
+        F: Future<Output = Result<R, E>>,
+        E: Into<BoxError>,
+    {
+        let timeout = self.config.store_timeout;
+        let sent_at = time::now();
+        let mut limit = timeout.min(longest);
+        let mut response = pin!(update());
+        loop {
+            let ends = time::after(sent_at, limit);
+            let time_up = match TimeLimited::new(response.as_mut(), || ends).await {
+                Ok(response) => return response.map_err(|error| Arc::from(error.into())),
+                Err(time_up) => time_up,
+            };
+            let queued = self.shared.store.time_queued(&self.claim);
+            let extended = timeout.saturating_add(queued).min(longest);
+            if extended <= limit {
+                return Err(Arc::new(time_up));
+            }
+            limit = extended;
+        }
+    }
+
     /// Ends the lease of an execution that left no result, so that duplicates do not find it in
     /// flight. If the store does not respond, the lease lapses by itself.
     pub(super) async fn end_lease(&self) {
@@ -101,9 +137,7 @@ impl<T: Store> SentClaim<T> {
                 if started.elapsed() >= config.ceiling {
                     break;
                 }
-                let response = turn
-                    .send(config.store_timeout, || sent.apply(&update))
-                    .await;
+                let response = turn.send(&sent, || sent.apply(&update)).await;
                 match update.result(response) {
                     UpdateResult::Failed(_) => {}
                     UpdateResult::Applied | UpdateResult::RepeatLater => return,

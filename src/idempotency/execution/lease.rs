@@ -11,7 +11,6 @@ use std::mem;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use crate::idempotency::shared::call_store_once;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
 use crate::time::{self, Instant, sleep_until};
@@ -146,14 +145,12 @@ impl<T: Store> Heartbeat<'_, T> {
                     let sent_at = time::now();
                     // Limits the request to the end of the lease, so that the loss is reported in
                     // time even if the store is slow.
-                    let timeout = match lease.ends {
-                        Some(ends) if !is_lease_lost => config
-                            .store_timeout
-                            .min(ends.saturating_duration_since(sent_at)),
-                        _ => config.store_timeout,
+                    let longest = match lease.ends {
+                        Some(ends) if !is_lease_lost => ends.saturating_duration_since(sent_at),
+                        _ => config.ceiling,
                     };
                     let renewing = || self.sent.shared.store.renew(&self.sent.claim);
-                    let response = call_store_once(timeout, renewing).await;
+                    let response = self.sent.call_in_turn(longest, renewing).await;
                     self.sent.shared.observe(&response);
                     match response {
                         Ok(Fenced::Applied) => {

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 
-use crate::idempotency::shared::{Cause, call_store_once};
+use crate::idempotency::Store;
+use crate::idempotency::shared::Cause;
 use crate::sync::Lock;
 use crate::time::{self, Instant, sleep_until};
 
+use super::guard::SentClaim;
 use super::lease::fraction;
 
 /// The most updates that are sent at once.
@@ -70,10 +72,10 @@ impl Pace {
 }
 
 impl Turn<'_> {
-    /// Sends the update, and waits at most `timeout`.
+    /// Sends an update of the claim.
     pub(super) async fn send<F, R, E>(
         mut self,
-        timeout: Duration,
+        sent: &SentClaim<impl Store>,
         update: impl Fn() -> F,
     ) -> Result<R, Cause>
     where
@@ -82,10 +84,13 @@ impl Turn<'_> {
     {
         let sent_at = time::now();
         // Boxed, because the future of a store is large and most updates are waiting.
-        let result = Box::pin(call_store_once(timeout, update)).await;
+        let result = Box::pin(sent.call_in_turn(sent.config.ceiling, update)).await;
         let now = time::now();
-        // New requests wait in the same queues, so they are then close to their timeout.
-        let is_slow = now.saturating_duration_since(sent_at) > fraction(timeout, 2);
+        let took = now.saturating_duration_since(sent_at);
+        let timeout = sent.config.store_timeout;
+        // New requests wait in the same queues, so they are then close to their timeout. Beyond it,
+        // a pause would not save them, and results would wait until their leases have lapsed.
+        let is_slow = fraction(timeout, 2) < took && took <= timeout;
         let response = match result {
             Ok(_) if is_slow => Response::Slow,
             Ok(_) => Response::Quick,

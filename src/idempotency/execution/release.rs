@@ -143,7 +143,7 @@ impl<T: Store> SentClaim<T> {
                 return None;
             }
             let release = || shared.store.release(&self.claim);
-            let response = turn.send(config.store_timeout, release).await;
+            let response = turn.send(self, release).await;
             // One key that always fails must not look like a series of outages.
             if response.is_ok() || backoff.is_zero() {
                 shared.observe(&response);

@@ -54,7 +54,7 @@ impl<P: Driver> Database<P> {
 
     /// Sets the longest time for an operation, including the wait for a connection. Default: 5 s.
     ///
-    /// An idempotency layer stops waiting sooner, after its `store_timeout`. Leases have a limit of
+    /// An idempotency layer lets a caller wait only for its `store_timeout`. Leases have a limit of
     /// their own, a quarter of their ttl.
     #[must_use]
     pub const fn time_limit(mut self, limit: Duration) -> Self {

@@ -51,47 +51,62 @@ pub(crate) struct Operation<'a> {
     name: &'static str,
     watch: &'a PoolWatch,
     started: Instant,
-    state: Mutex<State>,
+    pool_time: PoolTime,
+    /// True if dropping the operation counts as a timeout.
+    has_outer_timeout: Mutex<bool>,
 }
 
-#[derive(Default)]
-struct State {
-    /// The waits for the pool that have ended.
-    in_pool: Duration,
-    in_pool_since: Option<Instant>,
-    /// True if dropping the operation counts as a timeout.
-    has_outer_timeout: bool,
+/// The time for which an operation has waited for the pool. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PoolTime(Arc<Mutex<Waits>>);
+
+#[derive(Debug, Default)]
+struct Waits {
+    ended: Duration,
+    waiting_since: Option<Instant>,
+}
+
+impl PoolTime {
+    pub(crate) fn total(&self, watch: &PoolWatch) -> Duration {
+        // While the pool itself waits for the server, the server is the cause.
+        let connecting = watch.longest_connecting();
+        let waits = lock(&self.0);
+        let waiting = waits.waiting_since.map(|since| since.elapsed());
+        let waiting = waiting.unwrap_or_default().saturating_sub(connecting);
+        waits.ended.saturating_add(waiting)
+    }
 }
 
 impl<'a> Operation<'a> {
-    pub(crate) fn begin(name: &'static str, watch: &'a PoolWatch) -> Self {
+    pub(crate) fn begin(name: &'static str, watch: &'a PoolWatch, pool_time: PoolTime) -> Self {
         Self {
             name,
             watch,
             started: Instant::now(),
-            state: Mutex::default(),
+            pool_time,
+            has_outer_timeout: Mutex::default(),
         }
     }
 
     /// Declares that the caller drops the operation only when its own timeout ends.
     pub(crate) fn expect_outer_timeout(&self) {
-        self.state().has_outer_timeout = true;
+        *lock(&self.has_outer_timeout) = true;
     }
 
     /// Counts the time of `wait` as a wait for the pool.
     pub(crate) async fn in_pool<T>(&self, wait: impl Future<Output = T>) -> T {
         let since = Instant::now();
-        self.state().in_pool_since = Some(since);
+        lock(&self.pool_time.0).waiting_since = Some(since);
         let lent = wait.await;
-        let mut state = self.state();
-        state.in_pool = state.in_pool.saturating_add(since.elapsed());
-        state.in_pool_since = None;
+        let mut waits = lock(&self.pool_time.0);
+        waits.ended = waits.ended.saturating_add(since.elapsed());
+        waits.waiting_since = None;
         lent
     }
 
     /// Records the duration of the operation, or its error.
     pub(crate) fn end<T>(&self, result: &Result<T, Error>) {
-        self.state().has_outer_timeout = false;
+        *lock(&self.has_outer_timeout) = false;
         telemetry::ended(self.name, self.started.elapsed(), result);
         if let Err(Error::TimedOut(_)) = result {
             self.timed_out();
@@ -100,28 +115,17 @@ impl<'a> Operation<'a> {
 
     /// Logs and counts the longer wait.
     pub(crate) fn timed_out(&self) {
-        // While the pool itself waits for the server, the server is the cause.
-        let connecting = self.watch.longest_connecting();
-        let pool = {
-            let state = self.state();
-            let waiting = state.in_pool_since.map(|since| since.elapsed());
-            let waiting = waiting.unwrap_or_default().saturating_sub(connecting);
-            state.in_pool.saturating_add(waiting)
-        };
+        let pool = self.pool_time.total(self.watch);
         let server = self.started.elapsed().saturating_sub(pool);
         self.watch
             .warnings
             .timed_out(self.name, Waited { pool, server });
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
-    }
 }
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
-        let has_outer_timeout = self.state().has_outer_timeout;
+        let has_outer_timeout = *lock(&self.has_outer_timeout);
         if has_outer_timeout {
             self.end::<()>(&Err(Error::TimedOut(self.started.elapsed())));
         }

@@ -12,7 +12,7 @@ use tokio_postgres::error::SqlState;
 use crate::connection::Connection;
 use crate::driver::{BEGIN, Borrower, Link, Parameter, RESPONDS, Reserve, Row};
 use crate::lookout::Lookout;
-use crate::operation::Operation;
+use crate::operation::{Operation, PoolTime};
 use crate::{Error, settings};
 
 /// The longest pause before a statement is sent again.
@@ -35,6 +35,8 @@ pub(crate) struct Server {
     pub(crate) has_outer_timeout: bool,
     /// The end of the wait for a connection of the pool.
     pub(crate) pool_deadline: Deadline,
+    /// Set if the caller reads how long its operation waits for the pool.
+    pub(crate) pool_time: Option<PoolTime>,
     limit: Duration,
     begin: Arc<str>,
     stall: Stall,
@@ -79,6 +81,7 @@ impl Server {
             is_shared: false,
             has_outer_timeout: false,
             pool_deadline: Deadline::NEVER,
+            pool_time: None,
             limit,
             begin: begin(limit, &[]),
             stall,
@@ -174,7 +177,8 @@ impl Server {
 
     /// Begins to measure an operation.
     pub(crate) fn operation(&self, name: &'static str) -> Operation<'_> {
-        let operation = Operation::begin(name, &self.borrower.watch);
+        let pool_time = self.pool_time.clone().unwrap_or_default();
+        let operation = Operation::begin(name, &self.borrower.watch, pool_time);
         if self.has_outer_timeout {
             operation.expect_outer_timeout();
         }
@@ -221,7 +225,7 @@ impl Server {
         operation: &'static str,
         run: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let operation = Operation::begin(operation, &self.borrower.watch);
+        let operation = Operation::begin(operation, &self.borrower.watch, PoolTime::default());
         let result = within(self.limit, run).await;
         operation.end(&result);
         result

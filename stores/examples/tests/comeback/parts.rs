@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -68,6 +69,10 @@ impl<S: Store> Store for Counted<S> {
 
     fn may_have_granted(&self, claim: &Claim) -> bool {
         self.store.may_have_granted(claim)
+    }
+
+    fn time_queued(&self, claim: &Claim) -> Duration {
+        self.store.time_queued(claim)
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Fenced, S::Error> {

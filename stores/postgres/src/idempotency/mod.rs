@@ -8,5 +8,6 @@ mod offers;
 mod recent;
 mod statements;
 mod store;
+mod updates;
 
 pub use store::PostgresStore;

@@ -11,7 +11,7 @@ use super::store::owner;
 const GENERATION: usize = 32_768;
 
 /// The key and the owner of a claim.
-type Id = ([u8; 32], [u8; 16]);
+pub(super) type Id = ([u8; 32], [u8; 16]);
 
 /// A value for each of the recent claims. The older generation is dropped when the newer one is
 /// full.
@@ -57,7 +57,7 @@ impl<V: Copy> Recent<V> {
     }
 }
 
-fn id(claim: &Claim) -> Id {
+pub(super) fn id(claim: &Claim) -> Id {
     (*claim.key.as_bytes(), owner(claim))
 }
 

@@ -18,6 +18,7 @@ use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
 use super::statements::{AWAIT_CLAIMS, Statements};
+use super::updates::Updates;
 use super::{doubts, offers};
 
 /// How often an operation is tried if others change the key meanwhile.
@@ -33,6 +34,7 @@ pub struct PostgresStore<P = deadpool_postgres::Pool> {
     pub(super) statements: Arc<Statements>,
     /// The time for which the last claim used its connection.
     claim_time: Arc<Mutex<Duration>>,
+    updates: Arc<Updates>,
     pool: PhantomData<P>,
 }
 
@@ -45,6 +47,7 @@ impl<P: Driver> PostgresStore<P> {
             server: server.with(server.limit(), &[PLANS]),
             statements: Arc::new(Statements::new(&database.tables)),
             claim_time: Arc::default(),
+            updates: Arc::default(),
             pool: PhantomData,
         }
     }
@@ -232,6 +235,13 @@ impl<P: Driver> Store for PostgresStore<P> {
         doubts::contains(claim)
     }
 
+    fn time_queued(&self, claim: &Claim) -> Duration {
+        let pool_time = self.updates.pool_time(claim);
+        pool_time.map_or(Duration::ZERO, |time| {
+            time.total(&self.server.borrower.watch)
+        })
+    }
+
     async fn renew(&self, claim: &Claim) -> Result<Fenced, Error> {
         let owner = owner(claim);
         let parameters = [
@@ -241,7 +251,9 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&micros(claim.retention) as _, Type::INT8),
         ];
         // The layer also drops a renewal when its handler ends. That is not a timeout.
-        let server = &self.server;
+        let mut server = self.server.clone();
+        let update = self.updates.begin(claim);
+        server.pool_time = Some(update.pool_time.clone());
         let renew = (&*self.statements.renew, &parameters[..]);
         let run = |connection| self.update_on(connection, claim, renew, Fenced::Applied);
         let renewed = server.run("renew", run).await?;
@@ -254,7 +266,9 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, Error> {
-        let server = &for_layer(&self.server);
+        let mut server = for_layer(&self.server);
+        let update = self.updates.begin(claim);
+        server.pool_time = Some(update.pool_time.clone());
         let response = if offers::needs_commit(claim, &result) {
             let run = |connection| self.confirm_on(connection, claim);
             server.run("finish", run).await?
@@ -263,7 +277,7 @@ impl<P: Driver> Store for PostgresStore<P> {
             let values = finish_values(claim, &result);
             let alone = |connection| self.finish_on(connection, claim, &result);
             groups
-                .write(server, values, |_| Fenced::Applied, alone)
+                .write(&server, values, |_| Fenced::Applied, alone)
                 .await?
         };
         // After any other response, the layer may send the result again.

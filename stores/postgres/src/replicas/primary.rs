@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Error;
 use crate::driver::{ACCEPTS_WRITES, RESPONDS, SILENCE};
-use crate::operation::Operation;
+use crate::operation::{Operation, PoolTime};
 use crate::server::within;
 
 use super::driver::ReplicaDriver;
@@ -56,7 +56,7 @@ impl<P: ReplicaDriver> Primary<P> {
 
     /// Begins to measure the waits of a call.
     pub(super) fn operation(&self, name: &'static str) -> Operation<'_> {
-        Operation::begin(name, &self.pool.borrower.watch)
+        Operation::begin(name, &self.pool.borrower.watch, PoolTime::default())
     }
 
     /// Returns a connection to the primary, and its position. The caller limits the time.

@@ -3,7 +3,9 @@
 use std::error::Error as _;
 use std::time::Duration;
 
-use axum::{Router, body::Body, http::Request, routing::post};
+use axum::http::{Request, StatusCode};
+use axum::routing::{MethodRouter, post};
+use axum::{Router, body::Body};
 use deadpool_postgres::{Manager, Pool};
 use futures::future::join_all;
 use mainstay::Rejection;
@@ -76,6 +78,53 @@ async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
     let rejection: Rejection = response.unwrap().extensions_mut().remove().unwrap();
     let cause = rejection.source().unwrap().downcast_ref();
     assert!(matches!(cause, Some(Error::TimedOut(_))), "{rejection:?}");
+}
+
+/// Each wait for the pool is three times the `store_timeout`, for longer than the lease.
+#[tokio::test]
+async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
+    const LEASE: Duration = Duration::from_secs(6);
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let other = PostgresStore::new(&postgres.database().await);
+    let pool = pool(postgres.server.address(), 1);
+    let busy = PostgresStore::new(&Database::new(pool.clone()));
+    busy.claim(&claim()).await.unwrap();
+    let request = || {
+        let request = Request::post("/").header("idempotency-key", "k");
+        request.body(Body::empty()).unwrap()
+    };
+    let app = |store, handler: MethodRouter| {
+        let config = IdempotencyConfig::at_least_once().lease(LEASE);
+        let config = config.store_timeout(Duration::from_millis(400));
+        let once = IdempotencyLayer::http("payments", config, store).unwrap();
+        let keys = mainstay::http::route(once.single_tenant());
+        Router::new().route("/", handler).layer(keys)
+    };
+
+    let fill_the_pool = async move || {
+        for _ in 0..7 {
+            let pool = pool.clone();
+            tokio::spawn(async move {
+                while let Ok(_held) = pool.get().await {
+                    sleep(Duration::from_millis(200)).await;
+                }
+            });
+        }
+        sleep(LEASE + Duration::from_secs(1)).await;
+        StatusCode::CREATED
+    };
+    let first = app(busy, post(fill_the_pool)).oneshot(request()).await;
+    assert_eq!(first.unwrap().status(), StatusCode::CREATED);
+
+    let other = app(other, post(StatusCode::IM_A_TEAPOT));
+    eventually(async || {
+        let status = other.clone().oneshot(request()).await.unwrap().status();
+        assert_ne!(status, StatusCode::IM_A_TEAPOT, "it ran twice");
+        status == StatusCode::CREATED
+    })
+    .await;
 }
 
 /// The wait is longer than the limit for a silent login, and the user's queue never gets shorter.

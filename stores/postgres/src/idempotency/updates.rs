@@ -1,0 +1,48 @@
+//! The renewals and results that are under way, and their waits for the pool.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use mainstay::idempotency::Claim;
+
+use crate::operation::PoolTime;
+
+use super::recent::{Id, id};
+
+/// The layer sends one update of a claim at a time.
+#[derive(Debug, Default)]
+pub(super) struct Updates(Mutex<BTreeMap<Id, PoolTime>>);
+
+/// An update that is listed until this value is dropped.
+pub(super) struct Update<'a> {
+    updates: &'a Updates,
+    id: Id,
+    pub(super) pool_time: PoolTime,
+}
+
+impl Updates {
+    pub(super) fn begin(&self, claim: &Claim) -> Update<'_> {
+        let id = id(claim);
+        let pool_time = PoolTime::default();
+        self.lock().insert(id, pool_time.clone());
+        Update {
+            updates: self,
+            id,
+            pool_time,
+        }
+    }
+
+    pub(super) fn pool_time(&self, claim: &Claim) -> Option<PoolTime> {
+        self.lock().get(&id(claim)).cloned()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Id, PoolTime>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Update<'_> {
+    fn drop(&mut self) {
+        self.updates.lock().remove(&self.id);
+    }
+}
