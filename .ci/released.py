@@ -4,6 +4,8 @@
     released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
     released.py run [commit]     runs the examples of each commit, and the tests of the two newest
 
+In place of a commit, `newest` names the last one, and `older` those whose tests are not run.
+
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
 dependencies are not built again. One program gets one more line: see MENDS.
@@ -29,6 +31,7 @@ from typing import NamedTuple
 COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969"]
 # The tests of these have grown out of the earlier ones, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
+GROUPS = {"newest": COMMITS[-1:], "older": COMMITS[:-2]}
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -283,7 +286,7 @@ def run_all(commit: str) -> list[str]:
 
 
 def main() -> None:
-    match sys.argv[1:]:
+    match [word for argument in sys.argv[1:] for word in GROUPS.get(argument, [argument])]:
         case ["check", *chosen] if set(chosen) <= set(COMMITS):
             for commit in COMMITS:
                 check_kept(commit)

@@ -180,11 +180,11 @@ step_status() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
-# The tests of the newer releases are nearly the present ones. `released-tests` runs those of the two newest.
+# The newest release has the most tests. `released-tests` covers the others.
 step_released() {
     need git git ca-certificates
     need_protoc
-    python3 .ci/released.py check e7b6902 1717dc2
+    python3 .ci/released.py check newest
 }
 
 step_api() {
@@ -220,6 +220,13 @@ step_doc() {
 # The first program of each main page, with only the Cargo lines of that page. It shares no build with the other steps.
 step_pages() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/pages.py "$scratch/pages"
+}
+
+# The published crates, as a user gets them. It shares no build with the other steps.
+step_packages() {
+    need git git ca-certificates
+    need_protoc
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/packages python3 .ci/packages.py "$scratch/packages"
 }
 
 # Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.
@@ -438,4 +445,5 @@ step_released-tests() {
     need_protoc
     need_servers
     python3 .ci/released.py run
+    python3 .ci/released.py check older
 }

@@ -114,6 +114,12 @@ jobs:
         with:
           persist-credentials: false
       - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          arguments: --workspace
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          manifest-path: stores/kubernetes/Cargo.toml
+          command-arguments: --config deny.toml
 
   # The one check that a branch has to wait for, whatever jobs there are.
   required:

@@ -32,6 +32,7 @@ jobs:
           - kubernetes
           - mutants
           - newest
+          - packages
           - pages
           - pairs
           - platforms
