@@ -152,6 +152,19 @@ async fn not_modified_renews_the_stored_response() {
     assert_eq!(web.get("/", "").await.headers["set-cookie"], "a=b");
     web.responds(200, "");
     assert!(!web.get("/", "").await.headers.contains_key("set-cookie"));
+
+    // A caller's own condition is sent. Its 304 renews only a response with that tag.
+    for (tag, next_body) in [("\"a\"", "1"), ("\"b\"", "3")] {
+        let web = Web::new(http(config()), &lines);
+        web.get("/", "").await;
+        sleep(MINUTE).await;
+        web.responds(304, FRESH);
+        let reply = web.get("/", &format!("if-none-match: {tag}")).await;
+        assert_eq!(web.last().headers["if-none-match"], tag);
+        assert_eq!(reply.code, 304);
+        web.responds(200, "");
+        assert_eq!(web.get("/", "").await.text, next_body);
+    }
 }
 
 #[tokio::test(start_paused = true)]

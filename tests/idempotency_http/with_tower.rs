@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mainstay::grpc::{self, IdempotentMethods};
 use mainstay::http::route;
 use mainstay::idempotency::{
-    ByMessageId, IdempotencyConfig, IdempotencyLayer, OnError, RecordValue,
+    ByMessageId, IdempotencyConfig, IdempotencyLayer, OnError, RecordValue, release_key,
 };
 use mainstay::rate::RateLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
@@ -129,6 +129,28 @@ async fn timeout_does_not_free_a_key_through_a_box() {
             }
             assert_eq!(runs.count(), 1);
         });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn handler_frees_the_key_of_its_boxed_timeout_by_a_call() {
+    for (is_safe_again, expected) in [(false, 1), (true, 2)] {
+        let runs = RunCounter::default();
+        let bookings = runs.clone();
+        let book = service_fn(move |_: u8| {
+            bookings.count_run();
+            async move {
+                if is_safe_again {
+                    release_key();
+                }
+                Err::<u8, BoxError>(tower::timeout::error::Elapsed::new().into())
+            }
+        });
+        let ledger = releasing_keys().single_tenant().layer(book);
+        for _ in 0..2 {
+            ledger.clone().oneshot(7).await.unwrap_err();
+        }
+        assert_eq!(runs.count(), expected);
     }
 }
 

@@ -30,6 +30,17 @@ async fn overload_uses_a_longer_wait() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn long_base_holds_unless_shorter_waits_are_set() {
+    let long = exact().base_delay(60 * SECOND);
+    let cut = long.clone().base_overload(SECOND).max_delay(20 * SECOND);
+    for (config, expected) in [(long, [0, 60, 120]), (cut, [0, 1, 21])] {
+        let server = Server::new([respond(Failure::overload()), fail()]);
+        let expected = expected.map(Duration::from_secs);
+        assert_eq!(times(config, server).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn same_seed_gives_same_waits_below_max_delay() {
     for jitter in [Jitter::Full, Jitter::Equal, Jitter::Decorrelated] {
         let config = RetryConfig::default().attempts(9).jitter(jitter);

@@ -224,7 +224,8 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
         "healthy p99 {:?}; with 12 seeds: {p99s:?}",
         healthy.latency(99)
     );
-    assert!(p99s[0] <= 3 * healthy.latency(99));
+    let median = p99s[p99s.len() / 2];
+    assert!(median <= 3 * healthy.latency(99));
     assert!(p99s[11] <= without.latency(99) / 2);
 }
 

@@ -1,6 +1,6 @@
 //! The calls of a story: single ones, pages, and watches. All times are in seconds.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures::future::join_all;
 use tokio::task::JoinSet;
@@ -10,6 +10,9 @@ use crate::client::Client;
 use crate::dice::Dice;
 use crate::service::{Request, WATCH_PATH};
 use crate::{seconds, wait};
+
+/// The time between two chances to open a watch again.
+const REOPEN: f64 = 15.0;
 
 /// The calls that one caller makes together.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +39,8 @@ pub(crate) struct Callers {
     /// The share of the calls that are not safe to send twice.
     posts: f64,
     dice: Dice,
+    /// The chances to open a watch again are counted from here.
+    origin: Arc<Mutex<Instant>>,
     running: JoinSet<()>,
 }
 
@@ -45,24 +50,27 @@ impl Callers {
             client,
             posts,
             dice: Dice::of([luck, 1, 1]),
+            origin: Arc::new(Mutex::new(Instant::now())),
             running: JoinSet::new(),
         }
     }
 
-    /// Starts the random draws again, so that two clients get the same calls from now on.
+    /// Starts the draws and the pace of watches again, so that two clients get the same calls.
     pub(crate) fn set_luck(&mut self, luck: u64) {
         self.dice = Dice::of([luck, 1, 2]);
+        *self.origin.lock().unwrap() = Instant::now();
     }
 
     /// Keeps this many watches open.
     pub(crate) fn watch(&mut self, watches: u32) {
         for _ in 0..watches {
-            let client = Arc::clone(&self.client);
+            let (client, origin) = (Arc::clone(&self.client), Arc::clone(&self.origin));
             self.running.spawn(async move {
                 loop {
                     let request = http::Request::post(WATCH_PATH).body(String::new());
                     client(request.unwrap()).await;
-                    wait(15.0).await;
+                    let elapsed = origin.lock().unwrap().elapsed().as_secs_f64();
+                    wait(REOPEN - elapsed % REOPEN).await;
                 }
             });
         }
