@@ -132,7 +132,7 @@ impl IdempotencyConfig {
         pub const fn retention(retention: Duration);
 
         /// How long to wait for one response of the store. Each operation is tried twice, except
-        /// for a claim to a store that is failing already. For a renewal, or a result in the
+        /// for a claim to a store that is failing already. For a renewal, or an update in the
         /// background, the [wait for a connection](super::Store::time_queued) does not count.
         /// Default: 1 s. Range: above zero, below the lease.
         pub const fn store_timeout(store_timeout: Duration);

@@ -173,8 +173,9 @@
 //! retention. The request can then be sent again.
 //!
 //! A store that fails gets less work. It gets each claim once instead of twice, and about one
-//! release and one pending result a second. A healthy store gets up to 8 of each at once. No
-//! release is sent for a claim that [the store knows](Store::may_have_granted) it never got.
+//! release and one pending result a second. A healthy store gets all pending results at once,
+//! and up to 8 releases. No release is sent for a claim that
+//! [the store knows](Store::may_have_granted) it never got.
 //!
 //! A claim can also arrive after its release. So the release is sent again after a third of the
 //! lease, and at the ceiling. If the request comes back to this process and finds its key blocked,

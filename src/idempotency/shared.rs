@@ -13,7 +13,7 @@ use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope}
 use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::execution::{Pace, Permits, Releases, UserContext};
+use super::execution::{Pace, Permits, Releases, Updates, UserContext};
 use super::key::Namespace;
 use super::limit::TimeLimited;
 use super::wait::Waiters;
@@ -167,7 +167,7 @@ impl<T> Shared<T> {
             settings: Settings::new(config),
             permits: Permits::default(),
             releases: Releases::new(),
-            results: Pace::new(),
+            results: Pace::new(Updates::Results),
             outages: OutageLog::new(),
             kept_rejection: Once::new(),
             last_failure: Lock::new(None),

@@ -52,7 +52,8 @@ pub trait Store: Send + Sync + 'static {
         true
     }
 
-    /// Returns how long the running `renew` or `finish` of this claim has waited for a connection.
+    /// Returns how long the running `renew`, `finish` or `release` of this claim has waited for a
+    /// connection.
     ///
     /// If no caller waits for that update, this time does not count against the `store_timeout`. So
     /// the update keeps its place in a busy pool, and the execution keeps its key. The default is

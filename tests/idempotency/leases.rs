@@ -49,7 +49,7 @@ async fn on_lapse_decides_after_the_lease_of_a_dead_process() {
 
 #[tokio::test(start_paused = true)]
 async fn updates_keep_their_place_in_a_long_queue() {
-    for wait in [SECOND + MS, 2 * SECOND, 9 * SECOND] {
+    for wait in [SECOND + MS, 2 * SECOND, 9 * SECOND, 17 * SECOND] {
         let store = MapStore::default();
         let busy = App::with(&store, at_least_once(), [Act::RespondAfter(LEASE * 2)]);
         busy.node.always(Op::Renew, Fault::Queued(wait));
@@ -62,8 +62,31 @@ async fn updates_keep_their_place_in_a_long_queue() {
         // The caller waits only for the two attempts of `store_timeout`.
         sleep(2 * SECOND + 2 * MS).await;
         assert!(first.is_finished(), "{wait:?}");
-        sleep(LEASE * 2).await;
+        sleep(wait).await;
         assert!(app.call(pay()).await.unwrap().is_replay, "{wait:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_of_a_stall_are_stored_within_their_leases() {
+    const KEYS: usize = 200;
+    for wait in [300 * MS, 700 * MS, 2 * SECOND, 4 * SECOND] {
+        let store = MapStore::default();
+        let busy = App::with(&store, at_least_once(), []);
+        busy.node.always(Op::Finish, Fault::Hang);
+        let request = |number| with_key(&format!("k-{number}"), "pay");
+        for number in 0..KEYS {
+            drop(busy.start(request(number)).await);
+        }
+        sleep(5 * SECOND).await;
+        busy.node.always(Op::Finish, Fault::Queued(wait));
+        sleep(LEASE).await;
+
+        let app = App::with(&store, at_least_once(), []);
+        for number in 0..KEYS {
+            app.call(request(number)).await.unwrap();
+        }
+        assert_eq!(app.handler.runs(), 0, "{wait:?}");
     }
 }
 

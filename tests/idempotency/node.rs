@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mainstay::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored};
+use mainstay::idempotency::{Claim, Claimed, Fenced, Owner, Store, StoreKey, Stored};
 use tokio::time::{Instant, sleep};
 use tower::BoxError;
 
@@ -62,8 +62,8 @@ struct Faults {
     always: Mutex<HashMap<Op, Fault>>,
     chooser: Mutex<Option<Chooser>>,
     operations: Mutex<Vec<Op>>,
-    /// The start and the length of the last wait for a connection.
-    queue: Mutex<Option<(Instant, Duration)>>,
+    /// The start and the length of the last wait for a connection of each owner.
+    queue: Mutex<HashMap<Owner, (Instant, Duration)>>,
 }
 
 impl Node {
@@ -119,11 +119,13 @@ impl Node {
     async fn call<R: Send + 'static>(
         &self,
         op: Op,
+        owner: Owner,
         apply: impl Fn(&MapStore) -> R + Send + 'static,
     ) -> Result<R, BoxError> {
         let fault = self.next_fault(op);
         if let Fault::Queued(wait) | Fault::QueuedToHang(wait) = fault {
-            *self.faults.queue.lock().unwrap() = Some((Instant::now(), wait));
+            let entry = (Instant::now(), wait);
+            self.faults.queue.lock().unwrap().insert(owner, entry);
             sleep(wait).await;
         }
         match fault {
@@ -176,28 +178,30 @@ impl Store for Node {
 
     async fn claim(&self, claim: &Claim) -> Result<Claimed, BoxError> {
         let claim = *claim;
-        self.call(Op::Claim, move |store| store.claim(&claim)).await
+        self.call(Op::Claim, claim.owner, move |store| store.claim(&claim))
+            .await
     }
 
-    fn time_queued(&self, _claim: &Claim) -> Duration {
-        let queue = *self.faults.queue.lock().unwrap();
+    fn time_queued(&self, claim: &Claim) -> Duration {
+        let queue = self.faults.queue.lock().unwrap().get(&claim.owner).copied();
         queue.map_or(Duration::ZERO, |(since, wait)| since.elapsed().min(wait))
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Fenced, BoxError> {
         let claim = *claim;
-        self.call(Op::Renew, move |store| store.renew(&claim)).await
+        self.call(Op::Renew, claim.owner, move |store| store.renew(&claim))
+            .await
     }
 
     async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, BoxError> {
         let claim = *claim;
         let finish = move |store: &MapStore| store.finish(&claim, result.clone());
-        self.call(Op::Finish, finish).await
+        self.call(Op::Finish, claim.owner, finish).await
     }
 
     async fn release(&self, claim: &Claim) -> Result<Fenced, BoxError> {
         let claim = *claim;
-        self.call(Op::Release, move |store| store.release(&claim))
+        self.call(Op::Release, claim.owner, move |store| store.release(&claim))
             .await
     }
 

@@ -77,22 +77,18 @@ impl<T: Store> SentClaim<T> {
         update.result(response)
     }
 
-    /// Calls the store for an update that no caller waits for, and waits at most `longest`.
+    /// Calls the store for an update that no caller waits for.
     ///
     /// The time in the store's queue does not count against the timeout. Otherwise, on a busy pool,
     /// each attempt would begin again at the back, and the lease would lapse.
-    pub(super) async fn call_in_turn<F, R, E>(
-        &self,
-        longest: Duration,
-        update: impl Fn() -> F,
-    ) -> Result<R, Cause>
+    pub(super) async fn call_in_turn<F, R, E>(&self, update: impl Fn() -> F) -> Result<R, Cause>
     where
         F: Future<Output = Result<R, E>>,
         E: Into<BoxError>,
     {
         let timeout = self.config.store_timeout;
         let sent_at = time::now();
-        let mut limit = timeout.min(longest);
+        let mut limit = timeout;
         let mut response = pin!(update());
         loop {
             let ends = time::after(sent_at, limit);
@@ -101,7 +97,7 @@ impl<T: Store> SentClaim<T> {
                 Err(time_up) => time_up,
             };
             let queued = self.shared.store.time_queued(&self.claim);
-            let extended = timeout.saturating_add(queued).min(longest);
+            let extended = timeout.saturating_add(queued).min(self.config.ceiling);
             if extended <= limit {
                 return Err(Arc::new(time_up));
             }

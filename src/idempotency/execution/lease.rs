@@ -11,12 +11,15 @@ use std::mem;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use crate::idempotency::limit::TimeLimited;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
 use crate::time::{self, Instant, sleep_until};
 
 use super::Execution;
 use super::guard::SentClaim;
+
+const TOO_LATE: &str = "it was not renewed in time";
 
 /// The lease of an execution, on the clock of this process.
 #[derive(Clone, Copy, Debug)]
@@ -132,25 +135,26 @@ impl<T: Store> Heartbeat<'_, T> {
     /// Renews the claim up to its ceiling, and reports when another execution may take the key
     /// over. Returns when there is nothing left to renew.
     async fn keep_renewed(&self) {
-        let config = &self.sent.config;
         let mut lease = self.lease;
         loop {
             let is_lease_lost = self.execution.is_marked_lost();
             match lease.due(time::now(), is_lease_lost) {
                 Due::Wait(Some(until)) => sleep_until("idempotency", until).await,
                 Due::Wait(None) => return,
-                Due::Lost => self.report_lost("it was not renewed in time"),
+                Due::Lost => self.report_lost(TOO_LATE),
                 Due::Ceiling => return self.report_lost("the execution exceeded the ceiling"),
                 Due::Renew => {
                     let sent_at = time::now();
-                    // Limits the request to the end of the lease, so that the loss is reported in
-                    // time even if the store is slow.
-                    let longest = match lease.ends {
-                        Some(ends) if !is_lease_lost => ends.saturating_duration_since(sent_at),
-                        _ => config.ceiling,
+                    let renew = || self.sent.shared.store.renew(&self.sent.claim);
+                    let mut renewing = pin!(self.sent.call_in_turn(renew));
+                    let in_time = TimeLimited::new(renewing.as_mut(), || lease.ends).await;
+                    let response = if let Ok(response) = in_time {
+                        response
+                    } else {
+                        // The lease ends later in the store, so this renewal may still save it.
+                        self.report_lost(TOO_LATE);
+                        renewing.await
                     };
-                    let renewing = || self.sent.shared.store.renew(&self.sent.claim);
-                    let response = self.sent.call_in_turn(longest, renewing).await;
                     self.sent.shared.observe(&response);
                     match response {
                         Ok(Fenced::Applied) => {

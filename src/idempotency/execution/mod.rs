@@ -18,7 +18,7 @@ pub(super) use caller::{CallerContext, UserContext};
 pub(super) use completion::replay;
 pub(super) use guard::{ClaimReply, send_claim};
 pub(super) use handler::is_within;
-pub(super) use pace::Pace;
+pub(super) use pace::{Pace, Updates};
 pub(super) use permits::{ExecutionPermit, Permits};
 pub(super) use proof::Proof;
 pub(super) use release::Releases;

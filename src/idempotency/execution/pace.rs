@@ -1,7 +1,7 @@
-//! Paces the updates that are sent in the background, so that they yield to new requests.
+//! Paces the updates that are sent in the background.
 //!
-//! A store that responds quickly gets several updates at once. A store that is slow or fails gets
-//! one at a time, with a pause after each.
+//! A store that fails gets one update at a time, with a pause after each. Releases also yield to
+//! new requests when the store is slow. Results do not, because their leases are running out.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::time::{self, Instant, sleep_until};
 use super::guard::SentClaim;
 use super::lease::fraction;
 
-/// The most updates that are sent at once.
+/// The most releases that are sent at once.
 const SENDERS: usize = 8;
 /// The pause after a slow update. It doubles with each failure, up to the second value.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -24,11 +24,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pace of one kind of updates.
 #[derive(Debug)]
 pub(in crate::idempotency) struct Pace {
+    kind: Updates,
     senders: Semaphore,
     /// Zero while the store responds quickly.
     pause: Lock<Duration>,
     /// The end of the last pause. The only update that is under way holds this.
     paused_until: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::idempotency) enum Updates {
+    Results,
+    Releases,
 }
 
 /// The right to send one update.
@@ -40,15 +47,23 @@ pub(super) struct Turn<'a> {
 
 #[derive(Clone, Copy)]
 enum Response {
+    /// A result was accepted, however long that took.
+    Stored,
     Quick,
     Slow,
     Failed,
 }
 
 impl Pace {
-    pub(in crate::idempotency) fn new() -> Self {
+    pub(in crate::idempotency) fn new(kind: Updates) -> Self {
+        let senders = match kind {
+            // Each result holds the permit of its execution, which limits their number.
+            Updates::Results => Semaphore::MAX_PERMITS,
+            Updates::Releases => SENDERS,
+        };
         Self {
-            senders: Semaphore::new(SENDERS),
+            kind,
+            senders: Semaphore::new(senders),
             pause: Lock::new(Duration::ZERO),
             paused_until: Mutex::new(None),
         }
@@ -84,14 +99,15 @@ impl Turn<'_> {
     {
         let sent_at = time::now();
         // Boxed, because the future of a store is large and most updates are waiting.
-        let result = Box::pin(sent.call_in_turn(sent.config.ceiling, update)).await;
+        let result = Box::pin(sent.call_in_turn(update)).await;
         let now = time::now();
         let took = now.saturating_duration_since(sent_at);
         let timeout = sent.config.store_timeout;
         // New requests wait in the same queues, so they are then close to their timeout. Beyond it,
-        // a pause would not save them, and results would wait until their leases have lapsed.
+        // a pause would not save them.
         let is_slow = fraction(timeout, 2) < took && took <= timeout;
         let response = match result {
+            Ok(_) if self.pace.kind == Updates::Results => Response::Stored,
             Ok(_) if is_slow => Response::Slow,
             Ok(_) => Response::Quick,
             Err(_) => Response::Failed,
@@ -107,6 +123,7 @@ impl Turn<'_> {
 
 fn next_pause(pause: Duration, response: Response) -> Duration {
     match response {
+        Response::Stored => Duration::ZERO,
         Response::Quick if pause <= PAUSE_MIN => Duration::ZERO,
         Response::Quick | Response::Slow => PAUSE_MIN,
         Response::Failed => pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX),

@@ -19,7 +19,7 @@ use crate::time;
 
 use super::guard::SentClaim;
 use super::lease::fraction;
-use super::pace::Pace;
+use super::pace::{Pace, Updates};
 use super::permits::BackgroundPermit;
 
 /// The most claims that wait for their last release, at the ceiling.
@@ -42,7 +42,7 @@ pub(in crate::idempotency) struct Releases {
 impl Releases {
     pub(in crate::idempotency) fn new() -> Self {
         Self {
-            pace: Pace::new(),
+            pace: Pace::new(Updates::Releases),
             watchers: Semaphore::new(WATCHERS),
             abandoned: Lock::default(),
         }

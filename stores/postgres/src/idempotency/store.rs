@@ -295,7 +295,9 @@ impl<P: Driver> Store for PostgresStore<P> {
             (&owner.as_slice() as _, Type::BYTEA),
         ];
         let release = (&*self.statements.release, &parameters[..]);
-        let server = for_layer(&self.server);
+        let mut server = for_layer(&self.server);
+        let update = self.updates.begin(claim);
+        server.pool_time = Some(update.pool_time.clone());
         let released = server.run("release", |mut connection| async move {
             let lock = [(&owner_lock(claim) as _, Type::INT8)];
             connection.query(AWAIT_CLAIMS, &lock).await?;

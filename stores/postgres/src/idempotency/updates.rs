@@ -1,4 +1,4 @@
-//! The renewals and results that are under way, and their waits for the pool.
+//! The updates of claims that are under way, and their waits for the pool.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use crate::operation::PoolTime;
 
 use super::recent::{Id, id};
 
-/// The layer sends one update of a claim at a time.
+/// If two updates of one claim overlap, one may lose its entry, and then ends at its timeout.
 #[derive(Debug, Default)]
 pub(super) struct Updates(Mutex<BTreeMap<Id, PoolTime>>);
 
