@@ -232,7 +232,7 @@ mod respond;
 #[cfg(feature = "breaker")]
 mod settle;
 
-#[cfg(all(feature = "tonic", feature = "deadline"))]
+#[cfg(all(feature = "tonic", feature = "stack"))]
 pub(crate) use channel::BoxedErrorsLayer;
 #[cfg(all(feature = "tonic", feature = "deadline"))]
 pub use channel::{

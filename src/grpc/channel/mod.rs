@@ -1,5 +1,6 @@
 //! A stack around a tonic channel: converts failures to `tonic::Status` and back.
 
+#[cfg(feature = "stack")]
 mod boxed;
 mod caller;
 mod transport;
@@ -14,6 +15,7 @@ use crate::error::{Rejection, StackError, boxed_rejection};
 use crate::grpc::respond;
 use crate::telemetry::without_secrets;
 
+#[cfg(feature = "stack")]
 pub(crate) use boxed::BoxedErrorsLayer;
 pub use caller::{StatusFuture, StatusLayer, StatusService};
 pub use transport::{ChannelFuture, ChannelLayer, ChannelService};
