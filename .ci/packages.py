@@ -102,7 +102,10 @@ def check_lowest(folder: Path, unpacked: dict[str, Path]) -> None:
     direct = [packages[key] for key in sorted({key for node in ours for key in node["dependencies"]})]
     for number, package in enumerate(package for package in direct if package["name"] not in unpacked):
         name, version = package["name"], package["version"]
-        lines += f'lowest-{number} = {{ package = "{name}", version = "={version}", default-features = false }}\n'
+        if name == "k8s-openapi":
+            lines = lines.replace('version = "0.29"', f'version = "={version}"', 1)
+        else:
+            lines += f'lowest-{number} = {{ package = "{name}", version = "={version}", default-features = false }}\n'
         print(name, version)
     write_package(folder, lines, unpacked)
     (folder / "Cargo.lock").unlink()

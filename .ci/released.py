@@ -41,15 +41,15 @@ TAKEN = re.compile(
     r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(coordination\.md|settings\.toml|stacks\.)"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
-# `house` reads the sources, and `compile_fail` the messages of the compiler.
-NOT_API = re.compile(r"tests/(house|compile_fail)\b")
+# `house` reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one of our examples.
+NOT_API = re.compile(r"tests/(house|compile_fail)\b|stores/cost/")
 PRIVATE_FILE = re.compile(r'(#\[path = "(?:\.\./)+)src/')
 # The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
 SAMPLES = re.compile(
     r"(.*/)?tests/(.*/)?(samples/.*|first_release\.\w+|release-\w+\.\w+|sample-1\.sql|(\w+_)?v1\.txt)$|stores/\w+/sql/"
 )
 
-# No release has these packages, and they need the present kits of the tests.
+# These packages need the present kits of the tests.
 NEWER_PACKAGES = ["--exclude=mainstay-rigs", "--exclude=mainstay-postgres-cost"]
 
 # Examples that are servers, and the body of a request to each.

@@ -224,9 +224,9 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
         "healthy p99 {:?}; with 12 seeds: {p99s:?}",
         healthy.latency(99)
     );
-    let median = p99s[p99s.len() / 2];
-    assert!(median <= 3 * healthy.latency(99));
-    assert!(p99s[11] <= without.latency(99) / 2);
+    let worst = p99s[11];
+    assert!(worst <= 4 * healthy.latency(99));
+    assert!(worst <= without.latency(99) / 2);
 }
 
 #[test]
