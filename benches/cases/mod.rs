@@ -49,6 +49,8 @@ macro_rules! all {
                 mainstay_idempotency_key,
                 mainstay_respond,
                 mainstay_respond_grpc,
+                mainstay_stack_client,
+                mainstay_stack_server,
             }
         }
     };

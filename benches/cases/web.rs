@@ -13,6 +13,7 @@ use ::mainstay::deadline::{
 use ::mainstay::grpc;
 use ::mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer, ReplayBodyLayer, RespondLayer};
 use ::mainstay::idempotency::IdempotencyKeyLayer;
+use ::mainstay::stack::Stack;
 use ::mainstay::trace::{NormalizeTraceLayer, TraceClientLayer, TraceContext, TraceServerLayer};
 
 use super::{Case, Inner};
@@ -96,6 +97,17 @@ pub(crate) fn mainstay_respond(inner: impl Inner) -> impl Case {
 pub(crate) fn mainstay_respond_grpc(inner: impl Inner) -> impl Case {
     let layer = grpc::RespondLayer::new();
     over(layer.layer(under::<_, Body>(inner)), traced)
+}
+
+pub(crate) fn mainstay_stack_client(inner: impl Inner) -> impl Case {
+    let stack = Stack::client("bench").build();
+    over(super::layer(stack, under(inner)), traced)
+}
+
+/// The deadline and the timeout each have a timer.
+pub(crate) fn mainstay_stack_server(inner: impl Inner) -> impl Case {
+    let stack = Stack::server("bench").build();
+    over(super::layer(stack, under(inner)), timed)
 }
 
 /// A request with a trace context from a peer.

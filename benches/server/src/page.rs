@@ -15,22 +15,28 @@ const END: &str = "<!-- end -->";
 const PARTS: usize = 5;
 
 /// Shows the time that each row adds to the first in the same round, on one thread and on two. A
-/// cell has the median of the rounds, and half the range of the medians of the parts.
+/// cell has the median of the rounds. Its noise is half the range of the medians of the parts.
 pub fn times(table: &Table, by_threads: &[Times; 2]) -> String {
     let loads = table.loads.iter();
     let titles = loads.flat_map(|load| [load.name.to_owned(), "on two threads".to_owned()]);
-    let cell = |times: &Times, row: usize, load: usize| {
-        let pairs = times[row][load].iter().zip(&times[0][load]);
-        let added: Vec<_> = pairs
-            .map(|(time, bare)| (time / bare - 1.0) * 100.0)
-            .collect();
-        let parts = added.chunks(added.len().div_ceil(PARTS));
+    let cell = |threads: u8, row: usize, load: usize| {
+        let times = &by_threads[usize::from(threads) - 1];
+        let micros = |sums| percentile(sums, 50) / f64::from(threads);
+        if row == 0 {
+            return format!("{:.1}", micros(times[0][load].clone()));
+        }
+        let pairs = || times[row][load].iter().zip(&times[0][load]);
+        let added = micros(pairs().map(|(time, bare)| time - bare).collect());
+        let shares = pairs().map(|(time, bare)| (time / bare - 1.0) * 100.0);
+        let shares: Vec<_> = shares.collect();
+        let parts = shares.chunks(shares.len().div_ceil(PARTS));
         let parts: Vec<_> = parts.map(|part| percentile(part.to_vec(), 50)).collect();
         let [least, most] = [0, 99].map(|percent| percentile(parts.clone(), percent));
-        format!("{:.1} ± {:.1}", percentile(added, 50), (most - least) / 2.0)
+        let (share, noise) = (percentile(shares, 50), (most - least) / 2.0);
+        format!("{added:+.2} ({share:.0} ± {noise:.0} %)")
     };
-    markdown(table, "Added time in %", titles.collect(), 1, |row| {
-        let of_load = |load| by_threads.each_ref().map(|times| cell(times, row, load));
+    markdown(table, "Microseconds", titles.collect(), 0, |row| {
+        let of_load = |load| [1, 2].map(|threads| cell(threads, row, load));
         (0..table.loads.len()).flat_map(of_load).collect()
     })
 }

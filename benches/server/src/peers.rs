@@ -18,12 +18,13 @@ use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator};
 use seatbelt::retry::Backoff;
 use seatbelt::{RecoveryInfo, ResilienceContext};
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
 use tower::layer::layer_fn;
 use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::load_shed::LoadShedLayer;
 use tower::retry::{Policy, RetryLayer};
 use tower::timeout::TimeoutLayer;
-use tower::util::{MapErrLayer, MapRequestLayer};
+use tower::util::{MapErrLayer, MapRequestLayer, MapResultLayer};
 use tower::{BoxError, Layer};
 use tower_http::timeout::ResponseBodyTimeoutLayer;
 use tower_resilience::bulkhead::BulkheadLayer;
@@ -31,6 +32,7 @@ use tower_resilience::circuitbreaker::CircuitBreakerLayer;
 use tower_resilience::retry::ExponentialRandomBackoff;
 use tower_resilience::timelimiter::TimeLimiterLayer;
 
+use crate::HAS_METRICS;
 use crate::clients::{self, MakeClient, behind};
 use crate::servers::{self, app};
 
@@ -96,6 +98,23 @@ fn with_metrics<In, Out>(context: ResilienceContext<In, Out>) -> ResilienceConte
     context
 }
 
+/// Counts the calls of one layer by outcome, as each of ours does. seatbelt counts no healthy call.
+fn count<R, E>(
+    layer: &'static str,
+) -> MapResultLayer<impl Fn(Result<R, E>) -> Result<R, E> + Copy> {
+    let counter =
+        |outcome| metrics::counter!("calls_total", "layer" => layer, "outcome" => outcome);
+    // Leaked, so that a clone of the service writes to no shared reference count.
+    let [ok, error] = &*Box::leak(Box::new(["ok", "error"].map(counter)));
+    MapResultLayer::new(move |result: Result<R, E>| {
+        if HAS_METRICS {
+            let counter = if result.is_ok() { ok } else { error };
+            counter.increment(1);
+        }
+        result
+    })
+}
+
 fn recovery<B>(result: &Result<Response<B>, BoxError>) -> RecoveryInfo {
     if has_failed(result) {
         RecoveryInfo::retry()
@@ -146,7 +165,13 @@ pub fn seatbelt_client(whole: bool) -> MakeClient {
         .timeout(clients::LIMIT)
         .timeout_error(|_| BoxError::from("timed out"));
     let errors = MapErrLayer::new(BoxError::from);
-    let layers = (limit(), retry, breaker, timeout, errors);
+    let layers = (
+        (count("limit"), limit()),
+        (count("retry"), retry),
+        (count("breaker"), breaker),
+        (count("timeout"), timeout),
+        errors,
+    );
     if whole {
         behind((body_timeout(), layers))
     } else {
@@ -179,6 +204,26 @@ fn trace(mut request: Request) -> Request {
     request
 }
 
+/// The end of a request's time.
+#[derive(Clone, Copy)]
+struct Deadline(Instant);
+
+/// Neither crate has a deadline. This reads one header, and gives the deadline to the handler.
+fn deadline(mut request: Request) -> Request {
+    let field = request.headers().get("x-request-timeout-ms");
+    let millis = field.and_then(|field| field.to_str().ok()?.parse().ok());
+    let left = millis.map_or(servers::LIMIT, Duration::from_millis);
+    let ends = Instant::now() + left.min(servers::LIMIT);
+    request.extensions_mut().insert(Deadline(ends));
+    request
+}
+
+/// One timer serves for both the deadline and the timeout.
+fn time_left(request: &Request) -> Duration {
+    let deadline = request.extensions().get();
+    deadline.map_or(servers::LIMIT, |Deadline(ends)| *ends - Instant::now())
+}
+
 async fn unavailable<E>(_: E) -> StatusCode {
     StatusCode::SERVICE_UNAVAILABLE
 }
@@ -189,13 +234,14 @@ pub fn tower_server() -> Router {
     app().layer((respond, LoadShedLayer::new(), limit(), timeout))
 }
 
-/// Bulkhead and timeout. With `whole`, also a trace and a limit for the body.
+/// Bulkhead and timeout. With `whole`, also a trace, a deadline and a limit for the body.
 pub fn tower_resilience_server(whole: bool) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
-    let timeout = TimeLimiterLayer::builder().timeout_duration(servers::LIMIT);
+    let timeout = TimeLimiterLayer::builder().timeout_fn(time_left);
     let layers = (respond, bulkhead(), timeout.name("api").build());
     if whole {
-        app().layer((MapRequestLayer::new(trace), body_timeout(), layers))
+        let read = MapRequestLayer::new(|request| deadline(trace(request)));
+        app().layer((read, body_timeout(), layers))
     } else {
         app().layer(layers)
     }
@@ -206,14 +252,17 @@ pub fn seatbelt_server(whole: bool) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = seatbelt::timeout::Timeout::layer("timeout", &context())
         .timeout(servers::LIMIT)
+        .timeout_override(|request, _| Some(time_left(request)))
         .timeout_error(|_| BoxError::from("timed out"));
     // axum clones a layer, and this one is not `Clone`.
     let timeout = Arc::new(timeout);
     let timeout = layer_fn(move |inner| timeout.layer(inner));
     let errors = MapErrLayer::new(BoxError::from);
-    let layers = (respond, LoadShedLayer::new(), limit(), timeout, errors);
+    let limit = (count("limit"), LoadShedLayer::new(), limit());
+    let layers = (respond, limit, count("timeout"), timeout, errors);
     if whole {
-        app().layer((MapRequestLayer::new(trace), body_timeout(), layers))
+        let read = MapRequestLayer::new(|request| deadline(trace(request)));
+        app().layer((read, count("deadline"), body_timeout(), layers))
     } else {
         app().layer(layers)
     }
