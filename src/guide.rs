@@ -202,7 +202,6 @@ pub mod batching {}
     ),
     doc = "[mainstay::stack]: crate::stack",
     doc = "[measurements/server.md]: crate::guide::elsewhere#docs-measurements-server-md",
-    doc = "[measurements/server.md#times-without-metrics]: crate::guide::elsewhere#docs-measurements-server-md",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/benchmarks.md"))]

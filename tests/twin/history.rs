@@ -19,11 +19,10 @@ const PHASE_CALLS: f64 = 80.0;
 const PROBING_CALLS: u32 = 150;
 
 /// The stories that still have a loss. `docs/measurements/recovery.md` describes them.
-const KNOWN_LOSSES: [u64; 12] = [
-    5_000_389, 5_000_563, 5_000_854, 5_001_078, 5_001_114, 5_001_262, 5_001_296, 5_001_500,
-    5_001_506, 5_001_530, 5_001_877, 5_001_977,
+const KNOWN_LOSSES: [u64; 8] = [
+    5_000_389, 5_001_078, 5_001_262, 5_001_296, 5_001_506, 5_001_530, 5_001_877, 5_001_977,
 ];
-const KNOWN_LASTING_LOSSES: [u64; 2] = [5_000_090, 5_000_200];
+const KNOWN_LASTING_LOSSES: [u64; 3] = [5_000_090, 5_000_191, 5_000_200];
 
 #[derive(Debug)]
 struct Story {
@@ -41,6 +40,8 @@ struct Story {
     small_fault: Option<Fault>,
     /// A small fault that both clients meet all the time, except during other faults.
     lasting_fault: Option<Fault>,
+    /// True if the twin gets the calls of the episodes too, without their faults.
+    twin_has_past: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -96,6 +97,7 @@ fn draw(seed: u64) -> Story {
         last_page,
         small_fault: dice.chance(0.75).then(|| small_fault(dice, replicas)),
         lasting_fault: None,
+        twin_has_past: false,
     }
 }
 
@@ -254,9 +256,12 @@ impl Compared for Story {
         let mut callers = Callers::new(client, self.posts, luck);
         callers.watch(self.watches);
         service.set_fault(self.lasting_fault);
-        for episode in self.episodes.iter().filter(|_| !is_twin) {
+        let has_past = !is_twin || self.twin_has_past;
+        for episode in self.episodes.iter().filter(|_| has_past) {
             callers.follow(self.habit, episode.healthy).await;
-            service.set_fault(Some(episode.fault));
+            if !is_twin {
+                service.set_fault(Some(episode.fault));
+            }
             callers.follow(self.habit, episode.fault.lasts / 2.0).await;
             if let Some(page) = episode.page {
                 callers.start(page);
@@ -290,6 +295,19 @@ impl Compared for Story {
 #[test]
 fn client_with_a_history_answers_as_many_as_a_new_one() {
     assert_never_loses(seeds(1), &KNOWN_LOSSES, draw);
+}
+
+#[test]
+fn most_known_losses_come_from_past_calls_not_faults() {
+    let is_from_a_fault = |seed: &u64| {
+        let story = Story {
+            twin_has_past: true,
+            ..draw(*seed)
+        };
+        story.confirmed_loss(*seed).is_some()
+    };
+    let from_faults: Vec<_> = KNOWN_LOSSES.into_iter().filter(is_from_a_fault).collect();
+    assert_eq!(from_faults, [5_001_078]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 async fn send_invoices(term: Term) {
     loop { // a job that returns gives up the lock, and the next pod runs it too
         println!("sending invoices in term {}", term.token());
-        tokio::time::sleep(Duration::from_secs(60)).await;
+        tokio::time::sleep(Duration::from_mins(1)).await;
     }
 }
 
