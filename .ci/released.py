@@ -160,8 +160,10 @@ def targets(taken: list[str], package: str, kind: str) -> list[str]:
 def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
     """Builds in the copy. Returns the tests and examples."""
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
-    apart = f"profile.dev.package.mainstay.codegen-units={5 + COMMITS.index(commit)}"
-    command = ["cargo", *arguments, "--locked", "--config", apart, "--message-format=json"]
+    # A build script does not depend on the crate, so its package needs the setting too.
+    packages = ["mainstay", "mainstay-grpc-example", "mainstay-recipes"]
+    apart = [f"--config=profile.dev.package.{name}.codegen-units={5 + COMMITS.index(commit)}" for name in packages]
+    command = ["cargo", *arguments, "--locked", *apart, "--message-format=json"]
     # Share the compiled dependencies, but put the programs elsewhere: other steps may be running the present ones.
     folders = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(TARGET / "released" / "programs")}
     environment = {**os.environ, **folders, "CARGO_INCREMENTAL": "0"}
