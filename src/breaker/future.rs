@@ -338,10 +338,11 @@ impl AdmittedCall {
                     .cancel(&self.permit, Cancellation::Deadline, now);
             }
             (Outcome::Failure(failure), ended_by) => {
+                let cause = Cause::of(result, failure, classify);
                 let fault = Fault {
                     failure,
                     is_timeout: ended_by == Some(Kind::Timeout),
-                    cause: Some(&Cause::of(result, failure, classify)),
+                    cause: Some(&cause),
                 };
                 self.circuit.settle_as(&self.permit, Some(fault), now);
             }
