@@ -9,7 +9,9 @@ use crate::operation::PoolTime;
 
 use super::recent::{Id, id};
 
-/// If two updates of one claim overlap, one may lose its entry, and then ends at its timeout.
+/// The running update of each claim.
+///
+/// Two updates of one claim share an entry. The slower one then ends at the `store_timeout`.
 #[derive(Debug, Default)]
 pub(super) struct Updates(Mutex<BTreeMap<Id, PoolTime>>);
 
