@@ -342,12 +342,12 @@ step_seeds() {
     for file in tests/*/main.rs; do
         [ "$file" = tests/traffic/main.rs ] || tests+=(--test "$(basename "$(dirname "$file")")")
     done
-    tested cargo test --locked --quiet --lib "${tests[@]}"
+    tested cargo test --locked --quiet --no-fail-fast --lib "${tests[@]}"
 }
 
 step_store-seeds() {
     export MAINSTAY_THOROUGH=1
-    step_stores -- --skip three_processes_admit_the_limit --skip every_part_comes_back
+    step_stores --no-fail-fast -- --skip three_processes_admit_the_limit --skip every_part_comes_back
 }
 
 # `store-seeds` skips this test, because it needs free cores. On busy ones, its calls to Redis can time out.
