@@ -144,7 +144,8 @@ async fn one_put_turns_a_switch_in_three_processes() {
     for process in &mut fleet {
         assert!(process.next_state().await);
     }
-    let (mut connected, mut back, mut is_on) = (Vec::new(), Vec::new(), true);
+    let (mut connected, mut after_short, mut after_long) = (Vec::new(), Vec::new(), Vec::new());
+    let mut is_on = true;
     for round in 0..rounds(3) {
         match round % 3 {
             0 => proxy.freeze(),
@@ -172,13 +173,25 @@ async fn one_put_turns_a_switch_in_three_processes() {
         proxy.heal();
         let began = Stopwatch::start();
         assert_eq!(far.next_state().await, is_on);
-        back.push(began.elapsed());
+        if outage < 4 * SECOND {
+            after_short.push(began.elapsed());
+        } else {
+            after_long.push(began.elapsed());
+        }
     }
-    for (name, mut times) in [("after the put", connected), ("after the outage", back)] {
+    for (name, mut times, limit) in [
+        ("after the put", connected, SECOND),
+        ("after a short outage", after_short, SECOND),
+        // As the page says, the attempts are then up to 3 s apart.
+        ("after a long outage", after_long, 3 * SECOND),
+    ] {
         times.sort();
-        let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
+        let Some(&longest) = times.last() else {
+            continue;
+        };
+        let median = times[times.len() / 2];
         println!("{name}: median {median:?}, longest {longest:?}");
-        assert!(longest < SECOND, "{name}: {times:?}");
+        assert!(longest < limit, "{name}: {times:?}");
     }
 }
 
