@@ -218,6 +218,21 @@ async fn drain_waits_for_background_store_updates() {
     assert!(app.store.entries().is_empty());
 }
 
+#[tokio::test(start_paused = true)]
+async fn drain_waits_for_a_queued_result_until_its_deadline() {
+    let app = App::new(at_most_once(), []);
+    app.node.always(Op::Finish, Fault::Queued(10 * SECOND));
+    app.call(pay()).await.unwrap();
+    let handle = app.layer.handle();
+    let started = Instant::now();
+    assert_eq!(handle.drain(Deadline::within(SECOND)).await, 1);
+    assert_eq!(started.elapsed(), SECOND);
+
+    assert_eq!(handle.drain(Deadline::NEVER).await, 0);
+    assert!(started.elapsed() <= 10 * SECOND + MS);
+    assert!(app.call(pay()).await.unwrap().is_replay);
+}
+
 fn key_of(app: &App, key: &str) -> StoreKey {
     let handle = app.layer.handle();
     let key = handle.store_key(Scoped::To("acme"), ClientKey::of(key.as_bytes()));

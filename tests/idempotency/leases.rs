@@ -235,6 +235,17 @@ async fn renewal_stops_at_the_ceiling() {
     );
 }
 
+/// The renewal keeps its place, but the handler does not have to wait for it.
+#[tokio::test(start_paused = true)]
+async fn queued_renewal_does_not_delay_the_notice_of_a_lost_lease() {
+    let app = App::new(at_least_once(), [Act::UntilLost]);
+    app.node.always(Op::Renew, Fault::Queued(LEASE * 5));
+    let started = tokio::time::Instant::now();
+    assert_eq!(kind(&app.call(pay()).await), Kind::Timeout);
+    assert_eq!(started.elapsed(), LEASE);
+    assert_eq!(app.node.operations(Op::Renew), 1);
+}
+
 /// Fault 14: the handler is notified no later than another execution can claim the key.
 #[tokio::test(start_paused = true)]
 async fn unrenewed_lease_is_lost_when_it_ends() {
