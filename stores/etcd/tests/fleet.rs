@@ -144,8 +144,7 @@ async fn one_put_turns_a_switch_in_three_processes() {
     for process in &mut fleet {
         assert!(process.next_state().await);
     }
-    let (mut connected, mut after_short, mut after_long) = (Vec::new(), Vec::new(), Vec::new());
-    let mut is_on = true;
+    let (mut connected, mut back, mut is_on) = (Vec::new(), Vec::new(), true);
     for round in 0..rounds(3) {
         match round % 3 {
             0 => proxy.freeze(),
@@ -173,25 +172,13 @@ async fn one_put_turns_a_switch_in_three_processes() {
         proxy.heal();
         let began = Stopwatch::start();
         assert_eq!(far.next_state().await, is_on);
-        if outage < 4 * SECOND {
-            after_short.push(began.elapsed());
-        } else {
-            after_long.push(began.elapsed());
-        }
+        back.push(began.elapsed());
     }
-    for (name, mut times, limit) in [
-        ("after the put", connected, SECOND),
-        ("after a short outage", after_short, SECOND),
-        // As the page says, the attempts are then up to 3 s apart.
-        ("after a long outage", after_long, 3 * SECOND),
-    ] {
+    for (name, mut times) in [("after the put", connected), ("after the outage", back)] {
         times.sort();
-        let Some(&longest) = times.last() else {
-            continue;
-        };
-        let median = times[times.len() / 2];
+        let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
         println!("{name}: median {median:?}, longest {longest:?}");
-        assert!(longest < limit, "{name}: {times:?}");
+        assert!(longest < SECOND, "{name}: {times:?}");
     }
 }
 
