@@ -8,7 +8,7 @@ In place of a commit, `newest` names the last one, and `older` those whose tests
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
-dependencies are not built again. One program gets one more line: see MENDS.
+dependencies are not built again. Two files are changed in one line each: see MENDS.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
@@ -60,11 +60,13 @@ ENDLESS = ["gateway", "status"]
 ARGUMENTS = {"soak": ["--seconds", "5"]}
 SECONDS_MAX = 900
 
-# Released programs that depend on timing get the line that their present version has. All of their checks stay.
+# Released programs that can fail by chance get the line that their present version has. All of their checks stay.
 # Each entry has the file, the old text and the new text.
 MENDS = [
     # It allows 5 probes in flight, but with a long lease a hung probe makes room for another.
     ("examples/soak/client.rs", ".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);"),
+    # A node of Redis Cluster also listens 10,000 higher, where a connection may have taken the port.
+    ("stores/kit/src/server.rs", "10_000..32_000;", "10_000..20_000;"),
 ]
 
 
