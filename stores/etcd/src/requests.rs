@@ -27,6 +27,8 @@ pub(crate) struct Requests {
     /// Replaces a shorter [`patience`](Self::patience), so that a slow or failing etcd gets fewer
     /// duplicates.
     backoff: Arc<Mutex<Duration>>,
+    /// Failures raise the backoff at most to this. Slow responses can raise it further.
+    backoff_max: Duration,
 }
 
 impl Requests {
@@ -40,7 +42,14 @@ impl Requests {
             name,
             ttl,
             backoff: Arc::default(),
+            backoff_max: Duration::MAX,
         }
+    }
+
+    #[cfg(feature = "settings")]
+    pub(crate) const fn backoff_max(mut self, backoff_max: Duration) -> Self {
+        self.backoff_max = backoff_max;
+        self
     }
 
     /// How long a request may take that can be repeated. Several of them fit into a lease.
@@ -91,7 +100,7 @@ impl Requests {
         } else {
             limit
         };
-        let longer = patience.mul_f32(1.5).min(longest);
+        let longer = patience.mul_f32(1.5).min(longest).min(self.backoff_max);
         *self.backoff() = longer.max(patience);
         if is_silent || failure.as_ref().is_some_and(is_timeout) {
             self.login.after_silence(&self.client);

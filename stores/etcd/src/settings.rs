@@ -22,7 +22,9 @@ use crate::requests::Requests;
 const PERIOD: Duration = Duration::from_secs(1);
 /// A request is sent again after this time, so that two attempts fit into one second.
 const PATIENCE: Duration = Duration::from_millis(400);
-/// The longest pause before another attempt to connect or to watch.
+/// The time between two reads in a long outage. The first success then comes within one period.
+const BACKOFF_MAX: Duration = Duration::from_millis(800);
+/// The longest pause before another attempt at the first login.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The lease for which [`Requests`] has this patience. A read may then take 2 s.
 const TTL: Duration = PATIENCE.saturating_mul(20);
@@ -110,10 +112,10 @@ impl Source {
         let Some(client) = self.connect(&endpoints, &options).await else {
             return;
         };
-        let requests = Requests::new(self.key.clone(), client, TTL);
-        let changed = Arc::new(Notify::new());
+        let requests = Requests::new(self.key.clone(), client, TTL).backoff_max(BACKOFF_MAX);
+        let signals = Arc::new(Signals::default());
         let mut task = JoinSet::new();
-        task.spawn(watch(requests.clone(), Arc::clone(&changed)));
+        task.spawn(watch(requests.clone(), Arc::clone(&signals)));
         loop {
             let get = |mut client: Client| {
                 let key = self.key.to_string();
@@ -124,10 +126,11 @@ impl Source {
                     let value = found.kvs().first().map(KeyValue::value);
                     self.report(value.ok_or("the key does not exist"));
                     self.report_at = Instant::now().checked_add(GRACE);
-                    timeout(PERIOD, changed.notified()).await.ok();
+                    signals.read.notify_one();
+                    timeout(PERIOD, signals.changed.notified()).await.ok();
                 }
-                // The read has already waited between its attempts.
-                Err(error) => self.fail(&error, Duration::ZERO).await,
+                // The read has already waited for the other half of `BACKOFF_MAX`.
+                Err(error) => self.fail(&error, PATIENCE).await,
             }
         }
     }
@@ -150,7 +153,7 @@ impl Source {
                 Err(_) => Error::TimedOut(LOGIN),
             };
             self.fail(&error, pause).await;
-            pause = longer(pause);
+            pause = pause.saturating_mul(2).min(PAUSE_MAX);
         }
     }
 
@@ -171,26 +174,30 @@ impl Source {
     }
 }
 
+/// The signals between the task that reads and the task that watches.
+#[derive(Default)]
+struct Signals {
+    /// The key may have changed.
+    changed: Notify,
+    /// A read has succeeded.
+    read: Notify,
+}
+
 /// Notifies after each change of the key. The first message of a watch confirms its creation, so
 /// the read after that message finds the changes between two watches.
-async fn watch(requests: Requests, changed: Arc<Notify>) {
+async fn watch(requests: Requests, signals: Arc<Signals>) {
     let open = |mut client: Client| {
         let key = requests.name().to_string();
         async move { client.watch(key, None).await }
     };
-    let mut pause = PATIENCE;
     loop {
+        // In an outage, etcd gets only the reads.
+        signals.read.notified().await;
         if let Ok(mut events) = requests.once("watch", open).await {
             while matches!(events.message().await, Ok(Some(message)) if !message.canceled()) {
-                changed.notify_one();
-                pause = PATIENCE;
+                signals.changed.notify_one();
             }
         }
-        sleep(pause).await;
-        pause = longer(pause);
+        sleep(PATIENCE).await;
     }
-}
-
-fn longer(pause: Duration) -> Duration {
-    pause.saturating_mul(2).min(PAUSE_MAX)
 }

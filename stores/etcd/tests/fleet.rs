@@ -19,8 +19,9 @@ use mainstay_etcd::SettingsWatch;
 use mainstay_store_tests::{Command, Proxy, Stopwatch, free_port, program, rounds};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use events::Events;
 use support::{Member, cluster, cluster_with, connect, eventually, start};
@@ -180,6 +181,28 @@ async fn one_put_turns_a_switch_in_three_processes() {
         println!("{name}: median {median:?}, longest {longest:?}");
         assert!(longest < SECOND, "{name}: {times:?}");
     }
+}
+
+#[tokio::test]
+async fn long_outage_gets_few_attempts_without_a_long_gap() {
+    // A balancer whose etcd is down accepts each connection, and closes it.
+    let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = balancer.local_addr().unwrap();
+    let attempts = tokio::spawn(async move {
+        let began = Instant::now();
+        while began.elapsed() < 5 * SECOND {
+            balancer.accept().await.unwrap();
+        }
+        let began = Instant::now();
+        for _ in 0..6 {
+            let gap = Stopwatch::start();
+            balancer.accept().await.unwrap();
+            assert!(gap.elapsed() < SECOND, "{:?}", gap.elapsed());
+        }
+        assert!(began.elapsed() > 4 * SECOND, "{:?}", began.elapsed());
+    });
+    let _watch = Shop::new().watch(address).await;
+    timeout(60 * SECOND, attempts).await.unwrap().unwrap();
 }
 
 #[tokio::test]
