@@ -19,6 +19,8 @@ const JUDGED: Duration = Duration::from_secs(6);
 const SERVED: f64 = 0.99;
 /// The most work during a fault, as a multiple of the usual work.
 const WORK: f64 = 2.0;
+/// The usual operations of a keyed call: its claim and its result.
+const OPERATIONS_PER_KEY: u32 = 2;
 /// The most calls a second for which the capacity is measured.
 const CAPACITY_MAX: f64 = 100.0;
 
@@ -29,7 +31,7 @@ pub struct SetUp<'a> {
     pub parts: Vec<Part>,
     /// The way from the parts to the server.
     pub route: &'a Route,
-    /// The operations that the layer for keys has asked of its store.
+    /// The operations that the part `keys` has asked of its store.
     pub key_operations: &'a AtomicU64,
     /// The most logins that may be under way. `None` for a client without a pool.
     pub places: Option<usize>,
@@ -83,15 +85,12 @@ impl SetUp<'_> {
         sleep(SETTLING + JUDGED).await;
         let records = load.stop().await;
 
-        let ratio = |count: fn(&Reading) -> u64| {
-            let usual = rate(count(&begin) - count(&start), begin.at - start.at);
-            let during = rate(count(&end) - count(&begin), end.at - begin.at);
-            if usual > 0.0 { during / usual } else { 0.0 }
-        };
-        let mut work = vec![("operations on keys", ratio(|it| it.key_operations))];
+        let mut work = vec![("operations on keys", work_on_keys(&records, &begin, &end))];
         // The user's own queries send packets too.
         if situation.fault != Fault::FullPool {
-            work.push(("packets", ratio(|it| it.requests)));
+            let usual = rate(begin.requests - start.requests, begin.at - start.at);
+            let during = rate(end.requests - begin.requests, end.at - begin.at);
+            work.push(("packets", if usual > 0.0 { during / usual } else { 0.0 }));
         }
         let healthy = start.at..start.at + HEALTHY / 2;
         let parts = self.parts.iter();
@@ -223,6 +222,18 @@ pub async fn until(mut condition: impl AsyncFnMut() -> bool) {
         assert!(Instant::now() < latest, "it did not happen in time");
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Returns the operations between two readings, as a multiple of those that their calls usually need.
+///
+/// It compares by calls and not by time, because a few healthy seconds may have no keyed call.
+fn work_on_keys(records: &[Record], begin: &Reading, end: &Reading) -> f64 {
+    let calls = records
+        .iter()
+        .filter(|call| call.part == "keys" && call.ended > begin.at && call.began < end.at);
+    let calls = u32::try_from(calls.count()).unwrap().max(1);
+    let operations = u32::try_from(end.key_operations - begin.key_operations).unwrap();
+    f64::from(operations) / f64::from(calls * OPERATIONS_PER_KEY)
 }
 
 fn rate(count: u64, time: Duration) -> f64 {

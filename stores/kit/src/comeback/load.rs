@@ -91,6 +91,7 @@ impl fmt::Debug for Part {
 pub(crate) struct Record {
     pub(crate) part: &'static str,
     pub(crate) began: Instant,
+    pub(crate) ended: Instant,
     pub(crate) result: Result<(), String>,
 }
 
@@ -174,6 +175,7 @@ impl Load {
                     let record = Record {
                         part,
                         began,
+                        ended: Instant::now(),
                         result,
                     };
                     records.lock().unwrap().push(record);
