@@ -146,24 +146,32 @@ impl Server {
 
     /// Stops the server's processes, so that they hang. Connections stay open.
     pub fn pause(&self) {
-        self.signal(Signal::STOP);
-        // On a busy machine, a thread can respond to one more request before it stops.
-        for _ in 0..1000 {
-            if !family(self.child.id()).into_iter().any(has_active_thread) {
+        // A process can fork until it has stopped, so the list is read until it stays the same.
+        let mut stopped = Vec::new();
+        loop {
+            let found = family(self.child.id());
+            if found == stopped {
                 return;
             }
-            std::thread::yield_now();
+            stop(&found);
+            stopped = found;
         }
     }
 
     /// Continues after [`pause`](Self::pause).
     pub fn resume(&self) {
-        self.signal(Signal::CONT);
+        send(Signal::CONT, &family(self.child.id()));
     }
 
     /// Kills the server's processes, as a crash does.
     pub fn kill(&mut self) {
-        self.signal(Signal::KILL);
+        // The number of a process that has ended may belong to another process by now.
+        if matches!(self.child.try_wait(), Ok(Some(_))) {
+            return;
+        }
+        // Otherwise a new child would survive, and could keep the server from starting again.
+        self.pause();
+        send(Signal::KILL, &family(self.child.id()));
         self.child.wait().expect("the server was started");
     }
 
@@ -202,19 +210,33 @@ impl Server {
             self.command
         );
     }
-
-    fn signal(&self, signal: Signal) {
-        for pid in family(self.child.id()) {
-            // A process may have ended meanwhile.
-            kill_process(pid, signal).ok();
-        }
-    }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.signal(Signal::KILL);
-        self.child.wait().ok();
+        self.kill();
+    }
+}
+
+fn send(signal: Signal, processes: &[Pid]) {
+    for &pid in processes {
+        // A process may have ended meanwhile.
+        kill_process(pid, signal).ok();
+    }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "it waits for the system, also while the clock of a test is paused"
+)]
+fn stop(processes: &[Pid]) {
+    send(Signal::STOP, processes);
+    // On a busy machine, a thread can respond to one more request before it stops.
+    for _ in 0..1000 {
+        if !processes.iter().copied().any(has_active_thread) {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
