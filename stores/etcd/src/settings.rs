@@ -22,7 +22,7 @@ use crate::requests::Requests;
 const PERIOD: Duration = Duration::from_secs(1);
 /// A request is sent again after this time, so that two attempts fit into one second.
 const PATIENCE: Duration = Duration::from_millis(400);
-/// The time between two reads in a long outage. The first success then comes within one period.
+/// The longest time between two attempts in an outage. The first success comes within one period.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
 /// The longest pause before another attempt at the first login.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -129,8 +129,8 @@ impl Source {
                     signals.read.notify_one();
                     timeout(PERIOD, signals.changed.notified()).await.ok();
                 }
-                // The read has already waited for the other half of `BACKOFF_MAX`.
-                Err(error) => self.fail(&error, PATIENCE).await,
+                // The read has already waited between its attempts.
+                Err(error) => self.fail(&error, Duration::ZERO).await,
             }
         }
     }

@@ -16,7 +16,9 @@ use etcd_client::{Client, ConnectOptions, Permission};
 use mainstay::stack::{Registry, Stack, StackHandle};
 use mainstay::switch::Switch;
 use mainstay_etcd::SettingsWatch;
-use mainstay_store_tests::{Command, Proxy, Stopwatch, free_port, program, rounds};
+use mainstay_store_tests::{
+    Command, Distance, Proxy, Route, Stopwatch, Weather, free_port, program, rounds,
+};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpListener;
@@ -199,10 +201,25 @@ async fn long_outage_gets_few_attempts_without_a_long_gap() {
             balancer.accept().await.unwrap();
             assert!(gap.elapsed() < SECOND, "{:?}", gap.elapsed());
         }
-        assert!(began.elapsed() > 4 * SECOND, "{:?}", began.elapsed());
+        // Three attempts in 2 s.
+        assert!(began.elapsed() > SECOND * 7 / 2, "{:?}", began.elapsed());
     });
     let _watch = Shop::new().watch(address).await;
     timeout(60 * SECOND, attempts).await.unwrap().unwrap();
+}
+
+/// Pings are late too, so the connection is replaced again and again.
+#[tokio::test]
+async fn changes_apply_while_each_reply_is_late() {
+    let Some(etcd) = start().await else { return };
+    put(&etcd, ON).await;
+    let route = Route::new(etcd.address(), Distance::default()).await;
+    let shop = Shop::new();
+    let _watch = shop.watch(route.address()).await;
+    route.set(Weather::Slow(SECOND * 3 / 2));
+    sleep(5 * SECOND).await;
+    put(&etcd, OFF).await;
+    shop.until(false).await;
 }
 
 #[tokio::test]
