@@ -27,7 +27,7 @@ pub(crate) struct Requests {
     /// Replaces a shorter [`patience`](Self::patience), so that a slow or failing etcd gets fewer
     /// duplicates.
     backoff: Arc<Mutex<Duration>>,
-    /// Failures raise the backoff at most to this. Slow responses can raise it further.
+    /// The longest backoff after a failed request.
     backoff_max: Duration,
 }
 
@@ -100,8 +100,8 @@ impl Requests {
         } else {
             limit
         };
-        let longer = patience.mul_f32(1.5).min(longest).min(self.backoff_max);
-        *self.backoff() = longer.max(patience);
+        let longer = patience.mul_f32(1.5).min(longest);
+        *self.backoff() = longer.max(patience).min(self.backoff_max);
         if is_silent || failure.as_ref().is_some_and(is_timeout) {
             self.login.after_silence(&self.client);
         }
