@@ -224,7 +224,7 @@ pub async fn until(mut condition: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Returns the operations between two readings, as a multiple of those that their calls usually need.
+/// Returns the operations between two readings, as a multiple of the usual operations.
 ///
 /// It compares by calls and not by time, because a few healthy seconds may have no keyed call.
 fn work_on_keys(records: &[Record], begin: &Reading, end: &Reading) -> f64 {
