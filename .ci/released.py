@@ -28,7 +28,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969"]
+COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969", "544527b9"]
 # The tests of these have grown out of the earlier ones, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
 GROUPS = {"newest": COMMITS[-1:], "older": COMMITS[:-2]}

@@ -48,6 +48,7 @@ fn released_sample_of_single_layers_is_read() {
         include_str!("samples/settings-fa59e563.toml"),
         include_str!("samples/settings-3685f7a6.toml"),
         include_str!("samples/settings-07f36969.toml"),
+        include_str!("samples/settings-544527b9.toml"),
     ];
     let tables = files.map(|file| file.parse::<toml::Table>().unwrap());
     for (name, section) in tables.into_iter().flatten() {

@@ -92,6 +92,7 @@ fn released_file_applies_all_of_its_settings() {
     assert_applies(include_str!("../released/samples/stacks-fa59e563.toml"));
     assert_applies(include_str!("../released/samples/stacks-3685f7a6.toml"));
     assert_applies(include_str!("../released/samples/stacks-07f36969.toml"));
+    assert_applies(include_str!("../released/samples/stacks-544527b9.toml"));
 }
 
 fn assert_applies(text: &str) {
