@@ -189,6 +189,7 @@ mod function_stack;
 #[cfg(feature = "tonic")]
 mod grpc;
 mod handle;
+mod inner_services;
 #[cfg(all(feature = "tonic", feature = "idempotency"))]
 mod keyed_writes;
 mod meters;

@@ -1,13 +1,9 @@
 //! A stack for each host, tenant or route.
 
-use std::any::Any;
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::fmt;
-use std::mem;
 use std::pin::Pin;
-use std::ptr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::header::HOST;
@@ -24,6 +20,7 @@ use crate::value::Name;
 
 use super::changes::Changes;
 use super::handle::Instances;
+use super::inner_services::{InnerId, Services};
 use super::{Part, Registry, StackHandle, StackLayer};
 
 /// Finds the key of a request: the host, the tenant or the route.
@@ -108,82 +105,6 @@ struct Family<L> {
 struct Instance<L> {
     layer: StackLayer<L>,
     services: Arc<Lock<Services>>,
-}
-
-/// The services of one key, by the number of their inner service. axum makes an inner service for
-/// each route of each connection.
-#[derive(Default)]
-struct Services {
-    /// A client has one inner service, and then the map allocates nothing.
-    first: Option<(usize, AnyService)>,
-    others: HashMap<usize, AnyService>,
-}
-
-type AnyService = Box<dyn Any + Send>;
-
-impl Services {
-    fn get(&self, number: usize) -> Option<&AnyService> {
-        match &self.first {
-            Some((first, service)) if *first == number => Some(service),
-            _ => self.others.get(&number),
-        }
-    }
-
-    fn insert(&mut self, number: usize, service: AnyService) {
-        if self.first.is_none() {
-            self.first = Some((number, service));
-        } else {
-            self.others.insert(number, service);
-        }
-    }
-
-    fn remove(&mut self, number: usize) -> Option<AnyService> {
-        match self.first.take_if(|(first, _)| *first == number) {
-            Some((_, service)) => Some(service),
-            None => self.others.remove(&number),
-        }
-    }
-}
-
-/// Identifies an inner service and its clones. Its end removes their services from all keys.
-#[derive(Default)]
-struct InnerId {
-    keys: Lock<Vec<Weak<Lock<Services>>>>,
-}
-
-impl InnerId {
-    /// Returns the address, which no other one gets before the services are removed.
-    fn number(&self) -> usize {
-        ptr::from_ref(self).addr()
-    }
-
-    fn add_key(&self, services: &Arc<Lock<Services>>) {
-        let mut keys = self.keys.lock();
-        if keys.len() == keys.capacity() {
-            keys.retain(|key| key.strong_count() > 0);
-            // Without this room, each new key of a full table would scan the list.
-            let live = keys.len();
-            keys.reserve(live);
-        }
-        keys.push(Arc::downgrade(services));
-    }
-}
-
-impl Drop for InnerId {
-    fn drop(&mut self) {
-        let keys = mem::take(&mut *self.keys.lock());
-        for services in keys.iter().filter_map(Weak::upgrade) {
-            let service = services.lock().remove(self.number());
-            // Without the lock, because a transport may have much to close.
-            drop(service);
-        }
-    }
-}
-
-impl fmt::Debug for InnerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("InnerId").finish_non_exhaustive()
-    }
 }
 
 /// The number of keys with a stack of their own, unless set.

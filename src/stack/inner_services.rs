@@ -1,0 +1,86 @@
+//! The services that the stack of a key has built, one for each inner service.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::fmt;
+use std::mem;
+use std::ptr;
+use std::sync::{Arc, Weak};
+
+use crate::sync::Lock;
+
+/// The services of one key, by the number of their inner service. axum makes an inner service for
+/// each route of each connection.
+#[derive(Default)]
+pub(super) struct Services {
+    /// A client has one inner service, and then the map allocates nothing.
+    first: Option<(usize, AnyService)>,
+    others: HashMap<usize, AnyService>,
+}
+
+type AnyService = Box<dyn Any + Send>;
+
+impl Services {
+    pub(super) fn get(&self, number: usize) -> Option<&AnyService> {
+        match &self.first {
+            Some((first, service)) if *first == number => Some(service),
+            _ => self.others.get(&number),
+        }
+    }
+
+    pub(super) fn insert(&mut self, number: usize, service: AnyService) {
+        if self.first.is_none() {
+            self.first = Some((number, service));
+        } else {
+            self.others.insert(number, service);
+        }
+    }
+
+    fn remove(&mut self, number: usize) -> Option<AnyService> {
+        match self.first.take_if(|(first, _)| *first == number) {
+            Some((_, service)) => Some(service),
+            None => self.others.remove(&number),
+        }
+    }
+}
+
+/// Identifies an inner service and its clones. Its end removes their services from all keys.
+#[derive(Default)]
+pub(super) struct InnerId {
+    keys: Lock<Vec<Weak<Lock<Services>>>>,
+}
+
+impl InnerId {
+    /// Returns the address, which no other one gets before the services are removed.
+    pub(super) fn number(&self) -> usize {
+        ptr::from_ref(self).addr()
+    }
+
+    pub(super) fn add_key(&self, services: &Arc<Lock<Services>>) {
+        let mut keys = self.keys.lock();
+        if keys.len() == keys.capacity() {
+            keys.retain(|key| key.strong_count() > 0);
+            // Without this room, each new key of a full table would scan the list.
+            let live = keys.len();
+            keys.reserve(live);
+        }
+        keys.push(Arc::downgrade(services));
+    }
+}
+
+impl Drop for InnerId {
+    fn drop(&mut self) {
+        let keys = mem::take(&mut *self.keys.lock());
+        for services in keys.iter().filter_map(Weak::upgrade) {
+            let service = services.lock().remove(self.number());
+            // Without the lock, because a transport may have much to close.
+            drop(service);
+        }
+    }
+}
+
+impl fmt::Debug for InnerId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InnerId").finish_non_exhaustive()
+    }
+}
