@@ -1,22 +1,27 @@
 """Makes the links of the pages work both in the repository and in rustdoc.
 
-    links.py write   rewrites the pages, the attributes that include them, and src/guide/elsewhere.md
+    links.py write   rewrites the pages, the attributes that include them, and the files in src/guide
     links.py check   fails if `write` would change a file
 
 Write an ordinary relative link, and run `write`. It turns `[text](retry.md)` into `[text][retry.md]`, and defines that
 label twice: at the end of the page for the repository, and in an attribute before the page for rustdoc. In Markdown,
 the first definition of a label wins. A link to a source file leads to its module in rustdoc, or to the item that the
-link's text names.
+link's text names. A source view has no headings, so the anchor of such a link stays only in its label.
+
+In rustdoc, a link to any other file leads to the repository, at the tag of this version. While `repository` in
+Cargo.toml is empty, it leads to a list of file names instead.
 """
 
+import base64
 import os
 import re
 import subprocess
 import sys
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import quote
 
+PICTURE_TYPES = {".png": "image/png", ".svg": "image/svg+xml"}
 ELSEWHERE = Path("src/guide/elsewhere.md")
 ELSEWHERE_HEAD = """\
 # Other crates and files
@@ -118,6 +123,11 @@ def label_of(file: Path, text: str = "") -> str:
     return "/".join(part for part in file.parts if part not in ("docs", "stores", "crates")) or str(file)
 
 
+def has_heading(source: Path, anchor: str) -> bool:
+    headings = re.findall(r"(?m)^ *//[/!] #+ (.*)", read(source))
+    return any(re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") == anchor for heading in headings)
+
+
 def with_labels(page: Path) -> tuple[str, dict[str, str]]:
     """Returns a page with a label in each relative link, and the target of each label."""
     defined = dict(DEFINITION.findall(read(page)))
@@ -138,15 +148,21 @@ def with_labels(page: Path) -> tuple[str, dict[str, str]]:
 
     text = LINK.sub(replace, DEFINITION.sub("", read(page))).rstrip() + "\n"
     used = dict(sorted(used.items()))
-    definitions = "".join(f"[{label}]: {target}\n" for label, target in used.items())
+    definitions = ""
+    for label, target in used.items():
+        file, _ = resolve(page, target)
+        if is_api(file) and (heading := label.partition("#")[2]):
+            if not has_heading(file, heading):
+                sys.exit(f"{page} links to the heading #{heading}, which {file} does not have")
+            target = target.partition("#")[0]
+            used[label] = f"{target}#{heading}"
+        definitions += f"[{label}]: {target}\n"
     return text + (f"\n{definitions}" if used else ""), used
 
 
-def picture(file: Path) -> str:
-    """Returns an image that names a file, because rustdoc copies no images."""
-    text = f"<text y='18' fill='gray'>The picture is {file} in the repository.</text>"
-    svg = f"<svg xmlns='http://www.w3.org/2000/svg' width='480' height='24'>{text}</svg>"
-    return "data:image/svg+xml," + quote(svg, safe="=':/")
+def data_url(picture: Path) -> str:
+    """Returns a URL that contains the picture, because rustdoc copies no images."""
+    return f"data:{PICTURE_TYPES[picture.suffix]};base64,{base64.b64encode(picture.read_bytes()).decode()}"
 
 
 def anchor_of(file: Path) -> str:
@@ -166,12 +182,17 @@ class Manual:
             for include in INCLUDE.finditer(read(source)):
                 self.places[resolve(source, include[2])[0]] = place_of(source, include)
         self.elsewhere: set[Path] = set()
+        self.pictures: dict[Path, str] = {}
+        package = tomllib.loads(read(Path("Cargo.toml")))["workspace"]["package"]
+        self.repository: str = package["repository"]
+        self.tag = f"v{package['version']}"
 
     def definitions(self, crate: str, label: str, file: Path, anchor: str) -> list[tuple[str, str]]:
         """Returns the condition and the target of each definition of a label, for a page of `crate`."""
         guide = Place("mainstay", ("guide",)).name(crate)
-        if file.suffix in (".png", ".svg"):
-            return [("", picture(file))]
+        if file.suffix in PICTURE_TYPES:
+            self.pictures[ELSEWHERE.with_name(f"{file.name}.txt")] = f"[{label}]: {data_url(file)}\n"
+            return [("", f'include_str!("guide/{file.name}.txt")')]
         file = file / "README.md" if file / "README.md" in self.places else file
         place = self.places.get(file)
         if is_api(file):
@@ -181,6 +202,9 @@ class Manual:
             conditions = place.conditions if place.crate == crate else ()
             missing = [(f"not({condition})", f"{guide}::features") for condition in conditions]
             return [*missing, ("", place.name(crate) + anchor)]
+        if self.repository and not place:
+            view = "tree" if file.is_dir() else "blob"
+            return [("", f"{self.repository}/{view}/{self.tag}/{file}{anchor}")]
         # An intra-doc link cannot lead to a crate that is not a dependency.
         if place and is_api(file):
             file = next(page for page, its in self.places.items() if its == Place(place.crate))
@@ -190,7 +214,7 @@ class Manual:
 
     def elsewhere_page(self) -> tuple[str, list[tuple[str, str, str]]]:
         """Returns the page that lists all targets outside of the crate, and the definitions of its links."""
-        pages, files = ELSEWHERE_HEAD, FILES_HEAD
+        pages, files = ELSEWHERE_HEAD, ""
         definitions = []
         for file in sorted(self.elsewhere):
             name = f'<span id="{anchor_of(file)}">`{file}`</span>'
@@ -204,7 +228,7 @@ class Manual:
                 definitions.append(("docsrs", label_of(file), place.published()))
                 definitions.append(("", label_of(file), f"../../../{place.html()}"))
             pages += f"| {place.crate.replace('_', '-')} | {title} | {name} |\n"
-        return pages + files, definitions
+        return pages + (FILES_HEAD + files if files else ""), definitions
 
     def files(self) -> dict[Path, str]:
         """Returns the wanted text of each page, and of each source file that includes one."""
@@ -226,7 +250,7 @@ class Manual:
                 wanted = attribute(include[1], links.get(resolve(source, include[2])[0], []))
                 text = text[: include.start()] + wanted + text[include.start() :]
             files[source] = text
-        return files
+        return files | self.pictures
 
 
 def attribute(bang: str, definitions: list[tuple[str, str, str]]) -> str:
@@ -235,18 +259,21 @@ def attribute(bang: str, definitions: list[tuple[str, str, str]]) -> str:
         return ""
     lines = ["all(doc, not(doctest))", 'doc = ""']
     for condition, label, url in definitions:
-        line = f'doc = "[{label}]: {url}"'
+        line = f"doc = {url}" if url.startswith("include_str!") else f'doc = "[{label}]: {url}"'
         lines.append(f"cfg_attr({condition}, {line})" if condition else line)
     return f"#{bang}[cfg_attr(\n" + "".join(f"    {line},\n" for line in lines) + '    doc = ""\n)]\n'
+
+
+def is_current(path: Path, text: str) -> bool:
+    """rustfmt breaks the lines of an attribute, so white space does not count."""
+    return path.exists() and "".join(text.split()) == "".join(read(path).split())
 
 
 def main() -> None:
     if sys.argv[1:] not in (["write"], ["check"]):
         sys.exit(__doc__)
     os.chdir(Path(__file__).resolve().parent.parent)
-    # rustfmt breaks the lines of an attribute, so white space does not count.
-    files = Manual().files().items()
-    changed = {path: text for path, text in files if "".join(text.split()) != "".join(read(path).split())}
+    changed = {path: text for path, text in Manual().files().items() if not is_current(path, text)}
     if changed and sys.argv[1] == "check":
         sys.exit(f"run `python3 .ci/links.py write` for the links of: {', '.join(map(str, changed))}")
     for path, text in changed.items():

@@ -753,19 +753,13 @@ pub mod stability {}
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
-    cfg_attr(
-        not(feature = "shutdown"),
-        doc = "[mainstay::shutdown]: crate::guide::features"
-    ),
+    cfg_attr(not(feature = "shutdown"), doc = "[mainstay::shutdown]: crate::guide::features"),
     doc = "[mainstay::shutdown]: crate::shutdown",
-    cfg_attr(
-        not(feature = "status"),
-        doc = "[mainstay::status]: crate::guide::features"
-    ),
+    cfg_attr(not(feature = "status"), doc = "[mainstay::status]: crate::guide::features"),
     doc = "[mainstay::status]: crate::status",
     doc = "[measurements/server.md#rolling-deployments]: crate::guide::elsewhere#docs-measurements-server-md",
     doc = "[operations.md#metrics]: crate::guide::operations#metrics",
-    doc = "[status.png]: data:image/svg+xml,%3Csvg%20xmlns='http://www.w3.org/2000/svg'%20width='480'%20height='24'%3E%3Ctext%20y='18'%20fill='gray'%3EThe%20picture%20is%20docs/status.png%20in%20the%20repository.%3C/text%3E%3C/svg%3E",
+    doc = include_str!("guide/status.png.txt"),
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/status.md"))]
