@@ -6,7 +6,7 @@
 
 released/<commit>.api.gz is a Rust program that `api_uses.py` wrote from rustdoc's JSON. It has only lines that compile
 against that commit, and that no earlier commit has. A line that no longer compiles is a break. released/api.txt
-lists the breaks that were released and cannot be mended.
+lists the breaks that were released and cannot be undone.
 """
 
 import gzip

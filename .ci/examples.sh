@@ -1,4 +1,4 @@
-# The step that runs the examples and the rigs. Part of .ci/run.
+# Runs the examples, and the test programs of tests/rigs. Part of .ci/run.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch and $target
 
 step_examples() {
@@ -10,26 +10,32 @@ step_examples() {
     curl_server
     curl_gateway
     curl_trace
-    first_in_line rig chain
-    first_in_line example replicas
     example shop
     timeout 60 "$target/debug/mainstay-grpc-example"
     example leader_lock
     example leader_folder
-    first_in_line example leader_peers
     example three_processes
-    first_in_line rig failover --json
-    first_in_line example storm --json --svg "$scratch/storm.svg" | tee "$scratch/storm.txt"
-    tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
-    first_in_line rig soak --seconds 5 --json
     example payments --json | tee "$scratch/with.txt"
     example payments --json --without | tee "$scratch/without.txt"
     tail -qn 1 "$scratch/with.txt" "$scratch/without.txt" | python3 .ci/payments.py
     example payments --lose
 }
 
-# first_in_line <command>...: runs it at a high priority, if that is allowed. These programs check times on the
-# real clock, and the builds and tests beside them must not delay them.
+# These programs assert durations in real time, so they need idle cores. The weekly step `timed` runs them.
+timed_programs() {
+    step_build
+    cargo build "${others[@]}" --bins --tests
+    first_in_line rig chain
+    first_in_line example replicas
+    first_in_line example leader_peers
+    first_in_line rig failover --json
+    first_in_line example storm --json --svg "$scratch/storm.svg" | tee "$scratch/storm.txt"
+    tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
+    first_in_line rig soak --seconds 5 --json
+}
+
+# first_in_line <command>...: raises the command's priority above the background steps of `.ci/run all`. Only root may
+# do that. For other users, the command runs at the normal priority.
 first_in_line() (
     renice -n -10 -p "$BASHPID" >/dev/null 2>&1 || true
     "$@"

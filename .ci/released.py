@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Tries the examples and public tests of the released commits with the present crates.
 
-    released.py check [commit]   compiles them, and checks that features and samples of stored data are kept
+    released.py samples          checks that their features and their samples of stored data are kept
+    released.py check [commit]   does the same, and compiles the examples and tests
     released.py run [commit]     runs the examples of each commit, and the tests of the two newest
 
 In place of a commit, `newest` names the last one, and `older` those whose tests are not run.
@@ -29,7 +30,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969", "544527b9"]
-# The tests of these have grown out of the earlier ones, and each set takes a quarter of an hour.
+# Only these commits' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
 GROUPS = {"newest": COMMITS[-1:], "older": COMMITS[:-2]}
 
@@ -49,7 +50,7 @@ SAMPLES = re.compile(
     r"(.*/)?tests/(.*/)?(samples/.*|first_release\.\w+|release-\w+\.\w+|sample-1\.sql|(\w+_)?v1\.txt)$|stores/\w+/sql/"
 )
 
-# These packages need the present kits of the tests.
+# These packages need the present test harnesses.
 NEWER_PACKAGES = ["--exclude=mainstay-rigs", "--exclude=mainstay-postgres-cost"]
 
 # Examples that are servers, and the body of a request to each.
@@ -291,6 +292,9 @@ def run_all(commit: str) -> list[str]:
 
 def main() -> None:
     match [word for argument in sys.argv[1:] for word in GROUPS.get(argument, [argument])]:
+        case ["samples"]:
+            for commit in COMMITS:
+                check_kept(commit)
         case ["check", *chosen] if set(chosen) <= set(COMMITS):
             for commit in COMMITS:
                 check_kept(commit)

@@ -1,11 +1,20 @@
 # The steps of .ci/run. CONTRIBUTING.md says when each one passes.
 #
 # Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
-# the crate as `cargo test` builds it, the other members, and the whole workspace for checks that make no code.
+# the crate as `cargo test` builds it, the other members, and the whole workspace for checks that generate no code.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch, $target and $module, and tools.sh sets $python
 
 others=(--locked --workspace --exclude mainstay --all-features)
 whole=(--locked --workspace --all-features)
+
+# These tests have tight bounds in real time, so they need idle cores. `stores` and `store-seeds` skip them, and the
+# weekly steps `timed`, `shared-rate` and `comeback` run them.
+timed_tests=(
+    lease_ends_although_the_leader_of_the_cluster_died_too
+    long_outage_gets_few_attempts_without_a_long_gap
+    one_put_turns_a_switch_in_three_processes
+)
+skip_timed=("${timed_tests[@]/#/--skip=}" --skip=three_processes_admit_the_limit --skip=every_part_comes_back)
 
 # Scripts without type annotations. All other Python files are linted.
 unlinted=(counts manifest mutants payments status storm)
@@ -108,7 +117,7 @@ step_clippy() {
     CARGO_INCREMENTAL=0 cargo clippy "${whole[@]}" --all-targets -- -D warnings
 }
 
-# The build of the next step. It has a step of its own, so that it can run at a low priority.
+# Builds the tests of the step `test`. It is a separate step, so that it can run at a low priority.
 step_compile() {
     cargo test --locked --no-run
 }
@@ -128,20 +137,25 @@ step_test() {
 # servers should not also wait for cargo's lock.
 step_build() {
     [ ! -e "$scratch/built" ] || return 0
-    need_protoc
     cargo build --locked --examples
-    cargo build "${others[@]}" --bins --tests --examples
+    need_protoc
+    cargo build "${others[@]}" --tests --examples --bin={mainstay-grpc-example,mainstay-interop,trace_service}
     touch "$scratch/built"
 }
 
 step_stores() {
+    test_others -- "${skip_timed[@]}"
+}
+
+# test_others <argument>...: runs `cargo test` for the other members of the workspace, with real servers.
+test_others() {
     need openssl openssl
     need_protoc
     need_servers
     tested cargo test "${others[@]}" "$@"
 }
 
-# `stores` runs the same tests, with the features of all members.
+# The idempotency tests, with only the features that the docs name. `stores` runs them with the features of all members.
 step_keys() {
     tested cargo test --locked --quiet --package mainstay-key-tests
 }
@@ -180,6 +194,11 @@ step_status() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
+step_samples() {
+    need git git ca-certificates
+    python3 .ci/released.py samples
+}
+
 # The newest release has the most tests. `released-tests` covers the others.
 step_released() {
     need git git ca-certificates
@@ -192,8 +211,8 @@ step_api() {
     python3 .ci/api.py
 }
 
-# The lock file keeps old versions, and users get new ones. Some tests hold our guesses about private details of
-# reqwest and hyper. The compiler's messages quote the dependencies, so that test is left out.
+# The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
+# reqwest and hyper. The test of compiler errors is skipped, because these errors quote the dependencies.
 step_newest() {
     local copy=$target/newest
     need git git ca-certificates
@@ -217,7 +236,8 @@ step_doc() {
     python3 .ci/rendered.py "$target/doc"
 }
 
-# The first program of each main page, with only the Cargo lines of that page. It shares no build with the other steps.
+# Builds the first example of each main page, with only the dependencies that the page lists. It shares no build with
+# the other steps.
 step_pages() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/pages.py "$scratch/pages"
 }
@@ -274,7 +294,7 @@ check_features() {
     echo "$(wc -l <"$scratch/$1.txt") sets of features compile without a warning"
 }
 
-# The long bench, which `--all-targets` leaves out, and the two workspaces beside that of the crate.
+# Lints the benchmark `patterns`, which `--all-targets` leaves out, and the separate workspaces benches/ and fuzz/.
 step_benches() {
     local manifest
     part clippy
@@ -347,18 +367,26 @@ step_seeds() {
 
 step_store-seeds() {
     export MAINSTAY_THOROUGH=1
-    step_stores --no-fail-fast -- --skip three_processes_admit_the_limit --skip every_part_comes_back
+    test_others --no-fail-fast -- "${skip_timed[@]}"
 }
 
-# `store-seeds` skips this test, because it needs free cores. On busy ones, its calls to Redis can time out.
+step_timed() {
+    local name
+    timed_programs
+    for name in "${timed_tests[@]}"; do
+        MAINSTAY_THOROUGH=1 test_others --tests --quiet -- --nocapture "$name"
+    done
+}
+
+# This test needs idle cores. On busy cores, its calls to Redis can time out.
 step_shared-rate() {
     export MAINSTAY_THOROUGH=1
-    step_stores --test rate -- --nocapture three_processes_admit_the_limit
+    test_others --test rate -- --nocapture three_processes_admit_the_limit
 }
 
-# The same holds for this test. Any 42 consecutive seeds have each fault with each driver.
+# The recovery tests of the stores, which need idle cores too. Any 42 consecutive seeds pair each fault with each driver.
 step_comeback() {
-    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 step_stores --test comeback -- --nocapture
+    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test comeback -- --nocapture
 }
 
 # These never wait for a real clock, so they can run at a low priority.
@@ -370,7 +398,7 @@ step_simulations() {
     tested cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
 
-# The balancer beside nginx, HAProxy, tower's balancer and a random choice.
+# Compares the balancer with nginx, HAProxy, tower's balancer and a random choice.
 step_balance() {
     need_programs nginx haproxy
     step_build
@@ -380,7 +408,8 @@ step_balance() {
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- --ignored --nocapture --test-threads 1
 }
 
-# Histories of the register, in our checker and in porcupine-rs. The checker shares no build with the other steps.
+# Checks that the replicated register is linearizable, with our checker and with porcupine-rs. The checker shares no
+# build with the other steps.
 step_histories() {
     local manifest=crates/replication/checker/Cargo.toml checker=$target/histories/debug/mainstay-replication-checker logs
     part fmt rustfmt

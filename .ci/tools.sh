@@ -72,7 +72,7 @@ part() {
     cargo "$1" --version >/dev/null 2>&1 || rustup component add "${2:-$1}"
 }
 
-# The client of etcd compiles its protocol from these files.
+# The build script of etcd-client needs protoc and its standard imports.
 need_protoc() {
     [ -e /usr/include/google/protobuf/descriptor.proto ] || install protobuf-compiler libprotobuf-dev
 }

@@ -44,7 +44,6 @@ jobs:
       - run: .ci/run house
       - run: .ci/run test
       - run: .ci/run loom
-      - run: .ci/run keys
 
   stores:
     runs-on: ubuntu-24.04
@@ -69,9 +68,7 @@ jobs:
         with:
           cache: examples
       - run: .ci/run examples
-      # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
-      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run interop status cache-suite
+      - run: .ci/run interop
 
   compatibility:
     runs-on: ubuntu-24.04
@@ -80,12 +77,12 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The step `released` reads earlier commits.
+          # The step `samples` reads earlier commits.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
           cache: compatibility
-      - run: .ci/run api released
+      - run: .ci/run samples api
 
   msrv:
     runs-on: ubuntu-24.04

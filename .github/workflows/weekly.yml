@@ -23,12 +23,14 @@ jobs:
         step:
           - balance
           - benches
+          - cache-suite
           - comeback
           - counts
           - debezium
           - deployments
           - fuzz
           - histories
+          - keys
           - kubernetes
           - mutants
           - newest
@@ -36,17 +38,20 @@ jobs:
           - pages
           - pairs
           - platforms
+          - released
           - released-tests
           - sdks
           - seeds
           - shared-rate
           - simulations
+          - status
           - store-seeds
+          - timed
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The step `released-tests` reads earlier commits.
+          # The steps `released` and `released-tests` read earlier commits.
           fetch-depth: 0
       # GitHub removes a cache after a week, so these jobs start from the one that `ci` keeps.
       - uses: ./.github/actions/setup
@@ -55,6 +60,9 @@ jobs:
           save: "false"
       - if: matrix.step == 'kubernetes'
         uses: mamba-org/setup-micromamba@v2
+      # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
+      - if: matrix.step == 'status'
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.step }}
       - name: Keep the inputs that found a fault
         if: failure() && matrix.step == 'fuzz'
