@@ -53,13 +53,14 @@ const BUILDS: &[(&str, &str)] = &[
 /// The places that a crate gets in addition to its first one.
 const PLACES: u32 = 6;
 
-/// Returns the table.
+/// Returns the table of the crates, and prints the time of each build.
 pub fn table() -> String {
     let folder = std::env::temp_dir().join(format!("mainstay-builds-{}", std::process::id()));
-    let mut text = "| Build | crates | s |\n|---|--:|--:|\n".to_owned();
+    let mut text = "| Build | crates |\n|---|--:|\n".to_owned();
     for (name, dependency) in BUILDS {
         let (crates, seconds) = build(&folder, dependency);
-        text += &format!("| {name} | {crates} | {seconds:.1} |\n");
+        println!("{name}: {seconds:.1} s");
+        text += &format!("| {name} | {crates} |\n");
     }
     text
 }
