@@ -5,7 +5,8 @@ use mainstay::coordination::Term;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 
 async fn send_invoices(term: Term) {
-    loop { // a job that returns gives up the lock, and the next pod runs it too
+    // A task that returns releases the lock, and the next pod runs it too.
+    loop {
         println!("sending invoices in term {}", term.token());
         tokio::time::sleep(Duration::from_mins(1)).await;
     }
@@ -14,7 +15,8 @@ async fn send_invoices(term: Term) {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().init(); // shows why no pod leads, such as a missing Role
-    let mut config = Config::infer().await?; // in a pod: its service account and its namespace
+    // In a pod, this uses the pod's service account and namespace.
+    let mut config = Config::infer().await?;
     config.default_retry = false; // the election has its own retries
     let election = mainstay_kubernetes::election("invoices", Client::try_from(config)?)?;
     Shutdown::new(ShutdownConfig::default())? // at SIGTERM, it releases the Lease
