@@ -4,8 +4,9 @@
     all(doc, not(doctest)),
     doc = "",
     doc = "[ARCHITECTURE.md]: crate::guide::elsewhere#architecture-md",
+    doc = "[CHANGELOG.md]: crate::guide::elsewhere#changelog-md",
     doc = "[CONTRIBUTING.md]: crate::guide::elsewhere#contributing-md",
-    doc = "[README.md#three-programs]: crate#three-programs",
+    doc = "[README.md]: crate",
     doc = "[SECURITY.md]: crate::guide::elsewhere#security-md",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
@@ -125,6 +126,7 @@
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stability.md]: crate::guide::stability",
+    doc = "[stability.md#minimum-rust]: crate::guide::stability#minimum-rust",
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
     doc = "[testing.md]: crate::guide::testing",
@@ -168,6 +170,7 @@ pub mod any_service {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "balance"),
         doc = "[mainstay::balance]: crate::guide::features"
@@ -271,7 +274,9 @@ pub mod bulkhead {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    doc = "[layers.md]: crate::guide::layers",
     cfg_attr(
         not(feature = "cache"),
         doc = "[mainstay::cache]: crate::guide::features"
@@ -387,6 +392,8 @@ pub mod coordination {}
     doc = "",
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[caching.md]: crate::guide::caching",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[errors.md]: crate::guide::errors",
     cfg_attr(
         not(feature = "chaos"),
         doc = "[mainstay::chaos]: crate::guide::features"
@@ -538,11 +545,15 @@ pub mod idempotency {}
     doc = "",
     doc = "[CONTRIBUTING.md#add-a-layer]: crate::guide::elsewhere#contributing-md",
     doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[errors.md]: crate::guide::errors",
     cfg_attr(
         not(feature = "test-util"),
         doc = "[mainstay::test_util]: crate::guide::features"
     ),
     doc = "[mainstay::test_util]: crate::test_util",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[servers.md]: crate::guide::servers",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/layers.md"))]
@@ -553,6 +564,7 @@ pub mod layers {}
     doc = "",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#defaults]: crate::guide::bulkhead#defaults",
+    doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "hedge"),
         doc = "[mainstay::hedge]: crate::guide::features"
@@ -589,6 +601,7 @@ pub mod layers {}
     doc = "[mainstay::throttle]: crate::throttle",
     doc = "[measurements/figures.md#limits-and-hedges]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[operations.md]: crate::guide::operations",
+    doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[status.md#the-page]: crate::guide::status#the-page",
     doc = ""
@@ -614,9 +627,11 @@ pub mod migrating {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[balancing.md#replicas-and-a-second-region]: crate::guide::balancing#replicas-and-a-second-region",
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     cfg_attr(
         docsrs,
@@ -637,6 +652,7 @@ pub mod migrating {}
     doc = "[mainstay::telemetry]: crate::telemetry",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[servers.md]: crate::guide::servers",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
     doc = "[stacks.toml]: crate::guide::stack_settings",
@@ -700,6 +716,7 @@ pub mod retry {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[breaker.md]: crate::guide::breaker",
     doc = ""
 )]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
@@ -750,6 +767,7 @@ pub mod stability {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
@@ -759,6 +777,7 @@ pub mod stability {}
     doc = "[mainstay::status]: crate::status",
     doc = "[measurements/server.md#rolling-deployments]: crate::guide::elsewhere#docs-measurements-server-md",
     doc = "[operations.md#metrics]: crate::guide::operations#metrics",
+    doc = "[servers.md]: crate::guide::servers",
     doc = include_str!("guide/status.png.txt"),
     doc = ""
 )]
