@@ -14,18 +14,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::coop::unconstrained;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::Error;
 use crate::operation::{Connecting, PoolWatch};
-use crate::telemetry;
 
-use super::{Link, SILENCE, Source, Usage};
+use super::{Link, RESPONDS, SILENCE, Source, Usage};
 
 /// The size that is assumed for a pool of unknown size. It is twice the default size of the pools
 /// of `sqlx` and `bb8`.
@@ -39,29 +38,16 @@ const LOGIN: Duration = Duration::from_millis(2_500);
 const PATIENT: Duration = Duration::from_secs(12);
 /// How often a patient login checks whether another login has overtaken it.
 const RECHECK: Duration = Duration::from_millis(250);
-/// How long an idle connection may take to respond in a sweep, and the least time between sweeps.
-const SWEEP: Duration = Duration::from_secs(2);
-
-/// The test of a sweep for silent connections.
-pub(crate) const RESPONDS: &str = "SELECT 1";
-/// The test of a sweep for connections to a standby. It raises the SQLSTATE `P0001`.
-pub(crate) const ACCEPTS_WRITES: &str = "DO $$ BEGIN
-    IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
-END $$";
-/// The test of a sweep for connections that may have lost their prepared statements.
-pub(crate) const HAS_STATEMENTS: &str = "DO $$ BEGIN
-    IF NOT EXISTS (TABLE pg_prepared_statements) THEN RAISE 'mainstay: no statements'; END IF;
-END $$";
 
 /// A pool, and the state that its requests share.
 pub(crate) struct Borrower {
-    pool: Arc<dyn Source>,
+    pub(super) pool: Arc<dyn Source>,
     /// Limits the requests that continue without their callers to the size of the pool.
     orphans: Arc<Semaphore>,
     /// The patient login holds this.
     patient: Arc<tokio::sync::Mutex<()>>,
     last_login: Mutex<Option<Login>>,
-    sweeping: Arc<tokio::sync::Mutex<()>>,
+    pub(super) sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) watch: PoolWatch,
 }
 
@@ -109,21 +95,6 @@ impl Borrower {
                 return lent;
             }
         }
-    }
-
-    /// Runs `test` on all idle connections in the background, and closes those that fail. Call it
-    /// when one connection has that fault: otherwise each of the others would fail an operation.
-    pub(crate) fn sweep(&self, test: &'static str) {
-        let Ok(sweeping) = Arc::clone(&self.sweeping).try_lock_owned() else {
-            return;
-        };
-        let pool = Arc::clone(&self.pool);
-        tokio::spawn(async move {
-            let idle = pool.usage().map_or(0, |usage| usage.idle);
-            let tests = join_all((0..idle).map(|_| test_idle(&*pool, test)));
-            join(tests, sleep(SWEEP)).await;
-            drop(sweeping);
-        });
     }
 
     fn last_login(&self) -> MutexGuard<'_, Option<Login>> {
@@ -320,17 +291,5 @@ impl Wake for Wakes {
         // Ordering: pairs with the swap in `Request::poll`.
         self.is_woken.store(true, Ordering::Release);
         self.task.wake();
-    }
-}
-
-async fn test_idle(pool: &dyn Source, test: &str) {
-    // A pool that tests the connection itself closes it if this future is dropped.
-    let Ok(Ok(mut link)) = timeout(SWEEP, pool.lend()).await else {
-        return;
-    };
-    let responded = timeout(SWEEP, link.batch(test)).await;
-    if !matches!(responded, Ok(Ok(()))) {
-        telemetry::closed();
-        link.close();
     }
 }

@@ -8,6 +8,7 @@ mod row;
 pub(crate) mod sqlx_0_8;
 #[cfg(feature = "sqlx-0_9")]
 pub(crate) mod sqlx_0_9;
+mod sweep;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +18,11 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::Error;
 
-pub(crate) use borrower::{ACCEPTS_WRITES, Borrower, HAS_STATEMENTS, RESPONDS};
+pub(crate) use borrower::Borrower;
 pub use pool::{Borrowed, Pool};
 pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
+pub(crate) use sweep::{ACCEPTS_WRITES, HAS_STATEMENTS, RESPONDS};
 
 /// The longest wait for a login or a test of a connection, before the connection counts as dead. It
 /// is ten times a slow login, and leaves time to recover within 10 s.
