@@ -14,7 +14,7 @@ use super::advice::Advice;
 /// | 403 with a wait | as 429 | if a retry is safe | no |
 /// | 408 | transient failure | if a retry is safe | yes |
 /// | 409 with a wait | transient failure: another request is in the way | if a retry is safe | no |
-/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | yes |
+/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | only on a retry: otherwise an earlier call has failed |
 /// | 409 with `Idempotency-Status: result_unavailable` | transient failure: the request has run, and its response is lost | no | no |
 /// | 421 | transient failure: the wrong server got the request and did not run it (RFC 9110, 15.5.20) | any method | no |
 /// | 425 | transient failure: the request came too early (RFC 8470) | if a retry is safe | no |

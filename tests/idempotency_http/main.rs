@@ -14,6 +14,7 @@ mod outages;
 mod placements;
 mod replies;
 mod requests;
+mod resends;
 mod responses;
 mod served;
 mod streams;
