@@ -134,6 +134,8 @@
 //! - A call that cannot be sent again, such as a POST without a key, fails. It returns its failure
 //!   only after the wait that the service asked for, so that its worker does not lose the next item
 //!   too.
+//! - An overload whose retry the service forbids, such as a 429 with `x-should-retry: false`, is
+//!   not sent again either. In an outage, it is delayed like such a POST.
 //!
 //! **An outage** begins when the first attempts of 10 calls have failed, and no attempt has
 //! succeeded in between. The job then saves its attempts.
