@@ -25,4 +25,5 @@ pub mod support;
 mod tonic_kit;
 mod tonic_stack;
 mod upgrade;
+mod uploads;
 mod with_tower;
