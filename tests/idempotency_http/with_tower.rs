@@ -261,3 +261,47 @@ async fn tonic_client_resends_a_message_of_4_mib() {
         assert_eq!(requests.count(), sent);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn running_write_below_a_box_is_retried_until_its_reply() {
+    with_each_layer!(|between| {
+        let runs = RunCounter::default();
+        let counted = runs.clone();
+        let slow = Kit::new(move |_, _| {
+            counted.count_run();
+            async {
+                tokio::time::sleep(5 * SECOND / 2).await;
+                Ok(one("paid"))
+            }
+        });
+        let slow = slow.map_request(|it: http::Request<_>| it.map(tonic::body::Body::new));
+        let once = IdempotencyLayer::grpc("kit", IdempotencyConfig::at_most_once(), store());
+        let once = once.unwrap().single_tenant();
+        let server = (grpc::RespondLayer::new(), between!(), once, error::layer()).layer(slow);
+        let stack = Stack::tonic_client("kit", IdempotentMethods::default())
+            .keyed_writes(["/kit.Kit/Pay"])
+            .timeout(2 * SECOND);
+        let mut client = KitClient::new(stack.build().unwrap().boxed(server));
+        let reply = client.unary("/kit.Kit/Pay", Bytes::new()).await;
+        assert_eq!((reply.unwrap(), runs.count()), ("paid".into(), 1));
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_flight_that_the_handler_has_boxed_keeps_its_key() {
+    let runs = RunCounter::default();
+    let charges = runs.clone();
+    let handler = service_fn(move |_: axum::extract::Request| {
+        charges.count_run();
+        let running = Rejection::new(Kind::InFlight, Executed::No, "mail".into());
+        let of_client = mainstay::Error::<io::Error>::Rejected(running);
+        std::future::ready(Err::<axum::response::Response, BoxError>(of_client.into()))
+    });
+    let app = Router::new()
+        .route_service("/", mainstay::http::RespondLayer::new().layer(handler))
+        .layer(route(super::app::layer().single_tenant()));
+    for _ in 0..2 {
+        assert_eq!(send(&app, with_key("/", "k", "")).await.status, 409);
+    }
+    assert_eq!(runs.count(), 1);
+}
