@@ -222,6 +222,8 @@
 //! - A call that is dropped after 8 s or more is taken for a long poll, and does not count. If your
 //!   callers wait that long, give them a deadline, or set [`Cancelled::FailureAfter`]. If you have
 //!   shorter polls, set `overdue_factor(0)`.
+//! - A call that an outer timeout layer of this crate ends, such as that of `Stack::server`, is not
+//!   taken for a long poll. Keep that timeout above the duration of your polls.
 //! - Overdue calls that are cancelled within 2 ms count as one failure, because one user may have
 //!   left a page of many calls. Once three failures have followed each other without a success,
 //!   every overdue call counts.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use mainstay::Ratio;
 use mainstay::breaker::{BreakerConfig, BreakerHandle, State};
-use tower::ServiceExt as _;
+use mainstay::timeout::TimeoutLayer;
+use tower::{Layer as _, ServiceExt as _};
 
 use super::{Act, Guarded, advance, begin, breaker, call};
 use crate::support::{MS, SECOND};
@@ -91,4 +92,16 @@ async fn slow_success_is_not_a_failure_by_default() {
     }
     assert_eq!(circuit.state(), State::Closed);
     assert_eq!(circuit.snapshot().failures(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn outer_timeout_layer_is_not_the_end_of_a_long_poll() {
+    let (service, circuit) = healthy(BreakerConfig::default()).await;
+    assert_eq!(until_open(&service, &circuit, 10 * SECOND).await, 3000);
+
+    let (service, circuit) = healthy(BreakerConfig::default()).await;
+    let server = TimeoutLayer::new("server", 30 * SECOND).unwrap();
+    let calls = (0..100).map(|_| server.layer(service.clone()).oneshot(Act::hang()));
+    futures::future::join_all(calls).await;
+    assert_ne!(circuit.state(), State::Closed);
 }
