@@ -2,7 +2,7 @@
 
 use std::fmt::{Debug, Write as _};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::{Request, Response, StatusCode};
@@ -13,6 +13,7 @@ use mainstay::{Attempt, Rng};
 use tower::{BoxError, Layer as _, Service, ServiceExt as _};
 
 use crate::file::Folder;
+use crate::support::rounds;
 
 /// Settings with which no call fails. Only the last one is always rejected.
 const CHOICES: &[(&str, &[&str; 2])] = &[
@@ -67,7 +68,7 @@ async fn unsteady(_: Request<String>) -> Result<Response<String>, BoxError> {
 }
 
 /// Makes calls until `done`, with a new host after 500 calls. Returns their number.
-fn call<S, B>(service: S, done: &AtomicBool) -> u32
+fn call<S, B>(service: S, progress: &AtomicU32, done: &AtomicBool) -> u32
 where
     S: Service<Request<String>, Response = Response<B>, Error: Debug> + Clone,
 {
@@ -81,6 +82,7 @@ where
             let response = response.expect("no call fails because of a change");
             assert_eq!(response.status(), StatusCode::OK);
             calls += 1;
+            progress.store(calls, Ordering::Relaxed);
         }
         calls
     })
@@ -123,10 +125,31 @@ fn thousand_random_changes_disturb_no_call() {
     let partners = partners.registry(&registry);
 
     let done = AtomicBool::new(false);
+    let progress = [AtomicU32::new(0), AtomicU32::new(0)];
     std::thread::scope(|scope| {
-        let first = scope.spawn(|| call(payments.service(tower::service_fn(unsteady)), &done));
-        let second = scope.spawn(|| call(partners.layer(tower::service_fn(unsteady)), &done));
-        for _ in 0..1000 {
+        let first = scope.spawn(|| {
+            call(
+                payments.service(tower::service_fn(unsteady)),
+                &progress[0],
+                &done,
+            )
+        });
+        let second = scope.spawn(|| {
+            call(
+                partners.layer(tower::service_fn(unsteady)),
+                &progress[1],
+                &done,
+            )
+        });
+        // The changes go on until each caller has used three hosts, however busy the machine is.
+        let needs_more_calls = || {
+            let has_panicked = first.is_finished() || second.is_finished();
+            let is_behind = |calls: &AtomicU32| calls.load(Ordering::Relaxed) <= 1000;
+            !has_panicked && progress.iter().any(is_behind)
+        };
+        let mut changes = 0;
+        while changes < rounds(1000) || needs_more_calls() {
+            changes += 1;
             let (text, is_valid) = random_file(&rng);
             let result = registry.load(folder.write(&text));
             assert_eq!(result.is_ok(), is_valid, "{result:?}\n{text}");
