@@ -4,10 +4,10 @@
     all(doc, not(doctest)),
     doc = "",
     doc = "[ARCHITECTURE.md]: crate::guide::elsewhere#architecture-md",
-    doc = "[CHANGELOG.md]: crate::guide::elsewhere#changelog-md",
+    doc = "[CHANGELOG.md]: crate::guide::changelog",
     doc = "[CONTRIBUTING.md]: crate::guide::elsewhere#contributing-md",
     doc = "[README.md]: crate",
-    doc = "[SECURITY.md]: crate::guide::elsewhere#security-md",
+    doc = "[SECURITY.md]: crate::guide::security",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
@@ -98,6 +98,7 @@
         doc = "[redis/README.md#failover]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#failover"
     ),
     doc = "[redis/README.md#failover]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[releasing.md]: crate::guide::releasing",
     cfg_attr(
         docsrs,
         doc = "[replication/README.md]: https://docs.rs/mainstay-replication/latest/mainstay_replication/index.html"
@@ -114,6 +115,7 @@
         doc = "[replication/register.md#in-a-partition]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html#in-a-partition"
     ),
     doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
+    doc = "[retry-storm.md]: crate::guide::retry_storm",
     doc = "[retry.md]: crate::guide::retry",
     cfg_attr(
         docsrs,
@@ -287,6 +289,51 @@ pub mod bulkhead {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/caching.md"))]
 pub mod caching {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    doc = "[batching.md]: crate::guide::batching",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[idempotency.md#limits-and-keys]: crate::guide::idempotency#limits-and-keys",
+    cfg_attr(
+        docsrs,
+        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
+    ),
+    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
+    doc = "[migrating.md]: crate::guide::migrating",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
+    ),
+    doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
+    ),
+    doc = "[postgres/debezium.md]: crate::guide::elsewhere#stores-postgres-docs-debezium-md",
+    doc = "[recipes.md]: crate::guide::recipes",
+    doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
+    doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[stability.md]: crate::guide::stability",
+    doc = "[status.md]: crate::guide::status",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
+pub mod changelog {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -683,6 +730,15 @@ pub mod recipes {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[stability.md#pin-a-commit]: crate::guide::stability#pin-a-commit",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/releasing.md"))]
+pub mod releasing {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -711,6 +767,16 @@ pub mod recipes {}
 #[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]
 pub mod retry {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = include_str!("guide/storm.svg.txt"),
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/retry-storm.md"))]
+pub mod retry_storm {}
+
 // `tests/recipes` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -731,6 +797,20 @@ pub mod scatter {}
 )]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/sdks.md"))]
 pub mod sdks {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[CHANGELOG.md]: crate::guide::changelog",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
+    ),
+    doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
+pub mod security {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -758,7 +838,7 @@ pub mod servers {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[CHANGELOG.md]: crate::guide::elsewhere#changelog-md",
+    doc = "[CHANGELOG.md]: crate::guide::changelog",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/stability.md"))]

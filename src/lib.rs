@@ -1,16 +1,11 @@
-//! Keeps a service working while its dependencies are slow, failing or overloaded.
+//! Resilience middleware for [tower](https://docs.rs/tower): timeouts, retries, circuit breakers,
+//! bulkheads, idempotency keys, trace context and [more](#single-layers), and locks for leader
+//! election.
 //!
-//! **Start with [`Stack`].** It builds the recommended [tower](https://docs.rs/tower) layers of a client or a server,
-//! in the right order. **The [`guide`] is the manual,** and leads [from a problem](guide#by-problem) to its page.
+//! mainstay keeps a service working while its dependencies are slow, failing or overloaded. Compose
+//! its layers yourself, or let [`Stack`] build the recommended ones for reqwest, hyper, axum or
+//! tonic. **The [`guide`]** has a page for each layer, and an index [by problem](guide#by-problem).
 //!
-//! | Subject | Pages |
-//! |---|---|
-//! | Start | [clients](guide::clients), [servers](guide::servers), [gRPC](guide::grpc), [any service](guide::any_service), [Cargo features](guide::features) |
-//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
-//! | Several services or replicas | [idempotency keys](guide::idempotency), [trace context](guide::tracing), [leader locks](guide::coordination) |
-//! | Production | [metrics and settings](guide::operations), [health and shutdown](guide::status), [testing](guide::testing), [stability](guide::stability) |
-//!
-//! # Three programs
 //! The crate is not published yet. Add it by its path, or [pin a commit](guide::stability#pin-a-commit):
 //!
 //! ```toml
@@ -19,9 +14,45 @@
 //! axum = "0.8"
 //! reqwest = "0.13"
 //! tokio = { version = "1", features = ["macros", "net", "rt-multi-thread"] }
+//! tower = { version = "0.5", features = ["util"] }
 //! ```
 //!
-//! A call of **reqwest**, with a timeout, retries and a circuit breaker:
+//! # Compose the layers
+//!
+//! ```
+//! use mainstay::breaker::{BreakerConfig, BreakerLayer};
+//! use mainstay::{bulkhead::BulkheadLayer, retry::RetryLayer, timeout::TimeoutLayer};
+//! use std::time::Duration;
+//! use tower::{BoxError, ServiceBuilder, ServiceExt};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), BoxError> {
+//!     let stock = ServiceBuilder::new()
+//!         // Make up to 3 attempts, with exponential backoff and jitter.
+//!         .layer(RetryLayer::new("stock", 3)?)
+//!         // Allow 64 concurrent calls, and reject any more.
+//!         .layer(BulkheadLayer::new("stock", 64)?)
+//!         // Fail fast while the service is down, and probe it until it recovers.
+//!         .layer(BreakerLayer::new("stock", BreakerConfig::default())?)
+//!         // Cancel an attempt after 2 seconds.
+//!         .layer(TimeoutLayer::new("stock", Duration::from_secs(2))?)
+//!         // Your own service goes here.
+//!         .service_fn(async |item: u32| Ok::<_, BoxError>(format!("{item} is in stock")));
+//!
+//!     println!("{}", stock.oneshot(7).await?);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The name `"stock"` labels each layer's metrics and errors. By default, these layers treat every
+//! error of your service as a failure and retry it, so the request must be safe to run twice.
+//! [Layers around any service](guide::any_service) shows how to choose which errors count, and how
+//! to use your own error type.
+//!
+//! # An HTTP client and server
+//!
+//! [`Stack`] builds the recommended layers in the right order, and sets them up for HTTP statuses,
+//! methods and `Retry-After`. This **reqwest client** gets all four layers from above:
 //!
 //! ```no_run
 //! use mainstay::stack::{ClientStack, SendWith, Stack};
@@ -30,27 +61,19 @@
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let orders: ClientStack = Stack::client("orders").build()?.into();
 //!     let request = reqwest::Client::new().get("http://127.0.0.1:3000/orders");
-//!     let response = request.send_with(&orders).await?;
+//!     let response = request.send_with(&orders).await?; // instead of `send()`
 //!     println!("{}", response.error_for_status()?.text().await?);
 //!     Ok(())
 //! }
 //! ```
 //!
-//! The same for **any async function** that is safe to run twice:
+//! Build one stack for each dependency and reuse it, because it holds the state of the circuit
+//! breaker. [Settings](stack::StackBuilder) go before `build`:
+//! `.timeout(Duration::from_secs(2)).retry(4)` allows 4 attempts in total, of 2 seconds each. There
+//! are also stacks for [reqwest-middleware](guide::migrating#reqwest-retry), [tonic](guide::grpc)
+//! and [any async function](guide::clients#functions).
 //!
-//! ```no_run
-//! use mainstay::stack::{FunctionStack, Stack};
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let orders: FunctionStack = Stack::plain_client("orders").build()?.into();
-//!     let stream = orders.run(|| tokio::net::TcpStream::connect("127.0.0.1:3000")).await?;
-//!     println!("connected to {}", stream.peer_addr()?);
-//!     Ok(())
-//! }
-//! ```
-//!
-//! The **axum server** that both call. It rejects excess load, and ends slow requests:
+//! This **axum server** sheds excess load, and times out slow requests:
 //!
 //! ```no_run
 //! use axum::{Router, routing::get};
@@ -60,31 +83,122 @@
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let stack = Stack::server("orders").build()?;
 //!     let app = Router::new().route("/orders", get(async || "no orders")).layer(stack);
-//!     Ok(axum::serve(tokio::net::TcpListener::bind("127.0.0.1:3000").await?, app).await?)
+//!     let listener = tokio::net::TcpListener::bind("127.0.0.1:3000").await?;
+//!     Ok(axum::serve(listener, app).await?)
 //! }
 //! ```
 //!
-//! Build a stack once for each dependency, and keep it: it holds the circuit. Settings go before
-//! `build`, as in `.timeout(Duration::from_secs(2)).retry(4)`. The timeout is for each attempt, and
-//! the 4 attempts include the first. The module [`stack`] has all settings and presets.
+//! In production, add a [graceful shutdown](guide::status#shutdown).
+//!
+//! # Idempotency keys and trace context
+//!
+//! An [idempotency key](guide::idempotency) makes a POST safe to retry: the server runs the request
+//! once, and replays the stored response to duplicates. The W3C [trace context](guide::tracing)
+//! gives a request the same trace id in every service. This code needs the feature `idempotency`:
+//!
+//! ```
+//! use axum::{Router, routing::post};
+//! use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
+//! use mainstay::idempotency::{MemoryStore, MemoryStoreConfig};
+//! use mainstay::stack::{ClientStack, Stack};
+//!
+//! fn client() -> Result<ClientStack, mainstay::ConfigError> {
+//!     let stack = Stack::client("payments")
+//!         .idempotency_keys() // adds an `Idempotency-Key` header to each POST and PATCH
+//!         .trace(); // adds a `traceparent` header, which `Stack::server` reads by default
+//!     Ok(stack.build()?.into())
+//! }
+//!
+//! fn server() -> Result<Router, mainstay::ConfigError> {
+//!     let store = MemoryStore::new(MemoryStoreConfig::default())?;
+//!     let config = IdempotencyConfig::at_most_once();
+//!     let layer = IdempotencyLayer::http("charges", config, store)?
+//!         .single_tenant(); // with several users, separate their keys with `.scope(..)`
+//!     let stack = Stack::server("payments").idempotency(layer).build()?;
+//!     Ok(Router::new().route("/charges", post(async || "charged")).layer(stack))
+//! }
+//! ```
 //!
 //! # A leader lock
-//! With the feature `coordination`, one node at a time is the leader.
-//! [Leader locks](guide::coordination) has the programs, and says which lock to choose.
+//!
+//! Start this program twice. One process runs the task, and the other takes over when the first one
+//! exits. It needs the features `coordination` and `shutdown`:
+//!
+//! ```no_run
+//! use mainstay::coordination::{LeaderElection, Term};
+//! use mainstay::shutdown::{Shutdown, ShutdownConfig};
+//!
+//! // Runs only on the leader. It loops, because returning would release the lock.
+//! async fn send_invoices(term: Term) {
+//!     loop {
+//!         // Each leader gets a larger token, so a database can reject a former leader.
+//!         println!("leading with the fencing token {}", term.token());
+//!         tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+//!     }
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), tower::BoxError> {
+//!     // All processes must use the same writable folder, on a local disk.
+//!     let election = LeaderElection::in_folder("invoices", "/var/lib/billing")?;
+//!     let shutdown = Shutdown::new(ShutdownConfig::default())?; // on SIGTERM or Ctrl-C
+//!     shutdown.leader(&election, send_invoices).run().await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! This lock is for processes on one Unix machine. Across machines, use
+//! [a quorum of your own nodes](guide::coordination), or a lock in
+//! [PostgreSQL, etcd or Kubernetes](guide#companion-crates).
+//!
+//! # When to choose mainstay
+//!
+//! | Choose | If you want | Trade-off |
+//! |---|---|---|
+//! | mainstay | layers that share one deadline and one retry budget, defaults for HTTP and gRPC, idempotency keys or leader locks | It is new, has a large API, and runs only on tokio. |
+//! | [tower](https://docs.rs/tower) 0.5 alone | timeouts, concurrency limits, rate limits or load shedding, with little overhead and no extra dependency | It has no circuit breaker. You write the retry policy, with its helpers for backoff and budgets. |
+//! | [backon](https://docs.rs/backon) 1.7 | to retry an async or blocking function in one line, also on wasm or `no_std` | It only retries, and is not a tower layer. |
+//! | [seatbelt](https://docs.rs/seatbelt) 0.11 | retry, timeout, circuit breaker, hedging and fallback on any async runtime, with or without tower | It has no bulkhead or retry budget, and needs Rust 1.95. |
+//!
+//! A mainstay stack adds a few microseconds of CPU time to a request. That is more than tower's own
+//! layers, and in a client also more than seatbelt: see the [benchmarks](guide::benchmarks).
+//!
+//! [A retry storm](guide::retry_storm) shows how mainstay lets an overloaded service recover.
 //!
 //! # Limits
-//! - By default, [retries](guide::retry) are limited by a budget. A POST is retried only if it did
-//!   not run, or if it has an [idempotency key](guide::idempotency).
-//! - The default client fails fast in an outage. A loop over many items takes
-//!   [`Preset::Batch`](guide::retry#jobs), whose calls wait.
-//! - Circuits, budgets and the `MemoryStore` for idempotency keys belong to one process. To share
-//!   keys, replicas need [PostgreSQL or Redis](guide#companion-crates).
+//!
+//! - **Retries have a budget,** so that they cannot multiply the load in an outage. By default, a
+//!   client may [retry](guide::retry) 20 % of its calls, or 2 calls a second if that is more. A
+//!   reserve allows 20 more retries, or 100 if the server asked the client to wait, as with
+//!   `Retry-After`.
+//! - **Bursts and fan-outs can fail in a short outage.** If many calls fail at once, the budget
+//!   runs out and the circuit can open, so most of them are not retried.
+//!   [Migrating](guide::migrating) shows how to wait for the service instead, or to retry every
+//!   call. For a loop over many items, use [`Preset::Batch`](guide::retry#jobs), whose calls wait.
+//! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
+//!   idempotency key or certainly did not run.
+//! - **State is per process:** circuit breakers, retry budgets and the `MemoryStore`. To share
+//!   idempotency keys between replicas, or keep them over a restart, use
+//!   [PostgreSQL or Redis](guide#companion-crates).
+//! - **The minimum Rust version (MSRV) is 1.85.**
+//!   [Some companion crates](guide::stability#minimum-rust) need a newer one. Leader locks that
+//!   store their state in files need Unix.
+//!
+//! # Guide
+//!
+//! | Subject | Pages |
+//! |---|---|
+//! | Start | [clients](guide::clients), [servers](guide::servers), [gRPC](guide::grpc), [any service](guide::any_service), [Cargo features](guide::features) |
+//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
+//! | Several services or replicas | [idempotency keys](guide::idempotency), [trace context](guide::tracing), [leader locks](guide::coordination) |
+//! | Production | [metrics and settings](guide::operations), [health and shutdown](guide::status), [testing](guide::testing) |
+//! | Releases | [stability](guide::stability), [changelog](guide::changelog), [security](guide::security) |
 //!
 //! # Single layers
 //!
 //! | Module | What it does |
 //! |---|---|
-//! | [`timeout`] | ends a call after a limit, or at the caller's deadline |
+//! | [`timeout`] | cancels a call after a time limit, or at the caller's deadline |
 //! | [`retry`] | retries transient failures, within a budget and the deadline |
 //! | [`breaker`] | stops calls to a dependency that keeps failing, and probes it until it works again |
 //! | [`bulkhead`] | limits concurrent calls to a fixed or an adaptive number, with an optional queue |
@@ -98,7 +212,7 @@
 //! | [`chaos`] | injects faults into a share of the calls; feature `chaos` |
 //! | [`trace`] | propagates the W3C trace context |
 //! | [`deadline`] | propagates the remaining time |
-//! | [`cache`] | stores results, shares equal calls, and returns stale results in an outage; feature `cache` |
+//! | [`cache`] | stores results, coalesces identical calls, and returns stale results in an outage; feature `cache` |
 //! | [`idempotency`] | runs a request once and replays its response to duplicates; feature `idempotency` |
 //! | [`coordination`] | leader locks with fencing tokens; feature `coordination` |
 //! | [`http`] | statuses, methods, `Retry-After` and bodies for all layers; responses for rejections |
@@ -106,59 +220,26 @@
 //! | [`transport`] | classifies the errors of HTTP clients: never sent, caller's mistake, or failure |
 //! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
 //! | [`status`] | health checks and a status page for axum; feature `status` |
-//! | [`shutdown`] | stops servers, keyed handlers and workers in order, on SIGTERM; feature `shutdown` |
+//! | [`shutdown`] | graceful shutdown of servers, running handlers and workers, on SIGTERM; feature `shutdown` |
 //! | [`test_util`] | a test kit for your own layers; feature `test-util` |
 //!
-//! ```
-//! use mainstay::breaker::{BreakerConfig, BreakerLayer};
-//! use mainstay::retry::{RetryConfig, RetryLayer};
-//! use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-//! use mainstay::{Attempt, Kind, StackError};
-//! use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
-//!
-//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
-//! # async fn main() -> Result<(), BoxError> {
-//! let mut service = ServiceBuilder::new()
-//!     .layer(RetryLayer::new("stock", RetryConfig::default())?)
-//!     .layer(BreakerLayer::new("stock", BreakerConfig::default())?)
-//!     .layer(TimeoutLayer::new("stock", TimeoutConfig::default())?)
-//!     .service_fn(|answers: bool| async move {
-//!         match Attempt::current() {
-//!             Some(attempt) if attempt.number() == 1 => Err(BoxError::from("connection reset")),
-//!             _ if answers => Ok("in stock"),
-//!             _ => std::future::pending().await,
-//!         }
-//!     });
-//!
-//! assert_eq!(service.ready().await?.call(true).await?, "in stock"); // by a retry
-//!
-//! let error = service.ready().await?.call(false).await.unwrap_err();
-//! let rejection = error.rejection().expect("the last attempt timed out");
-//! assert_eq!(rejection.kind(), Kind::Timeout);
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! [Any service](guide::any_service) puts six layers around a service with its own request,
-//! response and error.
-//!
 //! # How layers fit together
-//! - **Order for a client**, outermost first: retry, bulkhead, breaker, timeout,
+//! - **Order.** For a client, outermost first: retry, bulkhead, breaker, timeout,
 //!   [`error::layer()`]. For a server: `http::RespondLayer`, bulkhead, timeout, [`error::layer()`].
 //!   [Clients](guide::clients#the-order) and [servers](guide::servers#the-order) give the reasons.
-//! - **One layer value for each dependency.** All services made from it share its state. Clone the
-//!   service for each call.
-//! - **One error type along the stack.** It must be able to hold a [`Rejection`]: see
-//!   [`StackError`].
-//! - **An off switch.** With `enabled(false)` in the settings of a layer, calls pass through it. It
-//!   can be turned on again while in use. An idempotency or leader layer that is off protects
-//!   nothing. A fencing layer has no switch.
+//! - **Shared state.** Create each layer once for each dependency. All services that it wraps, and
+//!   their clones, share its state. Clone the service for each call.
+//! - **Errors.** A layer that ends a call itself, as a timeout does, returns a [`Rejection`]. All
+//!   layers keep the error type of the inner service, so that type must be able to hold a
+//!   rejection: see [`StackError`]. tower's `BoxError` can. [`error::layer()`] wraps other types.
+//! - **Turning a layer off.** With `enabled(false)` in its settings, a layer passes all calls
+//!   through. You can turn it on again at run time. An idempotency or leader layer that is off
+//!   protects nothing. The layer that checks fencing tokens cannot be turned off.
 //!
 //! # Runtime
-//! Make calls inside a tokio runtime with time enabled, such as that of `#[tokio::main]`. Elsewhere
-//! a call works until a layer has to wait, and then panics with the name of that layer. Under
-//! another executor, hold the guard of `Runtime::enter` on each
-//! thread that polls calls.
+//! Make calls inside a tokio runtime with time enabled, such as that of `#[tokio::main]`. Without
+//! one, a call panics as soon as a layer has to wait, and the message names that layer. Under
+//! another executor, hold the guard of `Runtime::enter` on each thread that polls calls.
 //!
 //! [`Stack`]: stack::Stack
 // A module that is turned off has no page, so its link leads to the list of features.

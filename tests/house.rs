@@ -85,10 +85,9 @@ fn the_front_page_has_the_programs_of_the_readme() {
     let lines = lines.map(|line| line.strip_prefix(' ').unwrap_or(line));
     let front_page = lines.collect::<Vec<_>>().join("\n");
     let readme = include_str!("../README.md");
-    let (_, section) = readme.split_once("## Three programs").unwrap();
-    let (section, _) = section.split_once("```sh").unwrap();
-    let blocks: Vec<_> = section.split("```").skip(1).step_by(2).collect();
-    assert_eq!(blocks.len(), 4);
+    let blocks = readme.split("```").skip(1).step_by(2);
+    let blocks: Vec<_> = blocks.filter(|block| !block.starts_with("sh")).collect();
+    assert_eq!(blocks.len(), 6);
     for block in blocks {
         let (_, code) = block.split_once('\n').unwrap();
         assert!(front_page.contains(code), "src/lib.rs lacks:\n{code}");

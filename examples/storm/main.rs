@@ -16,7 +16,7 @@
 //! ```text
 //! cargo run --release --example storm            # about 45 s
 //! cargo run --release --example storm -- --json  # the last line is one JSON object
-//! cargo run --release --example storm -- --svg docs/storm.svg  # the picture of the README
+//! cargo run --release --example storm -- --svg docs/storm.svg  # the picture of the guide
 //! ```
 
 mod clients;
