@@ -1,14 +1,16 @@
-"""Packages the published crates, and builds them from their packages.
+"""Rehearses a release in a clone of the last commit. Nothing is uploaded.
 
     packages.py <folder>   works in this folder, outside of the workspace
 
-1. The README's programs run against the unpacked packages, and against a git URL of this repository.
+1. prepare_release.py gives the clone its published form, and all crates are packaged from it.
 2. All packages compile with all their features, with the lowest version of each direct dependency that resolves.
+3. Their docs build with the flag of docs.rs, and have no dead link.
+4. The README's programs run against the unpacked packages, and against the clone's git URL and tag.
 """
 
 import json
 import os
-import re
+import select
 import shutil
 import socket
 import subprocess
@@ -19,11 +21,13 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
+from pages import BLOCK, named_features
+
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-# A published crate has a page.
-CRATES = [ROOT, *sorted(page.parent for group in ("crates", "stores") for page in ROOT.glob(f"{group}/*/README.md"))]
-BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+URL = "https://example.com/owner/mainstay"
+# The Rust blocks of the README, in their order.
+PROGRAMS = ["layers", "client", "server", "keys", "leader"]
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
 
@@ -37,17 +41,29 @@ def manifest_of(folder: Path) -> dict[str, Any]:
     return tomllib.loads((folder / "Cargo.toml").read_text(encoding="utf-8"))
 
 
-def unpack(folder: Path) -> dict[str, Path]:
+def prepare(clone: Path, version: str) -> None:
+    """Follows docs/releasing.md up to the tag."""
+    subprocess.run(["git", "clone", "--quiet", "--no-tags", ROOT, clone], check=True)
+    subprocess.run([sys.executable, clone / ".ci/prepare_release.py", URL], check=True)
+    settings = ["user.name=rehearsal", "user.email=rehearsal@example.com", "commit.gpgSign=false", "tag.gpgSign=false"]
+    git = ["git", *(word for setting in settings for word in ("-c", setting))]
+    subprocess.run([*git, "commit", "--quiet", "--all", "--message", version], cwd=clone, check=True)
+    subprocess.run([*git, "tag", f"v{version}"], cwd=clone, check=True)
+
+
+def unpack(clone: Path, version: str, folder: Path) -> dict[str, Path]:
     """Returns the folder of each unpacked crate, by its name."""
-    version = manifest_of(ROOT)["workspace"]["package"]["version"]
+    # A published crate has a page.
+    companions = sorted(page.parent for group in ("crates", "stores") for page in clone.glob(f"{group}/*/README.md"))
     unpacked = {}
-    for crate in CRATES:
+    for crate in [clone, *companions]:
         name = manifest_of(crate)["package"]["name"]
         # A lock file would need the other crates on crates.io.
-        cargo(crate, "package", "--allow-dirty", "--no-verify", "--exclude-lockfile")
+        cargo(crate, "package", "--no-verify", "--exclude-lockfile")
         with tarfile.open(TARGET / "package" / f"{name}-{version}.crate") as package:
             package.extractall(folder, filter="data")
         unpacked[name] = folder / f"{name}-{version}"
+        assert manifest_of(unpacked[name])["package"]["repository"] == URL, name
     return unpacked
 
 
@@ -58,26 +74,46 @@ def write_package(folder: Path, dependencies: str, unpacked: dict[str, Path]) ->
     (folder / "Cargo.toml").write_text(f"{HEAD}{dependencies}\n[patch.crates-io]\n{patches}", encoding="utf-8")
 
 
-def run_readme(folder: Path, source: str, unpacked: dict[str, Path]) -> None:
-    """Runs the three programs, with `source` in place of the README's path."""
-    blocks = BLOCK.findall((ROOT / "README.md").read_text(encoding="utf-8"))
-    lines = next(code for language, code in blocks if language == "toml")
-    write_package(folder, lines.replace('path = "../mainstay"', source), unpacked)
-    shutil.copy(ROOT / "Cargo.lock", folder)
+def run_readme(folder: Path, readme: str, unpacked: dict[str, Path]) -> None:
+    """Runs the programs that need only the README's Cargo lines, and writes the others."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    programs = [code.replace(":3000", f":{port}") for language, code in blocks if language == "rust,no_run"]
-    for name, code in zip(["client", "function", "server"], programs, strict=True):
-        (folder / f"src/bin/{name}.rs").write_text(code, encoding="utf-8")
-    cargo(folder, "build")
+    blocks = BLOCK.findall(readme.replace(":3000", f":{port}").replace("/var/lib/billing", str(folder)))
+    write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
+    shutil.copy(ROOT / "Cargo.lock", folder)
+    programs = [code for language, code in blocks if language.startswith("rust")]
+    for name, code in zip(PROGRAMS, programs, strict=True):
+        main = "" if "fn main" in code else "fn main() { let _ = (client().unwrap(), server().unwrap()); }\n"
+        (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
+    cargo(folder, "build", "--bin=layers", "--bin=client", "--bin=server")
+    assert output_of("layers") == "7 is in stock\n"
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)
-            assert cargo(folder, "run", "--bin", "client") == "no orders\n"
-            assert cargo(folder, "run", "--bin", "function").startswith("connected to")
+            assert output_of("client") == "no orders\n"
         finally:
             server.kill()
-    print(f"the README's programs run with {source}", flush=True)
+    print(f"the README's first programs run in {folder.name}", flush=True)
+
+
+def run_with_features(folder: Path, readme: str) -> None:
+    """Runs the other programs, with the features that the README names for them."""
+    features = [f"--features=mainstay/{feature}" for feature in named_features(readme)]
+    cargo(folder, "build", "--bin=keys", "--bin=leader", *features)
+    output_of("keys")
+    with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:
+        try:
+            assert leader.stdout and select.select([leader.stdout], [], [], 60)[0], "the program does not lead"
+            assert leader.stdout.readline().startswith("leading with the fencing token")
+            leader.terminate()
+            assert leader.wait(timeout=60) == 0
+        finally:
+            leader.kill()
+    print(f"the README's other programs run in {folder.name}", flush=True)
+
+
+def output_of(program: str) -> str:
+    return subprocess.check_output([TARGET / "debug" / program], text=True, timeout=120)
 
 
 def wait_for(port: int) -> None:
@@ -113,14 +149,34 @@ def check_lowest(folder: Path, unpacked: dict[str, Path]) -> None:
     print(f"{len(unpacked)} packages compile with these versions")
 
 
+def check_docs(folder: Path, unpacked: dict[str, Path]) -> None:
+    """Uses the dependencies that `check_lowest` has compiled in `folder`."""
+    # docs.rs has nightly Rust. Only rustdoc gets the variable, because it would rebuild some dependencies.
+    rustdoc = folder / "rustdoc"
+    rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc --cfg docsrs -D warnings "$@"\n', encoding="utf-8")
+    rustdoc.chmod(0o755)
+    # rustdoc links to another crate only if its folder exists; see the step `doc`.
+    for name in unpacked:
+        (TARGET / "doc" / name.replace("-", "_")).mkdir(parents=True, exist_ok=True)
+    packages = [f"--package={name}" for name in ["user", *unpacked]]
+    cargo(folder, "doc", "--no-deps", "--jobs=1", *packages, RUSTDOC=str(rustdoc))
+    subprocess.run([sys.executable, ROOT / ".ci/rendered.py", TARGET / "doc"], check=True)
+
+
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
-    folder = Path(sys.argv[1])
-    unpacked = unpack(folder / "unpacked")
+    folder = Path(sys.argv[1]).resolve()
+    clone, version = folder / "clone", manifest_of(ROOT)["workspace"]["package"]["version"]
+    prepare(clone, version)
+    unpacked = unpack(clone, version, folder / "unpacked")
     check_lowest(folder / "lowest", unpacked)
-    run_readme(folder / "from-packages", 'version = "0.1"', {"mainstay": unpacked["mainstay"]})
-    run_readme(folder / "from-git", f'git = "{ROOT.as_uri()}"', {})
+    check_docs(folder / "lowest", unpacked)
+    readme = (unpacked["mainstay"] / "README.md").read_text(encoding="utf-8")
+    run_readme(folder / "from-packages", readme, {"mainstay": unpacked["mainstay"]})
+    run_with_features(folder / "from-packages", readme)
+    from_git = readme.replace("mainstay = { ", f'mainstay = {{ git = "{clone.as_uri()}", tag = "v{version}", ')
+    run_readme(folder / "from-git", from_git, {})
 
 
 if __name__ == "__main__":

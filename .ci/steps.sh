@@ -236,17 +236,17 @@ step_doc() {
     python3 .ci/rendered.py "$target/doc"
 }
 
-# Builds the first example of each main page, with only the dependencies that the page lists. It shares no build with
-# the other steps.
+# Builds the first example of each main page, with only the dependencies that the page lists. It shares its build
+# only with `packages`.
 step_pages() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/pages.py "$scratch/pages"
 }
 
-# The published crates, as a user gets them. It shares no build with the other steps.
+# Rehearses a release. The README's programs have the same dependencies as in `pages`, so both use one target folder.
 step_packages() {
     need git git ca-certificates
     need_protoc
-    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/packages python3 .ci/packages.py "$scratch/packages"
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/packages.py "$scratch/packages"
 }
 
 # Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.
