@@ -126,8 +126,9 @@ impl fmt::Display for Error {
             Self::Sqlx(_) => f.write_str("the operation on PostgreSQL failed"),
             #[cfg(feature = "sqlx-0_9")]
             Self::Sqlx0_9(_) => f.write_str("the operation on PostgreSQL failed"),
-            Self::TimedOut(limit) => {
-                write!(f, "the pool or PostgreSQL did not respond within {limit:?}")
+            // Without the duration: it differs for each claim, and the layer logs each new text.
+            Self::TimedOut(_) => {
+                f.write_str("the pool or PostgreSQL did not respond within the time limit")
             }
             Self::Contended => f.write_str("other operations kept changing the row; try again"),
             Self::Superseded => f.write_str("another execution has taken over; roll back"),
