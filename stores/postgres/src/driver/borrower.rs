@@ -30,11 +30,11 @@ use super::{Link, RESPONDS, SILENCE, Source, Usage};
 /// of `sqlx` and `bb8`.
 const PLACES: usize = 20;
 /// How long a login, or the pool's test of a connection, may make no progress. It is five times a
-/// slow login. A login that has vanished keeps its place for this long, and with 5 s a busy pool
-/// took over 10 s to recover.
+/// slow login. A login that has vanished keeps its place for this long, and a busy pool must still
+/// recover within 10 s.
 const LOGIN: Duration = Duration::from_millis(2_500);
 /// The same for a patient login, if the pool has no shorter timeout. It is just above the common
-/// `connect_timeout` of 10 s.
+/// `connect_timeout` of 10 s. A longer `Database::time_limit` replaces it.
 const PATIENT: Duration = Duration::from_secs(12);
 /// How often a patient login checks whether another login has overtaken it.
 const RECHECK: Duration = Duration::from_millis(250);
@@ -46,6 +46,8 @@ pub(crate) struct Borrower {
     orphans: Arc<Semaphore>,
     /// The patient login holds this.
     patient: Arc<tokio::sync::Mutex<()>>,
+    /// The limit of a patient login. It belongs to the pool, because all callers share that login.
+    patience: Mutex<Duration>,
     last_login: Mutex<Option<Login>>,
     pub(super) sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) watch: PoolWatch,
@@ -65,6 +67,7 @@ impl Borrower {
             pool,
             orphans: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))),
             patient: Arc::default(),
+            patience: Mutex::new(PATIENT),
             last_login: Mutex::default(),
             sweeping: Arc::default(),
             watch: PoolWatch::default(),
@@ -73,6 +76,12 @@ impl Borrower {
 
     pub(crate) fn pool(&self) -> &dyn Source {
         &*self.pool
+    }
+
+    /// Gives a patient login at least `limit`.
+    pub(crate) fn extend_patience(&self, limit: Duration) {
+        let mut patience = self.patience();
+        *patience = limit.max(*patience);
     }
 
     /// Waits for a connection. The caller limits the time.
@@ -95,6 +104,10 @@ impl Borrower {
                 return lent;
             }
         }
+    }
+
+    fn patience(&self) -> MutexGuard<'_, Duration> {
+        self.patience.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn last_login(&self) -> MutexGuard<'_, Option<Login>> {
@@ -247,7 +260,7 @@ impl<T: 'static> Request<T> {
 
     /// Returns true if a silent login may go on waiting.
     fn stays_patient(&mut self) -> bool {
-        if self.progress.elapsed() >= PATIENT {
+        if self.progress.elapsed() >= *self.borrower.patience() {
             return false;
         }
         let last_login = *self.borrower.last_login();

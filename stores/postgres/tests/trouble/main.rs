@@ -13,6 +13,7 @@ mod standby;
 #[path = "../support/mod.rs"]
 mod support;
 mod tenants;
+mod time_limits;
 mod transactions;
 mod upgrade;
 mod versions;
