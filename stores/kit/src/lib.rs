@@ -23,7 +23,7 @@ pub use engines::{Engine, etcd, etcd_with, postgres, redis, sentinel};
 pub use faults::{Disturb, disturb};
 pub use proxy::Proxy;
 pub use route::{Distance, Route, Weather};
-pub use server::{Command, Server, free_port, program, rounds};
+pub use server::{Command, Server, free_port, is_thorough, program, rounds};
 pub use skew::with_wrong_clocks;
 pub use stopwatch::Stopwatch;
 pub use terms::{Candidates, Terms, campaign};

@@ -34,12 +34,16 @@ pub fn program(name: &str, folders: &[&str]) -> Option<PathBuf> {
 /// Returns the number of rounds of a long test: `MAINSTAY_ROUNDS` if it is set, or ten times the
 /// default with `MAINSTAY_THOROUGH=1`.
 pub fn rounds(default: usize) -> usize {
-    let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some_and(|set| set == "1");
-    let default = if is_thorough { default * 10 } else { default };
+    let default = if is_thorough() { default * 10 } else { default };
     let set = std::env::var("MAINSTAY_ROUNDS").ok();
     set.map_or(default, |set| {
         set.parse().expect("MAINSTAY_ROUNDS is a number")
     })
+}
+
+/// Returns true if `MAINSTAY_THOROUGH=1` asks for the long form of each test.
+pub fn is_thorough() -> bool {
+    std::env::var_os("MAINSTAY_THOROUGH").is_some_and(|set| set == "1")
 }
 
 /// Returns a free port on the loopback interface. No other call returns it while this process runs.
@@ -175,7 +179,22 @@ impl Server {
         self.child.wait().expect("the server was started");
     }
 
-    /// Starts the server again after [`kill`](Self::kill).
+    /// Sends SIGTERM to the server, as a deployment does.
+    pub fn terminate(&self) {
+        send(Signal::TERM, &[Pid::from_child(&self.child)]);
+    }
+
+    /// Waits until the server has exited.
+    pub async fn exited(&mut self) -> process::ExitStatus {
+        loop {
+            if let Some(status) = self.child.try_wait().expect("the server was started") {
+                return status;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Starts the server again after it has exited or was killed.
     pub async fn restart(&mut self) {
         // Tries again, because a server may refuse to start until all processes of the killed one
         // have ended.

@@ -1,11 +1,15 @@
 #![cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[examples/orders/src/postgres.rs]: mainstay::guide::elsewhere#examples-orders-src-postgres-rs",
+    doc = "[bulkhead.md]: mainstay::guide::bulkhead",
+    doc = "[idempotency.md]: mainstay::guide::idempotency",
     doc = "[mainstay]: mainstay",
-    doc = "[measurements/stores.md#coming-back-after-a-fault]: mainstay::guide::elsewhere#docs-measurements-stores-md",
-    doc = "[measurements/stores.md#postgresql]: mainstay::guide::elsewhere#docs-measurements-stores-md",
     doc = "[postgres/drivers.md]: crate::Call",
+    doc = "[postgres/operations.md]: crate::operations",
+    doc = "[postgres/operations.md#a-stalled-standby]: crate::operations#a-stalled-standby",
+    doc = "[postgres/operations.md#mistakes-that-the-crate-detects]: crate::operations#mistakes-that-the-crate-detects",
+    doc = "[postgres/operations.md#sqlx-08]: crate::operations#sqlx-08",
+    doc = "[postgres/operations.md#storage]: crate::operations#storage",
     doc = "[postgres/outbox.md]: crate::outbox",
     cfg_attr(
         not(feature = "replication"),
@@ -63,6 +67,22 @@ mod server;
 mod settings;
 mod tables;
 mod telemetry;
+
+#[cfg(any(doc, doctest))]
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[examples/orders/src/postgres.rs]: mainstay::guide::elsewhere#examples-orders-src-postgres-rs",
+    doc = "[measurements/stores.md#coming-back-after-a-fault]: mainstay::guide::elsewhere#docs-measurements-stores-md",
+    doc = "[measurements/stores.md#postgresql]: mainstay::guide::elsewhere#docs-measurements-stores-md",
+    doc = "[postgres/README.md#if-the-store-shares-your-pool]: crate#if-the-store-shares-your-pool",
+    doc = "[postgres/README.md#production-set-up]: crate#production-set-up",
+    doc = "[postgres/README.md#tenants]: crate#tenants",
+    doc = "[postgres/README.md#with-pgbouncer]: crate#with-pgbouncer",
+    doc = ""
+)]
+#[doc = include_str!("../docs/operations.md")]
+pub mod operations {}
 
 pub use call::Call;
 pub use database::Database;

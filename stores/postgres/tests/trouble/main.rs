@@ -6,6 +6,7 @@ mod drivers;
 mod first_release;
 mod leaders;
 mod pools;
+mod production;
 mod random;
 mod replaced;
 mod rollbacks;

@@ -1,0 +1,28 @@
+use std::time::Duration;
+
+use axum::{BoxError, extract::State, http::StatusCode};
+use deadpool_postgres::{Manager, Pool, Runtime, tokio_postgres::NoTls};
+use mainstay::idempotency::release_key;
+
+async fn charge(State(app_pool): State<Pool>, order: String) -> StatusCode {
+    let Ok(client) = app_pool.get().await else {
+        // 3. The handler has had no effect yet, so the client's retry may run it.
+        release_key();
+        return StatusCode::SERVICE_UNAVAILABLE;
+    };
+    let insert = "INSERT INTO charges (order_id) VALUES ($1)";
+    match client.execute(insert, &[&order]).await {
+        Ok(_) => StatusCode::CREATED,
+        // The row may have been committed, so do not release the key here.
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+fn pool(url: &str, size: usize) -> Result<Pool, BoxError> {
+    let builder = Pool::builder(Manager::new(url.parse()?, NoTls))
+        .max_size(size)
+        .wait_timeout(Some(Duration::from_secs(5)))
+        .create_timeout(Some(Duration::from_secs(5)))
+        .runtime(Runtime::Tokio1);
+    Ok(builder.build()?)
+}

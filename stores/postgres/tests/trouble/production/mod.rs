@@ -1,0 +1,133 @@
+//! The README's production set-up charges each order once, although its pool is exhausted.
+//!
+//! The short test blocks the queries with a lock and waits for events, so the speed of the machine
+//! does not matter. The long test sends steady traffic, and needs `MAINSTAY_THOROUGH=1`.
+
+mod program;
+mod shop;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use mainstay_store_tests::is_thorough;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use super::eventually;
+use super::support::Postgres;
+use program::POOL;
+use shop::Shop;
+
+const DRIVERS: [&str; 2] = ["deadpool", "sqlx"];
+const AT_ONCE: Duration = Duration::ZERO;
+/// The handler's own response to a pool timeout. A layer's rejection would have a kind.
+const POOL_TIMEOUT: &str = "503";
+
+#[tokio::test]
+async fn blocked_pool_charges_each_order_once() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let server = postgres.server.address();
+    join_all(DRIVERS.map(async |driver| {
+        tokio::join!(
+            blocked_batch_job(server, driver),
+            surge_of_blocked_queries(server, driver),
+            shutdown_with_blocked_queries(server, driver),
+        )
+    }))
+    .await;
+}
+
+/// Without the separate pool, no request reaches the handler. Without `release_key`, no retry does.
+async fn blocked_batch_job(server: SocketAddr, driver: &str) {
+    let shop = Shop::open(server, driver, "batch", POOL).await;
+    shop.block_queries().await;
+    shop.wait_for_exhausted_pool().await;
+    let clients = shop.pay(0..5, AT_ONCE);
+    shop.wait_for_response(POOL_TIMEOUT).await;
+    shop.unblock_queries().await;
+    shop.assert_one_charge_each(clients, 5).await;
+}
+
+/// Without the bulkhead, every request of the surge claims a key, and then waits for the pool.
+async fn surge_of_blocked_queries(server: SocketAddr, driver: &str) {
+    let shop = Shop::open(server, driver, "surge", 0).await;
+    shop.block_queries().await;
+    let clients = shop.pay(0..60, AT_ONCE);
+    shop.wait_for_response("503 queue_timeout").await;
+    shop.unblock_queries().await;
+    shop.assert_one_charge_each(clients, 60).await;
+}
+
+/// The clients have left, so only the registry makes the process wait for their handlers.
+async fn shutdown_with_blocked_queries(server: SocketAddr, driver: &str) {
+    let mut shop = Shop::open(server, driver, "shutdown", 0).await;
+    shop.block_queries().await;
+    let mut clients = shop.pay(0..20, AT_ONCE);
+    shop.wait_for_exhausted_pool().await;
+    clients.shutdown().await;
+    shop.process.terminate();
+    eventually(async || TcpStream::connect(shop.process.address()).await.is_err()).await;
+    shop.unblock_queries().await;
+    assert!(shop.process.exited().await.success(), "{driver}");
+    shop.process.restart().await;
+    let clients = shop.pay(0..20, AT_ONCE);
+    shop.assert_one_charge_each(clients, 20).await;
+}
+
+#[tokio::test]
+async fn long_overload_charges_each_order_once() {
+    if !is_thorough() {
+        return;
+    }
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let server = postgres.server.address();
+    join_all(DRIVERS.map(async |driver| {
+        tokio::join!(
+            endless_batch_job(server, driver),
+            surge_of_twice_the_capacity(server, driver),
+            slow_queries_beyond_the_lease(server, driver),
+            shutdown_with_slow_queries(server, driver),
+        )
+    }))
+    .await;
+}
+
+/// 26 workers wait for 10 connections with queries of 0.5 s, so each wait takes about 1.3 s.
+async fn endless_batch_job(server: SocketAddr, driver: &str) {
+    let shop = Shop::open(server, driver, "batch", POOL + 26).await;
+    let clients = shop.pay(0..60, Duration::from_millis(300));
+    shop.assert_one_charge_each(clients, 60).await;
+}
+
+async fn surge_of_twice_the_capacity(server: SocketAddr, driver: &str) {
+    let shop = Shop::open(server, driver, "surge", 0).await;
+    shop.delay_charges(0.5).await;
+    let clients = shop.pay(0..600, Duration::from_millis(25));
+    shop.assert_one_charge_each(clients, 600).await;
+}
+
+async fn slow_queries_beyond_the_lease(server: SocketAddr, driver: &str) {
+    let shop = Shop::open(server, driver, "slow", 0).await;
+    shop.delay_charges(6.0).await;
+    let clients = shop.pay(0..225, Duration::from_millis(200));
+    sleep(Duration::from_secs(45)).await;
+    shop.delay_charges(0.0).await;
+    shop.assert_one_charge_each(clients, 225).await;
+}
+
+async fn shutdown_with_slow_queries(server: SocketAddr, driver: &str) {
+    let mut shop = Shop::open(server, driver, "shutdown", 0).await;
+    shop.delay_charges(6.0).await;
+    let clients = shop.pay(0..100, Duration::from_millis(200));
+    sleep(Duration::from_secs(20)).await;
+    shop.process.terminate();
+    assert!(shop.process.exited().await.success(), "{driver}");
+    shop.delay_charges(0.0).await;
+    shop.process.restart().await;
+    shop.assert_one_charge_each(clients, 100).await;
+}

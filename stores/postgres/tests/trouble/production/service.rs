@@ -1,0 +1,43 @@
+use axum::{Router, routing::post};
+use mainstay::bulkhead::BulkheadConfig;
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use mainstay::stack::{Registry, Stack};
+use mainstay_postgres::{Database, PostgresStore};
+
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    let url = std::env::var("DATABASE_URL")?;
+    let app_pool = pool(&url, 10)?; // for your handlers and background jobs
+    serve("127.0.0.1:3000", &url, app_pool).await
+}
+
+async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError> {
+    // 1. The idempotency store gets a separate pool.
+    let database = Database::new(pool(url, 5)?);
+    database.migrate().await?;
+    let store = PostgresStore::new(&database);
+    let cleanup = store.remove_expired_every(Duration::from_secs(60));
+    let config = IdempotencyConfig::default();
+    let idempotency = IdempotencyLayer::http("payments", config, store)?;
+
+    // 2. A bulkhead admits 1.5 times the size of `app_pool`, and queues the rest.
+    let max_wait = Duration::from_secs(8);
+    let registry = Registry::new();
+    let stack = Stack::server("shop")
+        .bulkhead(BulkheadConfig::from(15).queue(300).max_wait(max_wait))
+        .idempotency(idempotency.single_tenant()) // several accounts need `scope`
+        .registry(&registry)
+        .build()?;
+    let routes = Router::new().route("/charges", post(charge));
+    let app = routes.with_state(app_pool).layer(stack);
+
+    let server = axum::serve(tokio::net::TcpListener::bind(address).await?, app);
+    Shutdown::new(ShutdownConfig::default())? // on SIGTERM or Ctrl-C
+        .registry(&registry) // also waits for handlers whose clients have left
+        .server("http", |stop| server.with_graceful_shutdown(stop))
+        .worker("cleanup", |stop| stop.cancels(cleanup))
+        .run()
+        .await?;
+    Ok(())
+}
