@@ -1,4 +1,4 @@
-//! Metrics and warnings. They are described on the page of the crate.
+//! Metrics and warnings. They are described in `docs/operations.md`.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -10,6 +10,8 @@ use crate::Error;
 
 /// The time after which a warning about timeouts is logged again.
 const REMINDER: Duration = Duration::from_secs(60);
+/// The field `help` of the warning about an exhausted pool.
+const POOL_HELP: &str = "see the section `Production set-up` in the docs of mainstay-postgres";
 
 /// The waits of an operation whose time has run out.
 #[derive(Clone, Copy)]
@@ -28,19 +30,19 @@ pub(crate) struct Warnings {
 impl Warnings {
     /// Counts a timeout by its longer wait, and logs it unless that is a repetition.
     pub(crate) fn timed_out(&self, operation: &'static str, waited: Waited) {
-        let (waited_for, last, message) = if waited.pool > waited.server {
+        let (waited_for, last, message, help) = if waited.pool > waited.server {
             let message = "an operation timed out while it waited for a connection of the pool";
-            ("pool", &self.pool, message)
+            ("pool", &self.pool, message, Some(POOL_HELP))
         } else {
             let message = "an operation timed out while it waited for a response of PostgreSQL";
-            ("server", &self.server, message)
+            ("server", &self.server, message, None)
         };
         let labels = [("operation", operation), ("waited_for", waited_for)];
         counter!("mainstay_postgres_timeouts_total", &labels).increment(1);
         if is_due(last) {
             tracing::warn!(
                 target: "mainstay", layer = "postgres", operation, waited_for,
-                pool_ms = waited.pool.as_millis(), server_ms = waited.server.as_millis(),
+                pool_ms = waited.pool.as_millis(), server_ms = waited.server.as_millis(), help,
                 "{message}"
             );
         }

@@ -1,6 +1,7 @@
 //! A pool comes back after slow logins and silent connections, and a timeout names its cause.
 
 use std::error::Error as _;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
@@ -84,6 +85,7 @@ async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
 #[tokio::test]
 async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
     const LEASE: Duration = Duration::from_secs(6);
+    static HAS_RUN: AtomicBool = AtomicBool::new(false);
     let Some(postgres) = Postgres::start().await else {
         return;
     };
@@ -104,6 +106,7 @@ async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
     };
 
     let fill_the_pool = async move || {
+        HAS_RUN.store(true, Relaxed);
         for _ in 0..7 {
             let pool = pool.clone();
             tokio::spawn(async move {
@@ -115,7 +118,14 @@ async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
         sleep(LEASE + Duration::from_secs(1)).await;
         StatusCode::CREATED
     };
-    let first = app(busy, post(fill_the_pool)).oneshot(request()).await;
+    let busy = app(busy, post(fill_the_pool));
+    let mut first = None;
+    // On a busy machine, the claim can time out before the handler has filled the pool.
+    eventually(async || {
+        first = Some(busy.clone().oneshot(request()).await.unwrap());
+        HAS_RUN.load(Relaxed)
+    })
+    .await;
     assert_eq!(first.unwrap().status(), StatusCode::CREATED);
 
     let other = app(other, post(StatusCode::IM_A_TEAPOT));
@@ -275,4 +285,6 @@ async fn timeout_names_the_pool_or_the_server() {
     let store = PostgresStore::new(&Database::new(sqlx));
     assert!(!is_served(&store, Duration::from_secs(1)).await);
     assert_eq!(logs.warnings("for a response of PostgreSQL"), 2);
+    // Only the warning about the pool has this advice.
+    assert_eq!(logs.warnings("Production set-up"), 1);
 }
