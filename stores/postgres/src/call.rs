@@ -14,6 +14,12 @@ use crate::driver::SqlxTransaction;
 /// later statements do not run in autocommit.
 const ABORT: &str = "ROLLBACK; BEGIN; DO $$ BEGIN RAISE 'mainstay: transaction aborted'; END $$";
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[postgres/README.md#production-set-up]: crate#production-set-up",
+    doc = ""
+)]
 #[doc = include_str!("../docs/drivers.md")]
 #[derive(Clone)]
 #[must_use = "a call has no effect until a transaction runs it"]

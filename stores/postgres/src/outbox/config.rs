@@ -96,7 +96,7 @@ impl RelayConfig {
         self
     }
 
-    /// The longest wait between two looks for messages that another process staged. Default: 500
+    /// The longest wait between two polls for messages that another process staged. Default: 500
     /// ms. Range: above zero, up to 1 day.
     pub const fn poll_interval(mut self, interval: Duration) -> Self {
         self.poll_interval = interval;
