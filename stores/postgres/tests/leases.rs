@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, Timing, TimingConfig};
 use mainstay_postgres::{Database, Error, Fence, PostgresLease};
-use mainstay_store_tests::{Candidates, Stopwatch, campaign, rounds};
+use mainstay_store_tests::{Candidates, Stopwatch, campaign, is_thorough, rounds};
 use support::{Postgres, pool};
 use tokio::time::sleep;
 
@@ -134,7 +134,11 @@ async fn released_lease_is_taken_over_soon() {
         return;
     };
     let database = postgres.database().await;
-    let (mut first, mut second) = (lease(&database, "a"), lease(&database, "a"));
+    // The polls follow the ttl. With a long one, the bound leaves 6 s for a busy machine.
+    let ttl = if is_thorough() { TTL } else { 40 * TTL };
+    let timing = Timing::new(TimingConfig::default().ttl(ttl)).unwrap();
+    let mut first = lease(&database, "a").timing(timing);
+    let mut second = lease(&database, "a").timing(timing);
     first.acquire(None).await.unwrap();
     second.acquire(None).await.unwrap_err();
     assert!(second.found_leader());
@@ -147,7 +151,7 @@ async fn released_lease_is_taken_over_soon() {
     first.release().await;
     freed.await.unwrap();
     let took = released.elapsed();
-    assert!(took < TTL / 5, "{took:?}");
+    assert!(took < ttl / 5, "{took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
