@@ -5,7 +5,7 @@
 use mainstay::balance::Endpoint;
 
 use crate::callers::{Callers, Page};
-use crate::client::{Retries, Settings, balancer};
+use crate::client::{Circuit, Retries, Settings, balancer};
 use crate::dice::{Dice, count};
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, seeds, wait};
@@ -75,6 +75,7 @@ impl Compared for Story {
         let settings = Settings {
             timeout: 10.0 * self.shape.takes,
             deadline: 30.0 * self.shape.takes,
+            circuit: Circuit::Default,
             retries: Retries::Windowed,
             parts: [None; 2],
         };

@@ -1,12 +1,13 @@
 //! The settings of a client, and its stack. All times are in seconds.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use mainstay::balance::{ActiveCheck, Balance, BalanceConfig, Endpoint};
-use mainstay::breaker::BreakerConfig;
+use mainstay::breaker::{BreakerConfig, OnPushback, Window};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::hedge::HedgeConfig;
@@ -15,7 +16,7 @@ use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::retry::ConcurrencyBudget;
 use mainstay::stack::{Preset, Stack};
 use mainstay::throttle::ThrottleConfig;
-use mainstay::{Rate, Rng};
+use mainstay::{Rate, Ratio, Rng};
 use tower::ServiceExt as _;
 
 use crate::seconds;
@@ -28,8 +29,23 @@ pub(crate) type Client = Arc<dyn Fn(Request) -> BoxFuture<'static, bool> + Send 
 pub(crate) struct Settings {
     pub(crate) timeout: f64,
     pub(crate) deadline: f64,
+    pub(crate) circuit: Circuit,
     pub(crate) retries: Retries,
     pub(crate) parts: [Option<Part>; 2],
+}
+
+/// The rule of the breaker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Circuit {
+    Default,
+    Ratio,
+    CountWindow,
+    Consecutive,
+    SlowCalls,
+    SeveralProbes,
+    Ramp,
+    Trips,
+    StaysOpen,
 }
 
 /// The limit on retries. `TokenBudget` and `ThrottleBudget` are absent: only successes refill them.
@@ -48,6 +64,49 @@ pub(crate) enum Part {
     Hedge,
     Quota,
     Cache,
+}
+
+impl Circuit {
+    pub(crate) const CUSTOM: [Self; 8] = [
+        Self::Ratio,
+        Self::CountWindow,
+        Self::Consecutive,
+        Self::SlowCalls,
+        Self::SeveralProbes,
+        Self::Ramp,
+        Self::Trips,
+        Self::StaysOpen,
+    ];
+
+    /// Returns the seconds that these settings add to the healthy minute.
+    pub(crate) const fn asks_for(self) -> f64 {
+        match self {
+            Self::SeveralProbes => 8.0,
+            Self::Ramp => 10.0,
+            Self::StaysOpen => 20.0,
+            _ => 0.0,
+        }
+    }
+
+    fn config(self) -> BreakerConfig {
+        let default = BreakerConfig::default();
+        let half = Ratio::percent(50).unwrap();
+        let asked = seconds(self.asks_for());
+        let custom = match self {
+            Self::Default => return default,
+            Self::Ratio => default.failure_ratio(half),
+            Self::CountWindow => default
+                .failure_ratio(half)
+                .window(Window::Count { calls: 30 }),
+            Self::Consecutive => default.consecutive_failures(NonZeroU32::new(5)),
+            Self::SlowCalls => default.slow_ratio(half),
+            Self::SeveralProbes => default.probes(5).probe_successes(3).open_max(asked),
+            Self::Ramp => default.ramp(asked),
+            Self::Trips => default.pushback(OnPushback::Trip),
+            Self::StaysOpen => default.open_base(asked),
+        };
+        custom.forget_failures(true)
+    }
 }
 
 impl Settings {
@@ -70,7 +129,7 @@ impl Settings {
         let stack = stack
             .deadline(seconds(self.deadline))
             .timeout(seconds(self.timeout))
-            .breaker(BreakerConfig::default())
+            .breaker(self.circuit.config())
             .bulkhead(BulkheadConfig::default().adaptive(self.has(Part::Adaptive)))
             .hedge(HedgeConfig::default().enabled(self.has(Part::Hedge)))
             .throttle(ThrottleConfig::default().enabled(self.has(Part::Throttle)))

@@ -1,13 +1,13 @@
 //! After its faults and a healthy minute, a client answers as many calls as a new one.
 //!
 //! The twin is built when the last fault ends. Both clients get the same calls from then on, and
-//! the last page is compared. The breaker and the balancer have their default settings. All times
-//! are in seconds.
+//! the last page is compared. The balancer has its default settings. So has the breaker, except in
+//! the tests of custom breakers. All times are in seconds.
 
 use mainstay::balance::Endpoint;
 
 use crate::callers::{Callers, Habit, Page};
-use crate::client::{Part, Retries, Settings, balancer};
+use crate::client::{Circuit, Part, Retries, Settings, balancer};
 use crate::dice::{Dice, count};
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, in_virtual_time, seeds, wait};
@@ -120,6 +120,60 @@ fn draw_with_lasting_fault(seed: u64) -> Story {
     }
 }
 
+/// Returns a story with a custom breaker. Any eight consecutive seeds cover all of them.
+fn draw_with_custom_breaker(seed: u64) -> Story {
+    let circuit = Circuit::CUSTOM[usize::try_from(seed).unwrap() % Circuit::CUSTOM.len()];
+    // Most stories with a balancer have probing calls, which close the circuit in any case.
+    let mut stories = (0..u64::from(u32::MAX)).map(|round| draw(seed ^ (round << 32)));
+    let mut story = stories.find(|story| story.pool.is_none()).unwrap();
+    story.settings.circuit = circuit;
+    story.healthy += circuit.asks_for();
+    story
+}
+
+/// Returns a story with an outage, a minute without calls, and a burst whose first call fails.
+fn idle_after_an_outage(circuit: Circuit) -> Story {
+    let fault = |trouble| Fault {
+        trouble,
+        replicas: u64::MAX,
+        lasts: 20.0,
+    };
+    let calls_every = |gap| Habit { gap, pages: None };
+    Story {
+        settings: Settings {
+            timeout: 1.0,
+            deadline: 3.0,
+            circuit,
+            retries: Retries::Windowed,
+            parts: [None; 2],
+        },
+        pool: None,
+        shape: Shape {
+            takes: 0.1,
+            workers: 10_000,
+            has_queue: false,
+        },
+        posts: 1.0,
+        watches: 0,
+        habit: calls_every(0.1),
+        episodes: vec![Episode {
+            healthy: 1.0,
+            fault: fault(Trouble::Refuses),
+            page: None,
+        }],
+        healthy: 60.0 + circuit.asks_for(),
+        healthy_habit: calls_every(1e9),
+        last_page: Page {
+            calls: 100,
+            gap: 0.005,
+            leaves_after: None,
+        },
+        small_fault: Some(fault(Trouble::FailsNext(1))),
+        lasting_fault: None,
+        twin_has_past: false,
+    }
+}
+
 fn settings(dice: &mut Dice, takes: f64) -> Settings {
     use {Part as P, Retries as R};
     let timeout = (takes * dice.pick([4.0, 20.0, 1e6])).clamp(0.2, 30.0);
@@ -128,6 +182,7 @@ fn settings(dice: &mut Dice, takes: f64) -> Settings {
     Settings {
         timeout,
         deadline: timeout * dice.pick([1.0, 3.0]) + dice.pick([0.0, 5.0]),
+        circuit: Circuit::Default,
         retries: dice.pick([R::Windowed, other_retries]),
         parts: [0.7, 0.3].map(|share| dice.chance(share).then(|| dice.pick(parts))),
     }
@@ -295,6 +350,18 @@ impl Compared for Story {
 #[test]
 fn client_with_a_history_answers_as_many_as_a_new_one() {
     assert_never_loses(seeds(1), &KNOWN_LOSSES, draw);
+}
+
+#[test]
+fn custom_breaker_that_forgets_is_as_good_as_a_new_one() {
+    assert_never_loses(seeds(5), &[], draw_with_custom_breaker);
+}
+
+/// Each of these breakers loses calls without `forget_failures`.
+#[test]
+fn custom_breaker_forgets_an_outage_in_an_idle_minute() {
+    let losses = Circuit::CUSTOM.map(|circuit| idle_after_an_outage(circuit).confirmed_loss(0));
+    assert_eq!(losses, [None; 8], "{:?}", Circuit::CUSTOM);
 }
 
 #[test]

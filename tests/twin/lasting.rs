@@ -5,7 +5,7 @@
 use mainstay::balance::Endpoint;
 
 use crate::callers::{Callers, Habit, Page};
-use crate::client::{Retries, Settings, balancer};
+use crate::client::{Circuit, Retries, Settings, balancer};
 use crate::dice::Dice;
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, seeds};
@@ -98,6 +98,7 @@ impl Compared for Story {
         let settings = Settings {
             timeout: self.timeout,
             deadline: 3.0 * self.timeout,
+            circuit: Circuit::Default,
             retries: Retries::Windowed,
             parts: [None; 2],
         };
