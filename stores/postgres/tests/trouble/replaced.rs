@@ -67,7 +67,9 @@ async fn vanished_login_ends_when_another_one_succeeds() {
     postgres.database().await;
     let route = Route::new(postgres.server.address(), Distance::default()).await;
     let pool = patient_pool(config(route.address()), 2);
-    let store = PostgresStore::new(&Database::new(pool.clone()));
+    // With this limit, only the success of another attempt can end the stalled one in time.
+    let database = Database::new(pool.clone()).time_limit(Duration::from_secs(600));
+    let store = PostgresStore::new(&database);
     route.set(Weather::BlackHole);
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(3) {
