@@ -250,6 +250,12 @@ pub trait Classify<Res, Err> {
         false
     }
 
+    /// Returns the failure with which a response is retried, if its HTTP status is in `statuses`.
+    #[doc(hidden)]
+    fn failure_if_listed(&self, _response: &Res, _statuses: &[u16]) -> Option<Failure> {
+        None
+    }
+
     /// Returns the client's error inside an `Error<E>`, which has no bound on `E`.
     #[doc(hidden)]
     fn read_client_error<'e>(&self, _error: &'e Err) -> Option<&'e (dyn StdError + 'static)> {

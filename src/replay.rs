@@ -37,7 +37,9 @@ pub trait Replay<Req> {
 
 /// The default rule: clones every request and treats every retry as safe.
 ///
-/// If some requests must not run twice, write your own rule. For HTTP, use `http::SafeMethods`.
+/// If some requests must not run twice, write your own rule. For HTTP, use `http::SafeMethods`,
+/// or `retry_methods` to retry other methods. This rule does not notice that a streamed HTTP body
+/// was too large to record, so the caller would get an error instead of the response.
 ///
 /// **A clone must be a whole request,** not a second reader of one stream. The requests of octocrab
 /// are the latter, so this rule never copies them.

@@ -57,6 +57,12 @@ pub trait CallContext<Req> {
     fn route_parts<'a>(&self, _request: &'a Req) -> [&'a str; 3] {
         [""; 3]
     }
+
+    /// Returns the method of an HTTP request that has no idempotency key.
+    #[doc(hidden)]
+    fn method_without_key<'a>(&self, _request: &'a Req) -> Option<&'a str> {
+        None
+    }
 }
 
 /// The default context: the values that outer layers set for the current task.

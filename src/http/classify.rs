@@ -83,6 +83,10 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
         Some(own_status(response.status(), response.extensions()))
     }
 
+    fn failure_if_listed(&self, response: &http::Response<B>, statuses: &[u16]) -> Option<Failure> {
+        of_listed(response.status().as_u16(), response.headers(), statuses)
+    }
+
     fn is_error_response(&self, response: &http::Response<B>) -> bool {
         response.status().as_u16() >= 300
     }
@@ -113,6 +117,10 @@ impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
 
     fn response_status(&self, response: &reqwest::Response) -> Option<u16> {
         Some(own_status(response.status(), response.extensions()))
+    }
+
+    fn failure_if_listed(&self, response: &reqwest::Response, statuses: &[u16]) -> Option<Failure> {
+        of_listed(response.status().as_u16(), response.headers(), statuses)
     }
 
     fn is_error_response(&self, response: &reqwest::Response) -> bool {
@@ -166,13 +174,25 @@ fn of_status(status: u16, advice: Advice) -> Outcome {
         _ if advice.should_retry == Some(true) => uncounted,
         _ => return Outcome::Success,
     };
-    let pushback = match advice.wait {
+    let failure = failure.with_pushback(pushback(advice)).with_code(status);
+    Outcome::Failure(failure.with_declined(advice.declined))
+}
+
+fn of_listed(status: u16, headers: &http::HeaderMap, statuses: &[u16]) -> Option<Failure> {
+    statuses.contains(&status).then(|| {
+        Failure::transient()
+            .with_counted(false)
+            .with_pushback(pushback(Advice::read(status, headers)))
+            .with_code(status)
+    })
+}
+
+fn pushback(advice: Advice) -> Pushback {
+    match advice.wait {
         _ if advice.should_retry == Some(false) => Pushback::Never,
         Some(wait) if !wait.is_zero() => Pushback::After(wait),
         _ => Pushback::None,
-    };
-    let failure = failure.with_pushback(pushback).with_code(status);
-    Outcome::Failure(failure.with_declined(advice.declined))
+    }
 }
 
 #[cfg(test)]

@@ -51,11 +51,13 @@ impl SafeMethods {
         let method = request.method();
         method.is_safe()
             || (self.idempotent && method.is_idempotent())
-            || request
-                .headers()
-                .get(IDEMPOTENCY_KEY)
-                .is_some_and(|key| !key.is_empty())
+            || has_idempotency_key(request)
     }
+}
+
+pub(super) fn has_idempotency_key<B>(request: &http::Request<B>) -> bool {
+    let key = request.headers().get(IDEMPOTENCY_KEY);
+    key.is_some_and(|key| !key.is_empty())
 }
 
 #[diagnostic::do_not_recommend]

@@ -89,6 +89,10 @@ impl<B> CallContext<http::Request<B>> for RequestContext {
         request.extensions_mut().insert(value);
     }
 
+    fn method_without_key<'a>(&self, request: &'a http::Request<B>) -> Option<&'a str> {
+        (!super::replay::has_idempotency_key(request)).then(|| request.method().as_str())
+    }
+
     fn route_parts<'a>(&self, request: &'a http::Request<B>) -> [&'a str; 3] {
         let uri = request.uri();
         let host = uri.authority().map_or("", |authority| authority.as_str());

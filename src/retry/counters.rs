@@ -180,7 +180,8 @@ pub enum Stop {
     Pushback,
     /// A retry is not [safe](super::Replay::is_safe), and the request may have run.
     NotSafe,
-    /// The failure is not transient, or the classifier ignored the result.
+    /// The failure is not transient, `retry_statuses` lacks its status, or the classifier ignored
+    /// the result.
     NotTransient,
     /// The inner service failed to become ready for the next attempt, or took too long.
     NotReady,

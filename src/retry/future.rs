@@ -156,9 +156,7 @@ where
             match stage.as_mut().project() {
                 StageProjection::Attempt(attempt) => {
                     let mut result = ready!(retrier.poll_attempt(attempt, cx));
-                    let outcome = retrier.classify.classify(result.as_ref());
-                    let status = || retrier.classify.response_status(result.as_ref().ok()?);
-                    let outcome = retrier.tried.overrule(outcome, status);
+                    let outcome = retrier.outcome(&result);
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
                         retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(

@@ -17,6 +17,7 @@ use crate::value::{Name, Rng};
 
 use super::counters::RetryCounters;
 use super::job::Waiters;
+use super::lists::RetryLists;
 use super::watch::Watcher;
 use super::{
     Budget, ByClone, Resend, Retry, RetryConfig, RetryEvent, RetrySnapshot, Stop, WindowedBudget,
@@ -35,6 +36,7 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     is_budget_set: bool,
     pub(crate) rng: Rng,
     watcher: Option<Watcher>,
+    pub(crate) lists: RetryLists,
     pub(crate) classify: K,
     pub(crate) replay: R,
     pub(crate) context: X,
@@ -51,6 +53,7 @@ pub(super) struct Shared<S> {
     is_budget_set: bool,
     pub(super) rng: Rng,
     pub(super) watcher: Option<Watcher>,
+    pub(super) lists: RetryLists,
     spare: Lock<S>,
 }
 
@@ -125,6 +128,7 @@ impl RetryLayer {
             is_budget_set: false,
             rng: Rng::thread(),
             watcher: None,
+            lists: RetryLists::default(),
             classify: ByError,
             replay: ByClone,
             context: Ambient,
@@ -133,9 +137,11 @@ impl RetryLayer {
 }
 
 impl<K, R, X> RetryLayer<K, R, X> {
-    /// Sets the classifier, which decides which results are failures, and of which kind.
+    /// Sets the classifier, which decides which results are failures, and of which kind. It
+    /// replaces an earlier `retry_statuses`.
     #[must_use]
-    pub fn classify<C>(self, classify: C) -> RetryLayer<C, R, X> {
+    pub fn classify<C>(mut self, classify: C) -> RetryLayer<C, R, X> {
+        self.lists.statuses = None;
         self.map_classifier(|_| classify)
     }
 
@@ -146,6 +152,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             is_budget_set: self.is_budget_set,
             rng: self.rng,
             watcher: self.watcher,
+            lists: self.lists,
             classify: change(self.classify),
             replay: self.replay,
             context: self.context,
@@ -161,6 +168,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             is_budget_set: self.is_budget_set,
             rng: self.rng,
             watcher: self.watcher,
+            lists: self.lists,
             classify: self.classify,
             replay,
             context: self.context,
@@ -177,6 +185,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             is_budget_set: self.is_budget_set,
             rng: self.rng,
             watcher: self.watcher,
+            lists: self.lists,
             classify: self.classify,
             replay: self.replay,
             context,
@@ -235,6 +244,7 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
             is_budget_set: self.is_budget_set,
             rng: self.rng.clone(),
             watcher: self.watcher.clone(),
+            lists: self.lists.clone(),
             spare: Lock::new(inner.clone()),
         };
         Retry::new(

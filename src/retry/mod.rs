@@ -262,6 +262,7 @@ mod future;
 mod guard;
 mod job;
 mod layer;
+mod lists;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 mod policy;
@@ -282,5 +283,7 @@ pub use config::{Jitter, Nested, Resend, RetryConfig};
 pub use counters::{RetrySnapshot, Stop};
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};
+#[cfg(feature = "stack")]
+pub(crate) use presets::AsStatus;
 pub use service::Retry;
 pub use watch::RetryEvent;

@@ -36,6 +36,8 @@ pub(super) enum ReplaySafety {
     Safe,
     Unsafe,
     NotReplayable,
+    /// The user's `retry_statuses` lacks the status of the response.
+    StatusNotListed,
 }
 
 /// The state of one call across its attempts.
@@ -123,6 +125,7 @@ impl RetryState {
             _ if !failure.is_transient() => Err(Stop::NotTransient),
             _ if failure.requested_pushback() == Pushback::Never => Err(Stop::Pushback),
             _ if self.attempt.is_last() => Err(Stop::Attempts),
+            ReplaySafety::StatusNotListed => Err(Stop::NotTransient),
             ReplaySafety::NotReplayable => Err(Stop::NotReplayable),
             ReplaySafety::Unsafe if ran => Err(Stop::NotSafe),
             ReplaySafety::Unsafe | ReplaySafety::Safe => Ok(()),

@@ -1,4 +1,6 @@
-//! The constructors for HTTP and gRPC.
+//! The constructors for HTTP and gRPC, and the options for HTTP.
+
+use http::{Method, StatusCode};
 
 use crate::error::ConfigError;
 #[cfg(feature = "grpc")]
@@ -30,6 +32,74 @@ impl RetryLayer<ByStatus, SafeMethods, RequestContext> {
     }
 }
 
+impl<R> RetryLayer<ByStatus, R, RequestContext> {
+    /// Retries these statuses instead of those of [`ByStatus`]. Takes numbers or `StatusCode`s.
+    ///
+    /// ```
+    /// use mainstay::retry::RetryLayer;
+    ///
+    /// let layer = RetryLayer::http("search", 3)?.retry_statuses([423, 429, 502, 503])?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// - The list affects only retries. A circuit breaker still counts a 500 that is not listed,
+    ///   and does not count a 423 that is.
+    /// - The request must still be safe to retry; see [`retry_methods`](Self::retry_methods).
+    /// - `Retry-After` sets the wait after a listed status, and `x-should-retry: false` stops its
+    ///   retries. No header adds a status to the list.
+    /// - Timeouts and transport errors are still retried, and so are the statuses of a balancer's
+    ///   `failover_on`.
+    /// - A request with an idempotency key is still retried after a 409 with `Retry-After`, which
+    ///   means that its first attempt is still running.
+    ///
+    /// A custom [classifier](Self::classify) chooses the statuses itself, so use only one of the
+    /// two.
+    ///
+    /// # Errors
+    /// If a number is not from 100 to 999.
+    pub fn retry_statuses(
+        mut self,
+        statuses: impl IntoIterator<Item: AsStatus>,
+    ) -> Result<Self, ConfigError> {
+        let statuses = statuses.into_iter().map(|it| valid_status(it.as_status()));
+        self.lists.statuses = Some(statuses.collect::<Result<_, _>>()?);
+        Ok(self)
+    }
+}
+
+impl<K, R> RetryLayer<K, R, RequestContext> {
+    /// Retries requests with these methods instead of those of [`SafeMethods`]. Takes strings or
+    /// `Method`s. `"*"` stands for every method.
+    ///
+    /// **A retried POST can run twice:** the server may have processed an attempt that timed out or
+    /// got a 502. List a method only if that does no harm, or send an idempotency key instead.
+    ///
+    /// ```
+    /// use mainstay::retry::RetryLayer;
+    ///
+    /// let layer = RetryLayer::http("search", 3)?.retry_methods(["GET", "POST"])?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// - The list affects only retries. A listed POST is not hedged, and is not sent to a fallback.
+    /// - A request with any method is still retried if it has an idempotency key, if it was not
+    ///   sent, or if [`RetryConfig::resend`] allows it.
+    /// - A streamed body that is too large to replay is sent once. The caller gets its response.
+    /// - For a request without an idempotency key, the list takes precedence over `is_safe` of a
+    ///   custom [replay rule](Self::replay).
+    ///
+    /// # Errors
+    /// If a method is invalid or has lowercase letters. Methods are case-sensitive.
+    pub fn retry_methods(
+        mut self,
+        methods: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<Self, ConfigError> {
+        let methods = methods.into_iter().map(|it| valid_method(it.as_ref()));
+        self.lists.methods = Some(methods.collect::<Result<_, _>>()?);
+        Ok(self)
+    }
+}
+
 #[cfg(feature = "grpc")]
 impl RetryLayer<ByCode, IdempotentMethods, RequestContext> {
     /// Creates a retry layer for gRPC:
@@ -54,4 +124,51 @@ impl RetryLayer<ByCode, IdempotentMethods, RequestContext> {
             .replay(IdempotentMethods::default())
             .context(context))
     }
+}
+
+/// A `u16`, a `StatusCode`, or a reference to one. With `Into<u16>`, literals would need a suffix.
+#[diagnostic::on_unimplemented(message = "a status is a `u16` or an `http::StatusCode`")]
+pub trait AsStatus {
+    fn as_status(&self) -> u16;
+}
+
+impl AsStatus for u16 {
+    fn as_status(&self) -> u16 {
+        *self
+    }
+}
+
+impl AsStatus for StatusCode {
+    fn as_status(&self) -> u16 {
+        self.as_u16()
+    }
+}
+
+impl<T: AsStatus> AsStatus for &T {
+    fn as_status(&self) -> u16 {
+        T::as_status(self)
+    }
+}
+
+fn valid_status(status: u16) -> Result<u16, ConfigError> {
+    if StatusCode::from_u16(status).is_err() {
+        return Err(ConfigError::new(
+            "retry_statuses",
+            status,
+            "from 100 to 999",
+        ));
+    }
+    Ok(status)
+}
+
+fn valid_method(method: &str) -> Result<String, ConfigError> {
+    if method.parse::<Method>().is_err() || method.contains(char::is_lowercase) {
+        let allowed = "an HTTP method in upper case, or `*` for every method";
+        return Err(ConfigError::new(
+            "retry_methods",
+            method.escape_debug(),
+            allowed,
+        ));
+    }
+    Ok(method.to_owned())
 }

@@ -88,6 +88,19 @@ where
         self.cutoff.apply(attempt.poll(cx), cx)
     }
 
+    /// Classifies a result. The user's list of statuses and a balancer can make it a failure.
+    #[inline]
+    pub(super) fn outcome(&mut self, result: &AttemptResult<S, Req>) -> Outcome {
+        let mut outcome = self.classify.classify(result.as_ref());
+        let statuses = &self.guard.shared().lists.statuses;
+        if let (Some(statuses), Outcome::Success, Ok(response)) = (statuses, outcome, result) {
+            let listed = self.classify.failure_if_listed(response, statuses);
+            outcome = listed.map_or(outcome, Outcome::Failure);
+        }
+        let status = || self.classify.response_status(result.as_ref().ok()?);
+        self.tried.overrule(outcome, status)
+    }
+
     /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,
     /// which the budget has then allowed, or if a job pauses.
     /// Returns `None` if the call ends with `result`.
@@ -134,13 +147,7 @@ where
         result: &mut AttemptResult<S, Req>,
     ) -> Option<Timer> {
         self.guard.settle(Outcome::Failure(failure));
-        let safety = match &self.copy {
-            Some(copy) if !self.replay.is_intact(copy) => ReplaySafety::NotReplayable,
-            Some(copy) if self.replay.is_safe(copy) => ReplaySafety::Safe,
-            Some(_) if self.guard.shared().resends(failure) => ReplaySafety::Safe,
-            Some(_) => ReplaySafety::Unsafe,
-            None => ReplaySafety::NotReplayable,
-        };
+        let safety = self.safety(failure);
         self.tried.leave();
         let failure = match (self.tried.skips_wait(), failure.requested_pushback()) {
             // The balancer has another tier, to which this wait does not apply.
@@ -166,6 +173,24 @@ where
         }
         self.stop(stop, result);
         None
+    }
+
+    fn safety(&self, failure: Failure) -> ReplaySafety {
+        let Some(copy) = self.copy.as_ref().filter(|it| self.replay.is_intact(it)) else {
+            return ReplaySafety::NotReplayable;
+        };
+        let layer = self.guard.shared();
+        let method = self.context.method_without_key(copy);
+        let has_key = method.is_none();
+        if layer.lists.excludes(failure, has_key) {
+            return ReplaySafety::StatusNotListed;
+        }
+        let is_listed = method.and_then(|method| layer.lists.has_method(method));
+        if is_listed.unwrap_or_else(|| self.replay.is_safe(copy)) || layer.resends(failure) {
+            ReplaySafety::Safe
+        } else {
+            ReplaySafety::Unsafe
+        }
     }
 
     /// Drops the result of the previous attempt, and keeps its error or a description of it.

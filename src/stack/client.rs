@@ -13,7 +13,7 @@ use crate::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, ByStatus, CoverBody, ReplayBodyLayer, RequestContext,
     SafeMethods,
 };
-use crate::retry::{RetryConfig, RetryEvent, RetryLayer};
+use crate::retry::{AsStatus, RetryConfig, RetryEvent, RetryLayer};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 use crate::value::Name;
@@ -425,17 +425,92 @@ impl<O, KR, P, X, M, K, C, Y, T, I> ClientBuilder<O, RetryLayer<KR, P, X>, M, K,
     }
 }
 
+/// The retries of an HTTP client.
+impl<Out, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        RetryLayer<ByStatus, Replayer, RequestContext>,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
+    /// Retries these statuses instead of the [default ones](ByStatus). Takes numbers or
+    /// `StatusCode`s. The circuit breaker still counts the same failures.
+    ///
+    /// ```
+    /// use mainstay::stack::Stack;
+    ///
+    /// let search = Stack::client("search")
+    ///     .retry_statuses([429, 502, 503])
+    ///     .retry_methods(["GET", "POST"]) // a retried POST can run twice
+    ///     .build()?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// A stack takes either this list or a custom [classifier](Self::classify).
+    /// [`RetryLayer::retry_statuses`] has the exact rules.
+    pub fn retry_statuses(self, statuses: impl IntoIterator<Item: AsStatus>) -> Self {
+        let retry = self.layers().retry.clone().retry_statuses(statuses);
+        self.with_retry(retry)
+    }
+}
+
+impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        RetryLayer<Classifier, Replayer, RequestContext>,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
+    /// Retries requests with these methods instead of the [default ones](SafeMethods). Takes
+    /// strings or `Method`s. `"*"` stands for every method.
+    ///
+    /// **A retried POST can run twice.** [`RetryLayer::retry_methods`] has the exact rules.
+    pub fn retry_methods(self, methods: impl IntoIterator<Item: AsRef<str>>) -> Self {
+        let retry = self.layers().retry.clone().retry_methods(methods);
+        self.with_retry(retry)
+    }
+
+    /// Replaces the retry layer, or keeps the error for `build`.
+    fn with_retry(
+        mut self,
+        retry: Result<RetryLayer<Classifier, Replayer, RequestContext>, ConfigError>,
+    ) -> Self {
+        match retry {
+            Ok(retry) => self.map_retry(|_| retry),
+            Err(wrong) => {
+                self.wrong = self.wrong.and(Err(wrong));
+                self
+            }
+        }
+    }
+}
+
 impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
     ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
 {
     /// Sets which results are failures, for all parts of the stack.
     pub fn classify<N: Clone>(
-        self,
+        mut self,
         classify: N,
     ) -> ClientBuilder<O, RetryLayer<N, P, XR>, M, K::Layer, BreakerLayer<N, XC, H>, Y, T, I>
     where
         K: WithClassifier<N>,
     {
+        if self.layers().retry.lists.statuses.is_some() {
+            let allowed = "left out, because a custom classifier chooses the statuses itself";
+            let wrong = ConfigError::new("retry_statuses", "set", allowed);
+            self.wrong = self.wrong.and(Err(wrong));
+        }
         self.map_retry(|retry| retry.classify(classify.clone()))
             .map_bulkhead(|bulkhead| bulkhead.with_classifier(classify.clone()))
             .map_breaker(|breaker| breaker.classify(classify))

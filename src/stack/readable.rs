@@ -7,7 +7,7 @@ use std::error::Error as StdError;
 use tower::BoxError;
 use tower::layer::util::Identity;
 
-use crate::classify::{Classify, Outcome};
+use crate::classify::{Classify, Failure, Outcome};
 use crate::error::Error;
 use crate::retry::RetryLayer;
 
@@ -77,6 +77,10 @@ where
 
     fn is_error_response(&self, response: &Res) -> bool {
         self.0.is_error_response(response)
+    }
+
+    fn failure_if_listed(&self, response: &Res, statuses: &[u16]) -> Option<Failure> {
+        self.0.failure_if_listed(response, statuses)
     }
 
     fn read_client_error<'e>(&self, error: &'e Error<E>) -> Option<&'e (dyn StdError + 'static)> {

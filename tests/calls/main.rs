@@ -11,6 +11,7 @@ mod mock;
 mod one_type;
 mod redirects;
 mod requests;
+mod retry_lists;
 mod send_with;
 #[path = "../support/mod.rs"]
 pub mod support;

@@ -1,0 +1,38 @@
+//! The HTTP statuses and methods that the user has chosen to retry.
+//!
+//! The lists belong to the retry layer. They are not part of its classifier or its replay rule,
+//! because a stack shares those with its hedge, throttle and fallback.
+
+use std::sync::Arc;
+
+use crate::classify::Failure;
+use crate::error::Executed;
+
+/// The status of a duplicate request while the first one is still running.
+const CONFLICT: u16 = 409;
+
+/// A list that is `None` leaves the decision to the classifier or the replay rule.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RetryLists {
+    pub(crate) statuses: Option<Arc<[u16]>>,
+    pub(super) methods: Option<Arc<[String]>>,
+}
+
+impl RetryLists {
+    /// Returns true if the list of statuses forbids the retry of a response with this failure.
+    pub(super) fn excludes(&self, failure: Failure, has_key: bool) -> bool {
+        let (Some(statuses), Some(status)) = (&self.statuses, failure.code()) else {
+            return false;
+        };
+        // Only a balancer's `failover_on` gives a response this combination.
+        let is_failover = failure.was_executed() == Executed::No && failure.is_counted();
+        let is_duplicate = has_key && status.get() == CONFLICT;
+        !(is_failover || is_duplicate || statuses.contains(&status.get()))
+    }
+
+    /// Returns whether the method is listed, or `None` if there is no list.
+    pub(super) fn has_method(&self, method: &str) -> Option<bool> {
+        let methods = self.methods.as_ref()?;
+        Some(methods.iter().any(|it| it == method || it == "*"))
+    }
+}
