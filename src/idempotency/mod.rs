@@ -1,15 +1,19 @@
-//! Runs a request once, and answers duplicates with the stored result of the first request.
+//! Runs a request once for each idempotency key, and replays the stored result to duplicates.
 //!
-//! Use it on a server, in front of work that must not happen twice and cannot be undone: a charge,
-//! an order, an email. A client that gets no response cannot tell whether the request or the
-//! response was lost. With an idempotency key it can retry safely.
+//! Start with [the guide](crate::guide::idempotency), which has a complete HTTP server and client.
+//! This page is the reference.
+//!
+//! Use the layer on a server, in front of work that must not happen twice and cannot be undone: a
+//! charge, an order, an email. A client that gets no response cannot tell whether the request or
+//! the response was lost. If it sends the same idempotency key with each attempt, it can retry
+//! safely.
 //!
 //! Do **not** use it for requests that are idempotent anyway, or instead of a transaction. If the
-//! process dies between the effect and its record, the outcome of that execution is unknown. If all
-//! effects are rows of one PostgreSQL database, the crate `mainstay-postgres` commits the key with
-//! them.
+//! process dies after the side effect, but before the result is stored, the outcome of the request
+//! is unknown. If all side effects are rows of one PostgreSQL database, the crate
+//! `mainstay-postgres` can commit the key in the same transaction.
 //!
-//! An HTTP server, with one key space for each authenticated account:
+//! An HTTP server, in which each authenticated account has its own set of keys:
 //!
 //! ```
 //! # use axum::{Router, body::Body, routing::post};
@@ -17,7 +21,6 @@
 //! # use mainstay::{error, http::RespondLayer};
 //! # use mainstay::idempotency::{IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 //! # use std::time::Duration;
-//! # use tower::ServiceBuilder;
 //! # #[derive(Clone)]
 //! # struct Account(&'static str);
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -25,15 +28,15 @@
 //! let retention = Duration::from_secs(24 * 60 * 60);
 //! let once = IdempotencyLayer::http("payments", retention, store)?
 //!     .scope(|request: &Request<Body>| request.extensions().get().map(|Account(id)| *id));
-//! let app: Router = Router::new().route("/charges", post(|| async { "charged" })).layer(
-//!     ServiceBuilder::new().layer(RespondLayer::new()).layer(once).layer(error::layer()),
-//! );
+//! let layers = (RespondLayer::new(), once, error::layer());
+//! let app: Router = Router::new().route("/charges", post(async || "charged")).layer(layers);
 //! # let _ = app;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! The same for any tower service, with the rejections that a caller gets:
+//! The layer also works with any other tower service. If it ends a call itself, the error is a
+//! [`Rejection`](crate::Rejection):
 //!
 //! ```
 //! use mainstay::idempotency::{
@@ -79,14 +82,16 @@
 //!
 //! let charge = Charge { account: "acme", key: "order-7", cents: 500 };
 //! assert_eq!(service.ready().await?.call(charge.clone()).await?, "charged");
-//! assert_eq!(service.ready().await?.call(charge.clone()).await?, "charged"); // replayed, not run
+//! // The duplicate gets a replay. The handler does not run.
+//! assert_eq!(service.ready().await?.call(charge.clone()).await?, "charged");
 //!
 //! // This handler fails after it has charged, so a retry does not run it again.
 //! let unsent = Charge { key: "order-8", ..charge };
 //! assert!(service.ready().await?.call(unsent.clone()).await.is_err());
 //! let error = service.ready().await?.call(unsent).await.unwrap_err();
 //! let rejection = error.rejection().expect("the handler ran and failed");
-//! assert_eq!((rejection.kind(), rejection.executed()), (Kind::ResultUnavailable, Executed::Yes));
+//! assert_eq!(rejection.kind(), Kind::ResultUnavailable);
+//! assert_eq!(rejection.executed(), Executed::Yes);
 //!
 //! let other = Charge { cents: 900, ..charge };
 //! let error = service.ready().await?.call(other).await.unwrap_err();
@@ -96,11 +101,40 @@
 //! # }
 //! ```
 //!
-//! [`DoneOnly`] stores no response. With the feature `idempotency-serde`, `RecordValue` stores any
-//! response that serde can write, and `RunOnce` does the same for an async function.
+//! [`DoneOnly`] records only that the request has run, and stores no response. With the feature
+//! `idempotency-serde`, `RecordValue` stores any serializable response, and `RunOnce` does the same
+//! for an async function.
 //!
 //! See [`http`](crate::http) for a complete HTTP server and its client, and [`ByMessageId`] for
 //! consumers of messages.
+//!
+//! # Terms
+//! | Term | Meaning |
+//! |---|---|
+//! | duplicate | a later request with the same idempotency key |
+//! | execution | one run of the handler for a key |
+//! | claim | to record in the idempotency [`Store`] that an execution is running |
+//! | release | to remove a claim, so that the next request with this key runs the handler |
+//! | lease | the time for which a claim is valid without a renewal. After it, the execution counts as *lost* |
+//! | ceiling | the longest time for which the layer renews a lease |
+//! | retention | the time for which the store keeps a key |
+//! | fingerprint | a hash of the request, which detects a key that is reused for a different request |
+//! | tombstone | a record that the request has run, without its response |
+//!
+//! # How a request runs
+//! 1. A [`Prepare`] reads the key from the request, and a [`Scope`] identifies the tenant. The
+//!    layer hashes both. A request without a key goes straight to the inner service, which costs
+//!    two reference count updates and no allocation.
+//! 2. The layer reads as much of the request as the fingerprint needs, at most until the caller's
+//!    deadline. It has claimed nothing yet.
+//! 3. The layer claims the key in the store. A duplicate gets its response here, even if the inner
+//!    service is not ready.
+//! 4. The handler runs in its own task. The same task renews the lease whenever a third of it has
+//!    passed, up to the ceiling. So a handler that blocks its thread loses its lease.
+//! 5. A [`Capture`] decides what to store ([`Disposition`]). The layer stores the result **before**
+//!    it sends the response. If the store fails, the layer retries in the background.
+//!
+//! If the handler panics or its runtime shuts down, the outcome is unknown.
 //!
 //! # The states of a key
 //! ```text
@@ -109,92 +143,60 @@
 //!    ▲ ▲   release      │  ▲                            │
 //!    │ └────────────────┤  │ claim, TakeOver            │ retention ends
 //!    │         the lease│  │                            ▼
-//!    │         lapses   ▼  │                          absent
-//!    └─────────────── lapsed ── claim, Indeterminate ─▶ outcome unknown, until the retention ends
-//!     retention ends        ── finish, late ──────────▶ done       or an operator purges the key
+//!    │         expires  ▼  │                          absent
+//!    └────────────── expired ── claim, Indeterminate ─▶ outcome unknown
+//!     retention ends         ── finish, late ─────────▶ done
 //! ```
-//! In every state except *absent*, the fingerprint of a request is compared first.
+//! In every state except *absent*, the store first compares the request's fingerprint with the
+//! stored one.
 //!
-//! Each execution claims its key under a random owner. So every store operation can be retried if
-//! its response is lost.
+//! An expired lease does not prove that the handler did nothing. So by default
+//! ([`OnLeaseExpired::Indeterminate`]) the request does not run a second time. Its outcome stays
+//! unknown until the retention ends, or until an operator purges the key.
 //!
-//! - The **lease** is the time for which an execution is assumed to be alive.
-//! - The **retention** is the time for which the key is kept.
+//! Each claim carries a random owner id, by which the store recognises a retried operation. So the
+//! layer can retry any store operation whose response was lost.
 //!
-//! A lapsed lease does not prove that nothing ran. So by default
-//! ([`OnLeaseExpired::Indeterminate`]) the request does not run a second time.
+//! # When a key is released
+//! The layer releases a key only if the handler provably did not run, or if your code opts in:
 //!
-//! # How a request runs
-//! 1. A [`Prepare`] finds the key, and a [`Scope`] names the tenant. Both are hashed. A request
-//!    without a key goes straight to the inner service; it costs two reference counts and no
-//!    allocation.
-//! 2. The request is read as far as its fingerprint needs, and no longer than until the caller's
-//!    deadline. Nothing is claimed before that.
-//! 3. The layer claims the key in the store. A duplicate is answered here, even if the inner
-//!    service is not ready.
-//! 4. The request runs in its own task. The same task renews the lease after every third of it, up
-//!    to the ceiling. So a handler that blocks its thread loses its lease.
-//! 5. A [`Capture`] decides what to keep ([`Disposition`]). The result is stored **before** the
-//!    response is sent. If the store fails, the layer retries in the background.
+//! - The handler was never called. Either it was not ready, or a layer between this one and the
+//!   handler rejected the request with [`Executed::No`](crate::Executed). tower's `Overloaded`
+//!   error counts as such a rejection.
+//! - The handler calls [`release_key`] or [`Execution::release`]. An HTTP handler can also put
+//!   `Executed::No` into the extensions of its response.
+//! - An inner rate limit or bulkhead rejects the request, and you have called `frees_key` on its
+//!   `RespondLayer`. This applies on a route, in a nested router and around a tonic service. A
+//!   layer outside this one needs no opt-in, because it rejects before the claim.
 //!
-//! If the handler panics or its runtime ends, the outcome is unknown.
+//! No HTTP status or gRPC code proves that the handler did nothing. Nor does a rejection that the
+//! handler forwards from one of its own clients, because it is about a different request.
 //!
-//! # What frees a key
-//! Only proof that nothing ran, or your declaration:
+//! **Put `error::layer()` directly around the handler.** It wraps the handler's errors, so that the
+//! idempotency layer can tell them from the rejections of layers. If the handler's error type is
+//! `BoxError`, the code also compiles without it.
 //!
-//! - The handler was never called. Either it was not ready, or a layer in between rejected the
-//!   request with [`Executed::No`](crate::Executed). tower's `Overloaded` counts as well.
-//! - The handler declares it: with [`Execution::release`], or over HTTP with `Executed::No` in the
-//!   extensions of its response.
-//! - A limit on a route, in a nested router or around a service of tonic rejects the request, and
-//!   its `RespondLayer` declares `frees_key`. A limit outside of this layer needs no declaration.
+//! If `error::layer()` is missing, or hidden by a boxed service or a layer of your own, any
+//! rejection could have come from the handler. The key then stays claimed, and the layer logs one
+//! warning. To release the key anyway, call [`IdempotencyLayer::trust_rejections`]. Do so only if
+//! your handler forwards no rejections, and the layers in between have no side effects. A rejection
+//! that tower's `buffer` has boxed is never trusted, because a handler's `?` produces the same
+//! error.
 //!
-//! No HTTP status and no gRPC code is proof. A rejection that the handler forwards from one of its
-//! own clients is no proof either: it is about another request.
-//!
-//! **Put `error::layer()` directly above the handler.** It wraps the errors of the handler, so a
-//! rejection without the wrapper comes from a layer. The compiler does not ask for it if the
-//! handler fails with `BoxError`.
-//!
-//! Without `error::layer()`, or if a boxed service or a layer of your own hides it, both kinds of
-//! rejection look the same. The request may then have run, so the key stays claimed, and one
-//! warning is logged. If your handler forwards no rejections, and those layers have no effect, call
-//! [`IdempotencyLayer::trust_rejections`]: a rejection then frees the key. A rejection that tower's
-//! `buffer` has boxed is never trusted, because a handler's `?` makes the same error.
-//!
-//! With [`IdempotencyConfig::at_least_once`], an error frees the key too, and so does a 5xx.
-//!
-//! But if a timeout inside of the layer has stopped the handler, or the body of its response broke
-//! off, its work may still take effect. The key then stays in flight until its lease ends.
-//!
-//! # An outage of the store
-//! A claim without a response may have been granted. So the layer rejects the request, and releases
-//! the key in the background. It retries the release until the store responds, for as long as the
-//! retention. The request can then be sent again.
-//!
-//! A store that fails gets less work. It gets each claim once instead of twice, and about one
-//! release and one pending result a second. A healthy store gets all pending results at once,
-//! and up to 8 releases. No release is sent for a claim that
-//! [the store knows](Store::may_have_granted) it never got.
-//!
-//! A claim can also arrive after its release. So the release is sent again after a third of the
-//! lease, and at the ceiling. If the request comes back to this process and finds its key blocked,
-//! the release is sent at once.
-//!
-//! While 8192 releases are waiting and the store is failing, the layer sends one claim a second,
-//! and rejects the other requests at once. Releases that are waiting when the process ends are
-//! lost: [`drain`](IdempotencyHandle::drain) waits for them.
+//! With [`IdempotencyConfig::at_least_once`], an error or a 5xx also releases the key. There are
+//! two exceptions: an inner timeout stopped the handler, or the response body failed midway. The
+//! handler's work may then still take effect, so the key stays claimed until its lease expires.
 //!
 //! # The execution outlives its caller
-//! A caller that goes away does not stop the execution. The caller's deadline does not limit it
-//! either: calls that the handler makes are not cut short, and the result is there for the retry.
-//! Give those calls their own limits.
+//! The handler continues if the caller disconnects or drops the response future. The caller's
+//! deadline does not apply to the handler or to its outgoing calls, so a retry can get the complete
+//! result. Give those calls their own timeouts.
 //!
-//! The execution keeps the attempt, the trace and the `tracing` span of its caller. Task-locals are
-//! lost, unless [`IdempotencyLayer::carry`] carries them.
+//! The handler's task inherits the caller's [`Attempt`](crate::Attempt), trace context and
+//! `tracing` span. To pass on your own task-locals, use [`IdempotencyLayer::carry`].
 //!
-//! A handler reads its attempt, and whether its lease was lost, from [`Execution::current`]. After
-//! it has lost its lease, a handler should stop before its next effect.
+//! [`Execution::current`] gives the handler its attempt number, and shows whether its lease was
+//! lost. A handler that has lost its lease should stop before its next side effect.
 //!
 //! # Duplicates in flight
 //! By default, a duplicate is rejected while the first request is running, with a hint to retry
@@ -208,23 +210,18 @@
 //! # let _ = config;
 //! ```
 //!
-//! A client whose attempts time out before the handler responds needs one of the two. It either
-//! retries a 409 with `Retry-After`, or its next attempt waits here. Allow enough attempts for the
-//! slowest handler.
+//! If a client's attempts time out before the handler responds, that client can get the result in
+//! two ways. It retries each 409 that has `Retry-After`, or you let its next attempt wait as above.
+//! Give the client enough attempts to outlast the slowest handler.
 //!
-//! The number of waiters is limited. A wait ends after its maximum, or at the caller's deadline if
-//! that is earlier. A waiter claims the key again when the store signals a change, or after a
-//! random pause. The pause is at most 25 ms at first and grows to 500 ms. So if the first request
-//! frees the key, exactly one waiter runs.
-//!
-//! # Nested layers
-//! A layer that is called inside an execution of the same key forwards the request. Otherwise a
-//! layer that is mounted twice by mistake would wait for itself. Tasks that a handler spawns are
-//! not inside its execution.
+//! The number of waiting duplicates is limited. Each waits until `max`, or until the caller's
+//! deadline if that is earlier. It tries to claim the key when the store signals a change, or after
+//! a random pause. The pause is at most 25 ms at first, and grows to 500 ms. If the first request
+//! releases the key, exactly one waiting duplicate runs.
 //!
 //! # Shutdown
-//! `shutdown::Shutdown` waits for the executions of all stacks in its registry, and for results
-//! that are not stored yet. [`IdempotencyHandle::drain`] does the same for one layer.
+//! `shutdown::Shutdown` waits for the running handlers of all stacks in its registry, and for
+//! results that are not stored yet. [`IdempotencyHandle::drain`] does the same for one layer.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
@@ -232,7 +229,7 @@
 //! | [`KeyMissing`](crate::Kind::KeyMissing), [`KeyMalformed`](crate::Kind::KeyMalformed), [`ScopeMissing`](crate::Kind::ScopeMissing) | `No` | the request has no valid key, or no tenant |
 //! | [`BodyTooLarge`](crate::Kind::BodyTooLarge), [`BodyFailed`](crate::Kind::BodyFailed) | `No` | the request cannot be read; nothing was claimed |
 //! | [`KeyReused`](crate::Kind::KeyReused) | `No` | the key was used for another request |
-//! | [`InFlight`](crate::Kind::InFlight) | `No` | another request with the key is running; `Yes` if this request ran too and lost its key to the other |
+//! | [`InFlight`](crate::Kind::InFlight) | `No` | another request with the key is running; `Yes` if this request also ran, and the other one has taken over its key |
 //! | [`TooManyWaiters`](crate::Kind::TooManyWaiters) | `No` | the limit of waiting duplicates is reached |
 //! | [`OutcomeUnknown`](crate::Kind::OutcomeUnknown) | `Unknown` | an execution was lost, or the handler returned a rejection that may be about another request; waiting does not help |
 //! | [`ResultUnavailable`](crate::Kind::ResultUnavailable) | `Yes` | the request ran, but its response was not kept or cannot be read |
@@ -240,8 +237,8 @@
 //! | [`StoreFull`](crate::Kind::StoreFull), [`BulkheadFull`](crate::Kind::BulkheadFull), [`ShuttingDown`](crate::Kind::ShuttingDown) | `No` | the store is full, the limit of executions is reached, or the layer is draining |
 //! | [`NotReady`](crate::Kind::NotReady), [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the inner service was not ready before the lease was lost; the request was not read, or did not start, before its deadline |
 //!
-//! `No` means that this call ran nothing. It is safe to retry, because the key prevents a second
-//! execution.
+//! `Executed::No` means that this call did not run the handler. A retry is safe, because the key
+//! prevents a second execution.
 //!
 //! # Defaults
 //! | Setting | Default | Range |
@@ -277,37 +274,71 @@
 //! | `mainstay_idempotency_store_records` | gauge: keys in a [`MemoryStore`], claimed and done |
 //! | `mainstay_idempotency_store_bytes` | gauge: bytes in a [`MemoryStore`], including 576 for each key |
 //!
-//! Events are emitted when the settings change, when a lease is lost, when an execution is
-//! superseded, and when a [`MemoryStore`] is nearly full. Warnings are logged when a key cannot be
-//! finished or released, and when the store fails: once for each cause of an outage, with the whole
-//! chain of errors. Metrics, events and `Debug` output never contain keys, scopes or bodies.
+//! The layer emits an event when its settings change, a lease is lost, an execution is superseded,
+//! or a [`MemoryStore`] is nearly full. It logs a warning if it cannot store a result or release a
+//! key. It also logs each distinct cause of a store outage once, with the whole error chain.
+//! Metrics, events and `Debug` output never contain keys, scopes or bodies.
 //!
 //! # Anti-patterns
-//! - A scope that the client chooses: a client that guesses another's scope sees its results. Use
-//!   the identity that the server has authenticated.
-//! - Authentication inside this layer: a 401 is stored like any other result, and is replayed after
-//!   the login. If authentication must be inside, mark its response with `Executed::No`.
-//! - A retention that is shorter than the time for which clients retry, or that clients do not
-//!   know.
-//! - [`MemoryStore`] behind a load balancer: each replica then runs each request once. The crates
-//!   `mainstay-postgres` and `mainstay-redis` have stores for replicas.
-//! - [`StoreDown::Run`] and [`OnLeaseExpired::TakeOver`] for work that must not happen twice.
-//! - No timeout inside this layer: a handler that hangs loses its key at the ceiling. It still
-//!   counts towards [`executions`](IdempotencyConfig::executions) until the process ends, because a
-//!   caller that goes away does not stop it.
+//! - **A scope that the client chooses.** A client that guesses another tenant's scope can read
+//!   that tenant's results. Use the identity that the server has authenticated.
+//! - **Authentication inside this layer.** A 401 is stored like any other result, and is replayed
+//!   even after the client has logged in. If authentication must be inside, put `Executed::No` into
+//!   the extensions of its response.
+//! - **A retention that ends while clients still retry,** or that you have not documented for them.
+//!   A duplicate runs again after it.
+//! - **[`MemoryStore`] behind a load balancer.** A request can then run once on each replica. The
+//!   crates `mainstay-postgres` and `mainstay-redis` have shared stores.
+//! - **[`StoreDown::Run`] or [`OnLeaseExpired::TakeOver`]** for work that must not happen twice.
+//! - **No timeout inside this layer.** A handler that hangs loses its lease at the ceiling, but
+//!   nothing stops it. It counts towards the limit of [`executions`](IdempotencyConfig::executions)
+//!   until the process ends.
 //!
 //! # In a stack
-//! Server, outermost first: CORS and compression, because their responses fit one request only;
-//! `RespondLayer`; authentication; limits and load shedding; **idempotency**; a leader's layer; a
-//! timeout; `error::layer()`; the handler.
+//! On a server, use this order, outermost first:
 //!
-//! - A timeout outside this layer responds while the handler continues, so a retry finds the
-//!   request in flight.
-//! - A retry inside this layer runs under one claim. So the key does not stop it from running the
-//!   handler twice: retry only failures without an effect. Such a handler must not call
-//!   [`release_key`], which would also free the key after a later attempt has succeeded.
+//! 1. CORS and compression, whose output depends on the individual request and must not be stored
+//! 2. `RespondLayer`
+//! 3. authentication
+//! 4. rate limits, bulkheads and load shedding
+//! 5. **the idempotency layer**
+//! 6. `LeaderLayer`, if only the leader serves requests
+//! 7. a timeout
+//! 8. `error::layer()`, and the handler
 //!
-//! Client: put [`IdempotencyKeyLayer`] outside the retries.
+//! A timeout outside this layer responds while the handler continues, so the client's retry finds
+//! the request in flight.
+//!
+//! A retry layer inside this layer makes all its attempts under one claim, so the key does not keep
+//! it from running the handler twice. Let it retry only failures that had no side effect. Such a
+//! handler must not call [`release_key`], because the key would be released even if a later attempt
+//! succeeds.
+//!
+//! On a client, put [`IdempotencyKeyLayer`] outside the retry layer, so that all attempts have the
+//! same key.
+//!
+//! # Nested layers
+//! If a request passes a second idempotency layer during the execution of the same key, that layer
+//! only forwards it. Otherwise a layer that is mounted twice by mistake would wait for itself.
+//! Tasks that a handler spawns are not part of its execution.
+//!
+//! # An outage of the store
+//! If the store does not respond to a claim, it may still have recorded that claim. So the layer
+//! rejects the request, and releases the key in the background. It retries the release until the
+//! store responds, at most for the retention. After the release, the client's retry can run.
+//!
+//! The layer reduces the load on a failing store. It sends each claim once instead of twice, and
+//! about one release and one unsaved result a second. Once the store is healthy, the layer sends
+//! all unsaved results at once, and up to 8 releases at a time. It sends no release for a claim
+//! that [provably never reached the store](Store::may_have_granted).
+//!
+//! A delayed claim can reach the store after its release. So the layer sends the release again
+//! after a third of the lease, and at the ceiling. It also does so at once if a retry reaches this
+//! process and finds the key blocked.
+//!
+//! While the store is failing and 8192 releases are waiting, the layer sends one claim a second,
+//! and rejects the other requests at once. Waiting releases are lost if the process ends, so wait
+//! for them with [`drain`](IdempotencyHandle::drain).
 
 mod call;
 mod capture;
