@@ -1,5 +1,8 @@
 //! Carries W3C Trace Context from service to service.
 //!
+//! Start with [the guide](crate::guide::tracing), which shows how to get the trace id into your log
+//! lines. This page is the reference.
+//!
 //! - [`TraceServerLayer`] reads the trace of an incoming request, or starts one. Use it around
 //!   every server.
 //! - [`TraceClientLayer`] sends the trace with each outgoing call. Use it around every call that
@@ -86,9 +89,9 @@
 //! all existing `traceparent` and `tracestate` fields. Inside a retry layer, each attempt therefore
 //! has its own span id. [`Writer`] has other modes.
 //!
-//! A trace that starts in this layer is attached to the request and written as it is. Each attempt
-//! of an outer retry would then start its own trace. If there is no server layer, start the trace
-//! further out:
+//! If this layer starts the trace, it attaches the new context to the request, and sends that
+//! context itself instead of a child. Each attempt of an outer retry layer would then start its own
+//! trace. So if there is no server layer, start the trace around the whole operation:
 //!
 //! ```
 //! use mainstay::Rng;
@@ -113,14 +116,14 @@
 //! receive that decision. Services with OpenTelemetry's defaults follow it: they record only
 //! sampled traces.
 //!
-//! **A trace that starts in one of these layers is sampled, unless a [`Sampler`] decides
-//! otherwise.** These layers record nothing, and must not decide that no other service does. A
-//! service with OpenTelemetry's defaults at the edge sends the same flag. The flag means that the
-//! caller *may* have recorded the trace, so it is never wrong.
+//! **A trace that starts in one of these layers is marked as sampled, unless a [`Sampler`] decides
+//! otherwise.** These layers record no spans, but an unsampled trace would keep all downstream
+//! services from recording theirs. OpenTelemetry's default sampler sets the same flag. The flag
+//! only means that the caller *may* have recorded the trace.
 //!
-//! This has a cost. Services behind the edge that record a share of the traces that start *in them*
-//! now receive a decision, and record every trace. Set the share at the edge instead. Each trace is
-//! then recorded by all services or by none:
+//! This can increase your tracing volume. A downstream service that samples only a share of its own
+//! traces follows the flag, and records every trace. So set the share at the *edge*, the service in
+//! which traces start. Each trace is then recorded by all services or by none:
 //!
 //! ```
 //! use mainstay::Ratio;
@@ -141,13 +144,13 @@
 //! | a closure | as it decides |
 //!
 //! # With OpenTelemetry
-//! **In other services.** By default ([`Writer::Own`]), each call has its own span id. No service
-//! records that span, so a backend cannot place the callee's spans under those of this service's
-//! caller. [`Writer::Forward`] sends the caller's span id unchanged, and the tree stays complete.
-//! Use it for a service without spans that is between services with spans.
+//! **If only other services use it.** By default ([`Writer::Own`]), each outgoing call has a new
+//! span id. No service records that span, so the tracing backend cannot connect the downstream
+//! spans with the upstream ones. [`Writer::Forward`] sends the caller's span id unchanged, which
+//! keeps the tree complete. Use it in a service that records no spans, between services that do.
 //!
-//! **In this service.** The crate `mainstay-opentelemetry` adds a span for each request and each
-//! attempt. [`guide::tracing`](crate::guide::tracing) shows the set-up.
+//! **If this service uses it.** The crate `mainstay-opentelemetry` adds a span for each request and
+//! each attempt. [`guide::tracing`](crate::guide::tracing) shows the set-up.
 //!
 //! If another library writes the headers, such as `tower-otel`, use these layers to correct the
 //! headers that it reads and writes. OpenTelemetry's propagator for Rust (0.33) takes the first of
@@ -157,7 +160,7 @@
 //! - Put [`NormalizeTraceLayer`] outside that library's server layer.
 //! - Put [`TraceClientLayer`] with [`Writer::Other`] inside its client layer.
 //!
-//! Neither starts a trace, and the parent stays unchanged.
+//! Neither layer then starts a trace or changes the parent span id.
 //!
 //! # B3
 //! Zipkin and older service meshes send B3 headers instead of `traceparent`. With
@@ -196,8 +199,9 @@
 //! In a client layer, `minted` counts calls that lost their trace. They were made in a spawned
 //! task, by a response's body, inside a `Buffer`, or without an outer server layer.
 //!
-//! With the `tracing` feature, the layers record ids on the current span, in the fields with which
-//! it was created (`trace_id = tracing::field::Empty`):
+//! With the `tracing` feature, the layers record ids on the current span. They create no span
+//! themselves, and your span must already have the fields, as in
+//! `trace_id = tracing::field::Empty`:
 //!
 //! | Layer | Fields |
 //! |---|---|

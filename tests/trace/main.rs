@@ -4,6 +4,7 @@ mod boundary;
 mod client;
 mod kit;
 mod off;
+mod page;
 mod sampling;
 mod scope;
 mod server;
