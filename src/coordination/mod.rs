@@ -1,10 +1,12 @@
-//! Leader locks: one of several nodes acts at a time, and a resource can reject writes that arrive
-//! too late.
+//! Leader election with leases and fencing tokens: only one of several nodes acts at a time.
 //!
-//! Use a leader lock for work that one node must do, such as a scheduled job or a single writer. Do
-//! not use it if the work may run twice. Make such work idempotent instead. Do not use it alone to
-//! protect data either: combine it with a [gate](#with-a-gate-and-custom-settings), or with a
-//! database that compares tokens. The guide is [`guide::coordination`](crate::guide::coordination).
+//! Start with [the guide](crate::guide::coordination), which has complete programs. This page is
+//! the reference.
+//!
+//! Use a leader lock for work that only one node may do, such as a scheduled job or a single
+//! writer. If you can make the work idempotent, do that instead. A lock alone does not protect
+//! data: combine it with a [gate](#with-a-gate-and-custom-settings), or with a database that
+//! compares fencing tokens.
 //!
 //! ```
 //! use mainstay::coordination::LeaderElection;
@@ -27,32 +29,45 @@
 //!
 //! | Task | Method |
 //! |---|---|
-//! | run a job while this node leads, and again when it leads again | [`LeaderElection::lead`] |
-//! | run a short job on one of the nodes that it is scheduled on | [`LeaderElection::lead_once`] |
+//! | run a task while this node leads, and again when it leads again | [`LeaderElection::lead`] |
+//! | run a [scheduled job](crate::guide::coordination#a-scheduled-job) on only one node | [`LeaderElection::lead_once`]; or [`LeaderElection::try_campaign`] with a timeout, so that a node that was cut off does not run it late |
 //! | serve requests on the leader only | [`LeaderLayer`] |
 //! | release the lease before the process ends, on SIGTERM | `Shutdown::leader` with the feature `shutdown`, or [`LeaderElection::shutdown`] |
 //!
+//! # Vocabulary
+//! | Word | Meaning |
+//! |---|---|
+//! | lease | a lock that expires after its `ttl`, unless the leader renews it |
+//! | campaign | to try to get the lease. A node that campaigns is a *candidate* |
+//! | term | the period for which one node leads without interruption |
+//! | fencing token | the number of a term. Each term has a larger token than all earlier ones |
+//! | acceptor | a service that votes on who gets the lease. A leader needs a majority of the acceptors |
+//! | margin | the safety interval before a lease expires, in which the leader no longer works |
+//! | gate | a [`FencingGate`], which guards a resource and rejects tokens below the highest one that it has seen, its *floor* |
+//! | seal | to raise a gate's floor to a new leader's token, and wait for the older writes to end |
+//! | quarantine | the time after a restart in which an acceptor does not vote |
+//!
 //! # With a gate and custom settings
-//! A write of a stopped job can arrive after another node has started to lead. Each term therefore
-//! has a number that only increases: its fencing token. A resource that compares tokens rejects
-//! late writes.
+//! A former leader's write can arrive after another node has started to lead. A gate rejects such a
+//! write by its fencing token.
 //!
 //! ```
 //! use std::time::Duration;
 //!
 //! use mainstay::coordination::{
-//!     AcceptorId, AcceptorService, BootClock, ElectionConfig, EphemeralTokenStore, FencingGate,
-//!     LeaderElection, NodeId, QuorumConfig, QuorumLease, Timing, TimingConfig,
+//!     AcceptorId, AcceptorService, BootClock, ElectionConfig, EphemeralTokenStore,
+//!     FencingGate, LeaderElection, NodeId, QuorumConfig, QuorumLease, Timing, TimingConfig,
 //! };
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let timing = Timing::new(TimingConfig::default())?;
 //! let tokens = EphemeralTokenStore::new("report");
-//! // The acceptor runs in this process. In another process, reach it through a client, and keep
-//! // its tokens in a file.
-//! let acceptor = AcceptorService::embedded("report", AcceptorId(1), timing, tokens, BootClock);
-//! let acceptors = [(AcceptorId(1), acceptor)];
+//! // This acceptor runs in the same process. An acceptor in another process needs a
+//! // client service here, and must keep its tokens in a file.
+//! let id = AcceptorId(1);
+//! let acceptor = AcceptorService::embedded("report", id, timing, tokens, BootClock);
+//! let acceptors = [(id, acceptor)];
 //! let lease = QuorumLease::new("report", NodeId(1), acceptors, QuorumConfig::new(timing))?;
 //!
 //! let gate = FencingGate::in_memory(None);
@@ -91,20 +106,20 @@
 //! [`LeaderElection::campaign`] waits until this node leads, and returns a guard. Dropping the
 //! guard resigns.
 //!
-//! Work under a [`Term`] is polled only while the term is valid. The term ends one
-//! [margin](TimingConfig::margin) before its lease, and its work is dropped. The lease is released
-//! when no work runs under the term any more.
+//! A future that you pass to [`Term::run`] runs *under the term*: it is polled only while the term
+//! is valid. Without a renewal, the term ends one [margin](TimingConfig::margin) before its lease
+//! expires, and the future is dropped. The lease is released once no work runs under the term.
 //!
 //! The state of this node is a [`Leadership`]:
 //!
 //! ```text
-//!              campaign wins, sealed               half has passed
+//!              campaign wins, sealed             half of the lease is over
 //!   Follower ───────────────────────▶ Elected ◀──────────────────────▶ AtRisk
 //!      ▲                              │  │          renewed            │   │
-//!      │           resigned           │  │                             │   │ the margin begins
+//!      │           resigned           │  │                             │   │ margin begins
 //!      ├──────────────────────────────┘  │ lease lost, clock jump      │   ▼
 //!      │        next campaign            ▼                             │ Expiring
-//!      └───────────────────────────── Lost ◀───────────────────────────┘   │ released, or ended
+//!      └───────────────────────────── Lost ◀───────────────────────────┘   │ lease ends
 //!                                       ▲──────────────────────────────────┘
 //! ```
 //!
@@ -119,7 +134,7 @@
 //! | [`ElectionConfig::own_thread`] | off | on: renewals do not depend on how busy the executor is |
 //! | [`MembersConfig::allow_even`] | off | an even number of acceptors tolerates no more failures than one acceptor less |
 //! | [`LeaderConfig::min_remaining`] | zero | below the ttl less the margin |
-//! | [`LeaderConfig::enabled`] | on; **with a layer that is off, followers write too** | |
+//! | [`LeaderConfig::enabled`] | on; **if it is off, followers serve requests too** | |
 //! | [`QuorumConfig::wait`] | 500 ms | zero turns waiting off |
 //! | [`LeaseGuard::hold_at_least`] | the lease is released when its term ends | |
 //! | [`FencingLayer::on_missing`] | [`OnMissing::Refuse`] | |
@@ -155,8 +170,8 @@
 //! The remaining time of a lease changes all the time, so it is not a gauge. Call
 //! [`Term::remaining`].
 //!
-//! A lost term is logged as a warning. So is a store that fails in a campaign or a renewal: once
-//! for each cause of an outage, with the whole chain of errors.
+//! The election logs a warning if it loses a term. If its store fails in a campaign or a renewal,
+//! it logs each distinct cause of the outage once, with the whole error chain.
 //!
 //! # Anti-patterns
 //! - **Ending the process without [`shutdown`](LeaderElection::shutdown) or
@@ -164,11 +179,12 @@
 //!   ([`Timing::held`]). Dropping a guard releases the lease only in the background.
 //! - **Checking `is_valid` once and then writing.** The process can be suspended in between. Send
 //!   the token with the write, to a resource that compares it.
-//! - **Spawning tasks from guarded work.** A spawned task is not dropped with the work. Run the
-//!   task itself under the term.
-//! - **Blocking inside a poll.** Blocked work cannot be dropped in the margin.
-//! - **Keeping a guarded future without polling it.** It counts as work, and the next leader waits
-//!   for it.
+//! - **Spawning tasks from work under a term.** A spawned task is not dropped with that work. Wrap
+//!   the task itself in [`Term::run`].
+//! - **Blocking inside a poll.** A future that blocks its thread cannot be dropped when the term
+//!   ends.
+//! - **Keeping a future from [`Term::run`] without polling it.** It still counts as running work,
+//!   so the next leader waits for it.
 //!
 //! # Guarantees
 //! This and the next sections describe a lease from a majority of acceptors, as with
@@ -200,13 +216,13 @@
 //! **There may be no leader.** No node leads while a majority of the acceptors is unreachable, or
 //! after a crash until the lease has ended.
 //!
-//! **A lease only orders leaders.** It stores no data and replicates none.
+//! **A lease only determines who leads.** It neither stores nor replicates data.
 //!
 //! # Assumptions
 //! | Assumption | Effect if it is wrong |
 //! |---|---|
 //! | Each clock runs at the rate of true time within the `drift`, by default 10 % ([Clock rates](#clock-rates)). Clocks need not agree on the time. | Two nodes may hold the lease at the same time. The gate still rejects the older one. |
-//! | The clock counts the time while the machine is suspended, and never goes back. On Linux, `BootClock` does both. | A leader that wakes up relies on a lease that has ended. Restoring a snapshot of a virtual machine breaks this, and also reuses the incarnation of the node. Restart the processes after a restore. |
+//! | The clock counts the time while the machine is suspended, and never goes back. On Linux, `BootClock` does both. | A leader that wakes up relies on a lease that has ended. Restoring a snapshot of a virtual machine breaks this, and also reuses the random id of the process, its incarnation. Restart the processes after a restore. |
 //! | Synced data is on the disk: `fdatasync` works as documented. | After a power failure, a token may be used twice, and the gate cannot distinguish the two terms. |
 //! | In a token file, a power failure damages at most the 4 KiB block that is being written. | Both copies of a record may be damaged. The store then reports damage, or has lost the last tokens. |
 //! | All nodes use the same acceptors for as long as the election exists. | Two majorities may have no member in common. This allows two leaders, and tokens that decrease. |
@@ -255,32 +271,34 @@
 //! above a third of the ttl, the first renewal comes at the latest in the middle of the usable
 //! time.
 //!
-//! If no renewal succeeds, the leader is notified in three steps: at risk at half of the lease,
-//! expiring at the margin, and lost at the end. A renewal that failed, or whose response is
-//! missing, changes nothing: the last lease stays in force.
+//! If no renewal succeeds, the leader's [`Leadership`] changes three times: to `AtRisk` after half
+//! of the lease, to `Expiring` when the margin begins, and to `Lost` when the lease expires. A
+//! failed or unanswered renewal does not shorten the current lease.
 //!
 //! # How to choose the times
-//! **`ttl`** sets the time without a leader after a crash. A single candidate gets the lease at the
-//! latest after the time for which an acceptor keeps it, a tenth of the ttl of jitter, and two
-//! round trips. Several candidates can block each other and need another attempt, which costs one
-//! or two tenths of the ttl.
+//! **`ttl`** determines the time without a leader after a crash. For a single candidate, that is at
+//! most [`Timing::held`], plus jitter of a tenth of the ttl, plus two round trips. Several
+//! candidates can block each other and need another attempt, which costs one or two tenths of the
+//! ttl. A rejected candidate also waits for enough replies to learn whether another node has won.
+//! If an acceptor hangs, that wait takes up to a tenth of the ttl.
 //!
-//! Make the `ttl` at least ten times as long as two round trips to the slowest acceptor of a
-//! majority take on a bad day, including a slow disk. Otherwise, a tenth of the ttl is too short
-//! for a renewal. More frequent renewals do not make a takeover faster.
+//! A renewal needs two round trips to a majority, and must fit into a tenth of the ttl. So make the
+//! `ttl` at least twenty times a slow round trip to the slowest acceptor of that majority,
+//! including a slow disk. More frequent renewals do not make a takeover faster.
 //!
-//! **`margin`** is the time to stop. It has to cover:
+//! **`margin`** is the time that the leader has to stop its work. It has to cover:
 //!
 //! - the longest time for which one poll keeps a worker of the runtime busy
 //! - a pause of the process that you want to survive
 //! - the delivery time of messages that were sent, as far as you know it
 //!
-//! A margin above a third of the ttl leaves less time for renewals. A leader that needs the whole
-//! margin loses nothing. If it needs more, the gate has to reject its late writes.
+//! A margin above a third of the ttl leaves less time for renewals. A leader may safely use the
+//! whole margin to stop. If it needs longer, only a gate can reject its late writes.
 //!
-//! **`drift`** is an upper limit, not a measurement. The default of 0.1 costs a fifth of the ttl at
-//! a takeover, and 0.01 costs a fiftieth. If a hypervisor can stop a guest's clock for longer than
-//! the margin, no value of `drift` is safe. Then raise the margin, and use fencing.
+//! **`drift`** is an upper bound on the error of the clock rates, not a measurement. The default of
+//! 0.1 delays a takeover by a fifth of the ttl, and 0.01 by a fiftieth. If a hypervisor can stop a
+//! guest's clock for longer than the margin, no value of `drift` is safe. Then raise the margin,
+//! and use fencing.
 //!
 //! **`tick`** is the coarsest resolution of all clocks that take part.
 //!
@@ -293,8 +311,8 @@
 //! | The leader is cut off from a majority | It continues until the margin, and then stops. The other side elects a leader when the lease has run out there. |
 //! | The leader is cut off from the resource only | It stays the leader, because a lease does not check the resource. Let the leader resign if its work keeps failing. |
 //! | The leader's executor is blocked | Renewals are late, and the term ends by the clock. An election on its own thread still renews in time. Blocked work is not polled, so it cannot be dropped: the margin and the gate cover this case. |
-//! | A follower crashes | None. |
-//! | An acceptor crashes | None, while a majority is left. The acceptor responds again after its quarantine. |
+//! | A follower stops or crashes | With `among`, its acceptor stops too, which can end the leader's term: see the next row. |
+//! | An acceptor stops or crashes, and a majority is left | Usually none. But after an election with several candidates, the leader's lease may depend on this acceptor's vote. The term then ends, its work is dropped, and the remaining nodes elect a leader again. A restarted acceptor votes only after its quarantine, so leave more than that time between the nodes of a rolling restart. |
 //! | A majority of acceptors crashes or is unreachable | The leader stops at its margin. No node leads until a majority is back and its quarantine has ended. |
 //! | All nodes are restarted at once | As above: the first leader is elected after one quarantine. |
 //! | The store of an acceptor fails to write | That acceptor stops permanently and does not respond. Restart it together with its store. |
@@ -332,8 +350,8 @@
 //! use one acceptor with a durable store. Three acceptors are useful in three processes, on three
 //! machines, with three disks.
 //!
-//! A lock of another system needs fencing too: that of etcd alone does not keep two holders apart
-//! ([Jepsen, etcd 3.4.3](https://jepsen.io/analyses/etcd-3.4.3)).
+//! The locks of other systems need fencing too. For example, two clients can hold an etcd lock at
+//! once ([Jepsen, etcd 3.4.3](https://jepsen.io/analyses/etcd-3.4.3)).
 
 mod acceptor;
 mod clock;

@@ -1,9 +1,14 @@
 use mainstay::coordination::{CampaignError, LeaderElection};
 use std::time::Duration;
 
-/// Returns `None` if another node has the job. The process may exit when this returns.
-async fn run_once<T>(election: LeaderElection, hold: Duration, job: impl Future<Output = T>) -> Result<Option<T>, CampaignError> {
+/// Returns `None` if another node runs the job. The process may exit when this returns.
+async fn run_once<T>(
+    election: LeaderElection,
+    hold: Duration,
+    job: impl Future<Output = T>,
+) -> Result<Option<T>, CampaignError> {
     let output = election.lead_once(hold, |_term| job).await;
-    election.shutdown(Duration::MAX).await; // waits for the rest of `hold`, and releases the lease
+    // Waits for the rest of `hold`, and releases the lease.
+    election.shutdown(Duration::MAX).await;
     output
 }
