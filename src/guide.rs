@@ -221,6 +221,7 @@ pub mod benchmarks {}
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
+    doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
     cfg_attr(
         not(feature = "breaker"),
         doc = "[mainstay::breaker]: crate::guide::features"
@@ -239,6 +240,7 @@ pub mod benchmarks {}
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -562,6 +564,8 @@ pub mod grpc {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
     doc = "[grpc.md]: crate::guide::grpc",
     cfg_attr(
@@ -574,6 +578,11 @@ pub mod grpc {}
         doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
     ),
     doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
     cfg_attr(
         docsrs,
         doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
@@ -740,7 +749,9 @@ pub mod releasing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[breaker.md]: crate::guide::breaker",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[grpc.md]: crate::guide::grpc",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[limits.md]: crate::guide::limits",

@@ -345,7 +345,7 @@ impl BreakerConfig {
         self
     }
 
-    /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
+    /// Turns on a [dry run](super#dry-run): the layer decides as usual, but a call that it would
     /// reject passes and is counted. Default: `false`.
     pub const fn trial(mut self, trial: bool) -> Self {
         self.trial = trial;

@@ -1,6 +1,9 @@
 //! A circuit breaker: rejects calls while the inner service fails, so that callers do not wait and
 //! the service can recover.
 //!
+//! Start with [the guide](crate::guide::breaker), which helps you choose between the default and
+//! the textbook breaker. This page is the reference.
+//!
 //! Use it around every dependency that can fail as a whole. Create one layer value per dependency,
 //! so that each has its own circuit.
 //!
@@ -56,38 +59,6 @@
 //! # }
 //! ```
 //!
-//! # The textbook breaker
-//! The default breaker opens only for an [outage](#outages), and has several rules that save
-//! answers. [`BreakerConfig::textbook`] has none of them. It does only this:
-//!
-//! 1. **Closed.** After each failure, the circuit opens if the failures reach
-//!    `consecutive_failures`. It also opens if the `window` has `min_calls` results, and the
-//!    failures reach `failure_ratio`. Only calls that have ended count.
-//! 2. **Open.** All calls are rejected for exactly `open_base`.
-//! 3. **Half-open.** The next `probes` calls pass, and all others are rejected. The circuit opens
-//!    again with the first probe that fails. If all succeed, it closes and counts from zero.
-//!
-//! A result counts only if the state has not changed since its call began. A probe that has run for
-//! `probe_lease` has failed at that instant, so a lost probe cannot keep the circuit half-open. A
-//! [cancelled](#cancelled-calls) call does not count, and a cancelled probe releases its slot.
-//! Timeouts are failures, as with every rule.
-//!
-//! It is a combination of settings: [`Rule::Textbook`] changes the following defaults. Each setting
-//! that you set still applies. In a file, it is one line:
-//!
-//! ```toml
-//! breaker = { rule = "textbook", consecutive_failures = 5, open_base = "30s", probes = 3 }
-//! ```
-//!
-//! | Setting | Default with `Rule::Textbook` |
-//! |---|---|
-//! | `failure_ratio` | 50 %; off if `consecutive_failures` is set |
-//! | `min_calls` | 20, or the size of a smaller window by count |
-//! | `probe_successes` | `probes` |
-//! | `jitter`, `overdue_factor` | 0 |
-//! | `pushback` | [`Ignore`](OnPushback::Ignore) |
-//! | `forget_failures` | `false` |
-//!
 //! # States
 //! ```text
 //!              a ratio at the minimum calls, or consecutive failures
@@ -95,9 +66,9 @@
 //!   +--> | closed |                                                   | open | <-- open_for
 //!   |    +--------+            n - k + 1 probes failed                +------+
 //!   |      ^                                                           ^   |
-//! reset    | k of n probes     +---------------------------------------+   | the open duration
-//!   |      | succeeded         |                                           | has ended, and a call
-//!   |      |               +-----------+                                   | arrives: first probe
+//! reset    | k of n probes     +---------------------------------------+   | first call
+//!   |      | succeeded         |                                           | after the
+//!   |      |               +-----------+                                   | open duration
 //!   |      +---------------| half-open | <---------------------------------+
 //!   |                      +-----------+
 //!   |    +-------------+                 +----------+
@@ -105,33 +76,37 @@
 //!   |    +-------------+                 +----------+
 //!   +--------------------------------------+
 //! ```
-//! The methods of the handle work in every state.
+//! You can call `reset`, `force_open`, `open_for` and `disable` on the [`BreakerHandle`] in every
+//! state. In the diagram, n is `probes`, and k is `probe_successes`.
 //!
-//! **Closed.** Results are recorded in the window. After each failed or slow call, the ratios of
-//! the window are compared with their limits. So a success never opens the circuit.
+//! **Closed.** The breaker records results in a sliding window. A [classifier](crate::Classify)
+//! decides which results are failures. After each failed or slow call, the breaker compares the
+//! window's ratios with their thresholds. So a success never opens the circuit.
 //!
-//! - Results that the classifier returns as [`Outcome::Ignored`](crate::Outcome::Ignored) are not
-//!   counted, such as a rejection by an inner layer.
-//! - An [uncounted](crate::Failure::with_counted) failure, such as an exhausted quota, counts as a
-//!   success if there was a response.
+//! - A result that is classified as [`Outcome::Ignored`](crate::Outcome::Ignored) is not recorded.
+//!   An example is a rejection by an inner layer.
+//! - A failure that is marked as [not counted](crate::Failure::with_counted), such as an exhausted
+//!   quota, is recorded as a success if the service responded.
 //! - With [`Rule::Ratio`], a call in flight counts as a success if it has already run longer than
 //!   the failures took. So a few quick failures in a burst of slow calls do not open the circuit.
 //!
-//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles
-//! after each half-open state that fails, up to `open_max`. The jitter shortens it by a random
-//! part.
+//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles each
+//! time that the probes fail, up to `open_max`. Jitter shortens it by a random amount.
 //!
-//! - The default is 250 ms each time. A probe costs the service little. A recovery that is noticed
-//!   late costs every caller, and in a chain of services once per breaker.
+//! - The default is 250 ms each time, because one test call costs the service little. Noticing a
+//!   recovery late affects every caller, and in a chain of services each breaker adds its own
+//!   delay.
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
 //!   at least that time, within a limit. See [`OnPushback`].
 //!
-//! **Half-open.** The circuit admits `probes` calls as *probes*, and closes when `probe_successes`
-//! of them have succeeded. Each probe has a *lease*, the time within which it must succeed.
+//! **Half-open.** The circuit admits `probes` test calls, the *probes*, and closes when
+//! `probe_successes` of them have succeeded. Each probe must succeed within `probe_lease`, its
+//! *lease*.
 //!
 //! - A probe that is dropped or has an ignored outcome releases its slot for another call.
-//! - A probe that hangs blocks its slot for one more open duration, or for a hundredth of the
-//!   oldest probe's age if that is longer. It counts as failed when its lease ends.
+//! - If a probe hangs, the next probe is admitted after one more open duration, or after a
+//!   hundredth of the oldest probe's age if that is longer. The hung probe counts as failed when
+//!   its lease ends.
 //! - A probe that succeeds within its lease counts, even if quicker probes have failed meanwhile.
 //!
 //! So neither hung nor dropped probes can keep the circuit half-open without admitting calls. With
@@ -140,56 +115,87 @@
 //! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
 //! gradually, so that the recovered service does not get the full load at once.
 //!
+//! # The textbook breaker
+//! The default breaker opens only for an [outage](#outages), and has several rules that avoid
+//! rejecting calls that would succeed. [`BreakerConfig::textbook`] has none of these rules. It
+//! follows only your thresholds,
+//! [as the guide describes](crate::guide::breaker#the-textbook-breaker). In detail:
+//!
+//! - Only calls that have ended count, and only if the state has not changed since they began.
+//! - If you set both `consecutive_failures` and `failure_ratio`, either one opens the circuit.
+//! - A probe counts as failed as soon as it has run for `probe_lease`, so a hung probe cannot keep
+//!   the circuit half-open.
+//! - Timeouts are failures. A [cancelled](#cancelled-calls) call does not count, and a cancelled
+//!   probe releases its slot. So to detect a service that hangs, **set a timeout below your
+//!   callers' deadline,** or use [`Cancelled::FailureAfter`].
+//!
+//! In a settings file:
+//!
+//! ```toml
+//! breaker = { rule = "textbook", consecutive_failures = 5, open_base = "30s", probes = 3 }
+//! ```
+//!
+//! [`Rule::Textbook`] changes the following defaults. A value that you set yourself still applies.
+//!
+//! | Setting | Default with `Rule::Textbook` |
+//! |---|---|
+//! | `failure_ratio` | 50 %; off if `consecutive_failures` is set |
+//! | `min_calls` | 20, or the size of a count-based window if that is smaller |
+//! | `probe_successes` | `probes` |
+//! | `jitter`, `overdue_factor` | 0 |
+//! | `pushback` | [`Ignore`](OnPushback::Ignore) |
+//! | `forget_failures` | `false` |
+//!
 //! # Outages
 //! With [`Rule::Outage`], the default, the circuit opens only if the service is down. The window
-//! must have `min_calls` results and reach the `failure_ratio`. In addition, the breaker looks at
-//! the *run*: the failures since the last success. The run must meet four conditions.
+//! must have `min_calls` results, and reach the `failure_ratio`. In addition, the *failure streak*,
+//! which is all failures since the last success, must meet four conditions.
 //!
-//! 1. **Bad luck does not explain it.** The run must be about twenty times as long as the usual
-//!    number of failures between two successes. While few successes are known, it must be longer. A
-//!    run of 500 is always enough. If the service has never failed before, any run is enough.
+//! 1. **It is too long to be chance.** The streak must be about twenty times as long as the usual
+//!    number of failures between two successes. It must be longer while the breaker has seen few
+//!    successes. A streak of 500 is always enough. If the service has never failed before, any
+//!    streak is enough.
 //! 2. **Few calls in flight may still succeed.** A call that has already run longer than the
-//!    failures took may be a slow success. The run needs 50 failures for each such call. This
-//!    condition ends when the run has lasted one `probe_lease`, or when its latest failure is a
-//!    timeout.
+//!    failures took may be a slow success. The streak needs 50 failures for each such call. This
+//!    condition no longer applies once the streak has lasted one `probe_lease`, or if its latest
+//!    failure is a timeout.
 //! 3. **It has lasted long enough.** An open circuit notices a recovery only after a delay, and
 //!    rejects good calls meanwhile. The breaker estimates that delay as the usual duration of a
-//!    success, or as four times the duration of a failure if that is shorter. The run must have
+//!    success, or as four times the duration of a failure if that is shorter. The streak must have
 //!    lasted ten times the delay.
-//! 4. **It is the newest evidence.** Its latest call must have begun after the latest call that
-//!    succeeded. So the timeouts of old calls do not open the circuit after a recovery.
+//! 4. **It is newer than the last success.** Its latest call must have begun after the latest
+//!    successful call. So the timeouts of old calls do not open the circuit after a recovery.
 //!
-//! A circuit that has opened in this way closes at the first sign of life. The following rules do
-//! not apply if `probe_successes` is above 1, or if a `slow_ratio` is set.
+//! A circuit that has opened in this way closes as early as possible, by the following rules. They
+//! do not apply if `probe_successes` is above 1, or if a `slow_ratio` is set.
 //!
-//! - The circuit closes when any call succeeds that began during the run or later. That call need
-//!   not be a probe.
+//! - Any successful call closes the circuit, if it began during the streak or later. It need not be
+//!   a probe.
 //! - The circuit also closes when three probes have each run for four times the duration of a
 //!   failure, because they will probably succeed. Probes that have run for four times the usual
 //!   duration of a success seem to hang, and do not close it.
-//! - After a pause in the calls, the last failure is old evidence, and a burst may come. So the
-//!   circuit then admits every call as a probe. It does so until a probe fails, and for no longer
-//!   than the pause has lasted. The pause counts from the time at which a probe was due, and must
-//!   be longer than each of these times:
+//! - During a pause in the calls, the service may have recovered, and a burst may follow. So after
+//!   a pause, the circuit admits every call as a probe. It does so until a probe fails, and for no
+//!   longer than the pause has lasted. The pause counts from the time at which a probe was due, and
+//!   must be longer than each of these times:
 //!   - the open duration, because calls in steady traffic have shorter gaps;
-//!   - a hundredth of the outage so far, so that a long outage is spared most bursts;
+//!   - a hundredth of the outage so far, so that most bursts are still rejected in a long outage;
 //!   - 10 s, if the failed calls came one at a time, because such a client rarely sends a burst.
-//! - If a failure asks callers to retry later, the circuit stays open for that time, but for no
-//!   more than a hundredth of the outage so far. It always allows 1 s, and never more than 10 s.
-//!   With an `open_max`, only that setting limits the time. The retry layer waits for the whole
-//!   time in any case.
+//! - If a failure asks callers to retry later, the circuit stays open for that time, up to a cap.
+//!   The cap is a hundredth of the outage so far, but at least 1 s and at most 10 s. If you set
+//!   `open_max`, that is the cap instead. The retry layer always waits for the whole requested
+//!   time.
 //!
 //! # Old failures
-//! The default breaker forgets its failures after about a minute. **A breaker whose rule you have
-//! chosen does not**, unless you set [`forget_failures`](BreakerConfig::forget_failures).
+//! The default breaker's failures expire after about a minute. **A customised breaker's failures do
+//! not,** unless you set [`forget_failures`](BreakerConfig::forget_failures).
 //!
-//! You have chosen the rule if one of these settings differs from its default: `rule`, `window`,
+//! A breaker is customised if one of these settings differs from its default: `rule`, `window`,
 //! `min_calls`, `failure_ratio`, `slow_ratio`, `consecutive_failures`, `open_base`, `open_max`,
-//! `pushback`, `probes`, `probe_successes` or `ramp`. Only the values matter, so a file that spells
-//! out the defaults still forgets.
+//! `pushback`, `probes`, `probe_successes` or `ramp`. Only the values matter, so a settings file
+//! that repeats the defaults changes nothing.
 //!
-//! In a breaker that forgets, failed and slow calls expire together, when both of these times have
-//! passed:
+//! All failed and slow calls expire together, when both of these times have passed:
 //!
 //! - 55 s since the latest of them began,
 //! - the open duration and 25 s more since it ended. If `open_max` is set, it replaces the open
@@ -200,12 +206,12 @@
 //! - An open or half-open circuit closes at the next call, without a probe, whatever has opened it.
 //!   If a probe has been running for 10 s or more, the service may still hang, so the circuit waits
 //!   for the end of that probe. A ramp counts from the expiry, not from the call.
-//! - A closed circuit sets its count of consecutive failures to zero, and empties a window by
-//!   count. A window by time keeps its calls for its own length.
+//! - A closed circuit sets its count of consecutive failures to zero, and empties a count-based
+//!   window. A time-based window keeps its calls for its usual length.
 //!
-//! So calls that are more than 55 s apart never open such a circuit, unless `open_base` or
-//! `open_max` is about as long as the gap between them. A circuit that is forced open, or open
-//! without an end, never closes by itself.
+//! So if failures expire, calls that are more than 55 s apart never open the circuit, unless
+//! `open_base` or `open_max` is about as long as the gap between them. A circuit that is forced
+//! open, or whose open duration is unlimited, never closes by itself.
 //!
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
@@ -219,14 +225,17 @@
 //!
 //! - A call is overdue if it took at least [`overdue_factor`](BreakerConfig::overdue_factor) times
 //!   the mean duration of recent successful calls, and at least 100 ms.
-//! - A call that is dropped after 8 s or more is taken for a long poll, and does not count. If your
-//!   callers wait that long, give them a deadline, or set [`Cancelled::FailureAfter`]. If you have
-//!   shorter polls, set `overdue_factor(0)`.
-//! - A call that an outer timeout layer of this crate ends, such as that of `Stack::server`, is not
-//!   taken for a long poll. Keep that timeout above the duration of your polls.
-//! - Overdue calls that are cancelled within 2 ms count as one failure, because one user may have
-//!   left a page of many calls. Once three failures have followed each other without a success,
-//!   every overdue call counts.
+//! - A call that its caller drops after 8 s or more is assumed to be a long poll, and does not
+//!   count. If your callers wait that long for ordinary calls, give them a deadline, or set
+//!   [`Cancelled::FailureAfter`].
+//! - An outer timeout layer of this crate, such as that of `Stack::server`, is treated as the
+//!   caller's deadline. An overdue call that it ends counts, even after 8 s. So keep that timeout
+//!   above the duration of your long polls.
+//! - Set `overdue_factor(0)` if your long polls are dropped before 8 s, or are ended by a deadline
+//!   or by such a timeout.
+//! - Overdue calls that are cancelled within 2 ms of each other count as one failure, because one
+//!   user may have left a web page that made many calls. After three consecutive failures, every
+//!   overdue call counts.
 //!
 //! With a [`slow_ratio`](BreakerConfig::slow_ratio), a call also counts as slow while it is still in
 //! flight, once it is older than [`slow_duration`](BreakerConfig::slow_duration).
@@ -237,8 +246,8 @@
 //!
 //! - The same applies if an inner layer ended the call because the caller's
 //!   [`Deadline`](crate::Deadline) passed.
-//! - A timeout *below* the breaker in the stack is always a failure. So is an attempt that ends
-//!   after nine tenths of its stack's deadline.
+//! - A timeout *inside* the breaker is always a failure. So is an attempt that is cancelled after
+//!   it has used nine tenths of its own stack's deadline.
 //! - A response future that is dropped before its first poll also counts as cancelled, because the
 //!   inner service was called.
 //! - A panic of the inner service propagates to the caller and counts as a failure, whatever its
@@ -246,9 +255,10 @@
 //! - A call that is dropped because its caller panics counts as cancelled.
 //!
 //! # When a call is settled
-//! By default a call is settled with its response ([`AtResponse`]). Some failures come after the
-//! head of the response, such as those in gRPC trailers. To count them, pass a strategy to
-//! [`settle`](BreakerLayer::settle) that keeps the call [`Unsettled`] until its result is known.
+//! To *settle* a call means to record its result. By default, the breaker does so when the response
+//! arrives ([`AtResponse`]). Some failures come after the response headers, such as those in gRPC
+//! trailers. To count them, pass a strategy to [`settle`](BreakerLayer::settle) that keeps the call
+//! [`Unsettled`] until its result is known.
 //!
 //! - The result counts in the epoch in which the call was admitted.
 //! - A probe keeps its slot until it is settled or its lease ends. The strategies for HTTP and gRPC
@@ -260,8 +270,8 @@
 //! An open circuit is ready, so that `call` can reject at once. It does not poll the inner service.
 //!
 //! - If a call is rejected after the inner service was polled, the breaker replaces that instance
-//!   with a clone. This releases any permit or queue place. The inner service must therefore be
-//!   `Clone`; otherwise put `tower::buffer` below the breaker.
+//!   with a clone. This releases any permit or queue position that it has reserved. The inner
+//!   service must therefore be `Clone`; otherwise wrap it in `tower::buffer`.
 //! - If the circuit closes between `poll_ready` and `call`, that one call is still rejected,
 //!   because the inner service was not polled.
 //! - If the circuit opens while a task waits for the inner service, the task is woken.
@@ -274,32 +284,33 @@
 //! For load balancers, [`not_ready_while_open`](BreakerLayer::not_ready_while_open) makes the
 //! services not ready instead, and wakes the waiting tasks when they can continue.
 //!
-//! # A trial
-//! With [`trial`](BreakerConfig::trial), the circuit decides as usual, but rejects no call.
-//! It counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs
-//! it at level debug. [`guide::limits`](crate::guide::limits) shows a rollout.
+//! # Dry run
+//! The setting [`trial`](BreakerConfig::trial) turns on a dry run, also known as shadow mode. The
+//! breaker decides as usual, but rejects no call. It counts each call that it would have rejected
+//! in `mainstay_trial_rejections_total`, and logs it at level debug.
+//! [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
-//! - A call that passes only because of the trial is not a probe, and its result is not recorded.
+//! - A call that passes only because of the dry run is not a probe, and its result is not recorded.
 //! - The handle, its watch, the metrics and the log show a closed circuit, and the service stays
 //!   ready. [`BreakerSnapshot::trial_state`] has the state that the circuit would have.
-//! - If the trial ends while the circuit would be open, the circuit rejects calls at once.
-//! - [`force_open`](BreakerHandle::force_open) and [`open_for`](BreakerHandle::open_for) are orders
-//!   of an operator. They reject calls in a trial too.
+//! - If the dry run ends while the circuit would be open, the circuit rejects calls at once.
+//! - [`force_open`](BreakerHandle::force_open) and [`open_for`](BreakerHandle::open_for) are manual
+//!   overrides, so they reject calls in a dry run too.
 //!
 //! # Rejections
 //! | Kind | Executed | When | `retry_after` |
 //! |---|---|---|---|
 //! | [`CircuitOpen`](crate::Kind::CircuitOpen) | `No` | the circuit is open | the remaining open duration at `poll_ready`, or at `call` if the circuit has opened again since |
 //! | | `No` | all probe slots are taken | the time until another probe is admitted |
-//! | | `No` | the ramp rejects its share | the time until the ramp ends |
-//! | | `No` | the circuit is forced open, or open without an end | none |
+//! | | `No` | the ramp does not admit this call yet | the time until the ramp ends |
+//! | | `No` | the circuit is forced open, or its open duration is unlimited | none |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the caller's deadline had passed before the call | none |
 //!
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|
 //! | [`window`](BreakerConfig::window) | 10 s in 10 buckets | from 1 ms, 1 to 120 buckets; or 1 to 100 000 calls |
-//! | [`min_calls`](BreakerConfig::min_calls) | 20 | from 1; at most the size of a window by count |
+//! | [`min_calls`](BreakerConfig::min_calls) | 20 | from 1; at most the size of a count-based window |
 //! | [`failure_ratio`](BreakerConfig::failure_ratio) | 90 % | above 0, or off |
 //! | [`rule`](BreakerConfig::rule) | [`Outage`](Rule::Outage) from a `failure_ratio` of 90 % up, otherwise [`Ratio`](Rule::Ratio) | |
 //! | [`slow_ratio`](BreakerConfig::slow_ratio) | off | above 0 |
@@ -316,20 +327,20 @@
 //! | [`ramp_floor`](BreakerConfig::ramp_floor) | 10 % | any share |
 //! | [`cancelled`](BreakerConfig::cancelled) | [`Ignore`](Cancelled::Ignore) | |
 //! | [`overdue_factor`](BreakerConfig::overdue_factor) | 5 | 0 turns it off |
-//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless you have [chosen the rule](#old-failures) | |
+//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless the breaker is [customised](#old-failures) | |
 //! | [`trial`](BreakerConfig::trial) | `false` | |
 //!
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
 //!
 //! The lease of a probe and the limit of a timeout layer are both 30 s by default. With a timeout
-//! below the breaker, a hung probe therefore ends at about the same time as its lease.
+//! inside the breaker, a hung probe therefore ends at about the same time as its lease.
 //!
 //! `docs/measurements/figures.md` shows the traffic in which these defaults reject calls that would
 //! have succeeded.
 //!
 //! # Cost
 //! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only
-//!   its thread's shard of the circuit. Threads share a lock only for a window by count.
+//!   its thread's shard of the circuit. Threads share a lock only for a count-based window.
 //! - A call that fails, is slow or is a probe also takes the circuit's lock.
 //! - A rejection by an open circuit reads the clock once, in `poll_ready`.
 //! - Calls do not allocate. A rejection allocates once if the stack's error is boxed
@@ -373,8 +384,8 @@
 //!   and clone the layer or its services.
 //!
 //! # In a stack
-//! Put it below the retry, so that each attempt is counted, and no attempt is spent on an open
-//! circuit. Put it above the timeout of a single attempt, so that timeouts count as failures.
+//! Put it inside the retry, so that each attempt is counted, and no attempt is spent on an open
+//! circuit. Put it outside the timeout of a single attempt, so that timeouts count as failures.
 
 // A healthy call: `service` asks `circuit`, which looks into `shards` for the phase (`state`).
 // `future` holds the permit and returns the result to `circuit` and `shards`, which record it in

@@ -118,7 +118,7 @@ pub struct BreakerSnapshot {
 pub type Snapshot = BreakerSnapshot;
 
 impl BreakerSnapshot {
-    /// Returns the state. A circuit in [trial](super#a-trial) stays closed, because it
+    /// Returns the state. A circuit in a [dry run](super#dry-run) stays closed, because it
     /// admits all calls.
     pub const fn state(&self) -> State {
         self.state

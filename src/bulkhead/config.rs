@@ -187,7 +187,7 @@ impl BulkheadConfig {
         /// because it does not wait for them.
         pub const fn backlog_after(backlog_after: Duration);
 
-        /// The [lag of the runtime](super#a-runtime-that-is-behind) above which calls are rejected.
+        /// The [lag of the runtime](super#scheduler-lag) above which calls are rejected.
         /// For a call with a deadline, the limit is at most half of its time, but not below 100 ms
         /// for that reason. Default: 2 s in the stack of a server, otherwise no limit. Range: above
         /// zero. [`Duration::MAX`] turns the measurement off.
@@ -198,7 +198,7 @@ impl BulkheadConfig {
         /// of `concurrency` and `queue` together, once a second key has called. Range: at least 1.
         pub const fn key_concurrency(key_concurrency: u32) = Some;
 
-        /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
+        /// Turns on a [dry run](super#dry-run): the layer decides as usual, but a call that it would
         /// reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit
         /// without a [queue](Self::queue).
         pub const fn trial(trial: bool);

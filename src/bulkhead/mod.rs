@@ -1,16 +1,19 @@
-//! Limits the number of concurrent calls, and queues a limited number of others.
+//! Limits the number of concurrent calls, with an optional bounded queue.
 //!
-//! Use it
+//! Start with [the guide](crate::guide::bulkhead), which shows how to choose the limit. This page
+//! is the reference.
 //!
-//! - in front of every dependency that can become slow, one bulkhead for each. Otherwise, a caller
-//!   that waits for one slow dependency ends up with all its memory, connections and tasks there.
+//! Use a bulkhead
+//!
+//! - in front of every dependency that can become slow, one for each. Otherwise, calls that wait
+//!   for one slow dependency can use up all your memory, connections and tasks.
 //! - on a server, in front of work with limited capacity.
 //!
 //! Do **not** use it
 //!
 //! - to limit calls per second: it counts calls in flight, however long each takes.
 //! - to end calls that hang: that needs a [`timeout`](crate::timeout). Every bulkhead needs one
-//!   below it.
+//!   inside it.
 //!
 //! ```
 //! use mainstay::bulkhead::BulkheadLayer;
@@ -38,7 +41,8 @@
 //!
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), BoxError> {
-//! let ledger = BulkheadLayer::new("ledger", BulkheadConfig::default().concurrency(1).queue(1))?;
+//! let config = BulkheadConfig::default().concurrency(1).queue(1);
+//! let ledger = BulkheadLayer::new("ledger", config)?;
 //! let handle = ledger.handle();
 //! let mut service = ServiceBuilder::new().layer(ledger).service_fn(|n: u32| async move {
 //!     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -62,20 +66,19 @@
 //! ```
 //!
 //! # Permits
-//! A call takes its permit in `call`. A clone that is ready and idle holds none. The permit is
-//! released
+//! A call needs one of the `concurrency` permits to run. It takes the permit in `call`, not in
+//! `poll_ready`, so an idle clone of the service holds none. The permit is released
 //!
 //! - when the inner service has responded and its future is dropped,
 //! - when the call is dropped,
 //! - when the call panics.
 //!
-//! A [`Hold`] can keep the permit longer. With the `http` feature, it can be kept until the
-//! response body has ended. A handler keeps it for work that outlives the call with a
-//! [`SharedPermit`].
+//! A [`Hold`] strategy can keep the permit longer: with the `http` feature, until the response body
+//! has ended. A handler can pass a [`SharedPermit`] to work that outlives the call.
 //!
 //! While calls are waiting, a released permit goes to the next of them in [order](Order), never to
 //! a new call. If that call is dropped before it runs, the permit goes to the next one. A future
-//! that is kept but not polled keeps its permit or its place in the queue.
+//! that is kept but not polled keeps its permit or its queue position.
 //!
 //! # Waiting
 //! The queue is limited in length and in time. A wait ends after `max_wait`, or at the caller's
@@ -101,50 +104,53 @@
 //! ```
 //!
 //! The limit starts at `concurrency`. The bulkhead measures the calls in *windows*, each of at
-//! least 50 calls and 250 ms. It compares their mean duration with the *baseline*, the duration of
-//! calls that did not wait in a queue of the service. A window is *slow* if its calls take more
-//! than 2.5 times the baseline. After each window, the bulkhead sets the limit to between half and
-//! twice the calls that were in flight, or leaves it as it is.
+//! least 50 calls and 250 ms. It compares their mean latency with the *baseline*, the latency when
+//! requests are not queueing inside the service. A window is *slow* if its calls take more than 2.5
+//! times the baseline. After each window, the bulkhead either keeps the limit, or sets it to
+//! between half and twice the number of calls that were in flight.
 //!
 //! **The limit falls** in these cases:
 //!
-//! - Most calls of a window time out or meet an overload, such as a 503. Outside of a `Stack`, the
-//!   layer needs a [classifier](BulkheadLayer::classify) to recognise an overload.
-//! - The window is slow, and there is a sign that the service has a queue. One sign is that even
-//!   the fastest calls become slower while the calls in flight grow. Another is that the calls have
-//!   reached `concurrency`. The third is that a tenth of the calls meet an overload. Some long
-//!   calls or slow uploads among the usual ones are not a sign.
+//! - Most calls of a window time out or get an overload response, such as a 503. Outside a `Stack`,
+//!   the layer needs a [classifier](BulkheadLayer::classify) to recognise such a response.
+//! - The window is slow, and there is one of three signs that requests are queueing inside the
+//!   service. A few long calls or slow uploads among normal ones are not such a sign.
+//!   - Even the fastest calls become slower as more calls are in flight.
+//!   - The number of calls in flight has reached `concurrency`.
+//!   - A tenth of the calls get an overload response.
 //! - Every call of the window is slow, and there is no such sign. Only a lower limit can then show
-//!   whether the service has a queue. This test rejects calls, so it is rare: the bulkhead must
-//!   first have seen 600 calls for each call in flight, and 15,000 more.
+//!   whether requests are queueing. This experiment rejects calls, so it is rare: the bulkhead must
+//!   first have seen 15,000 calls, plus 600 for each call in flight.
 //!
-//! **Each fall for slow calls is a test.** If fewer calls in flight are not faster, the service has
-//! become slower, and the limit returns to its earlier value. Such a test rejects calls for a few
-//! times their duration. It is repeated whenever the calls become slower still. If 150 consecutive
-//! windows stay slow after a test, the bulkhead takes a new baseline from them.
+//! **After lowering the limit for slow calls, the bulkhead checks whether that helped.** If the
+//! calls are no faster, the service itself has become slower, and the limit returns to its earlier
+//! value. Such an experiment rejects calls for a few times the latency of a call. It is repeated
+//! whenever the calls become slower still. If 150 consecutive windows stay slow afterwards, the
+//! bulkhead takes a new baseline from them.
 //!
-//! **The limit grows** after any other window, if more than half of it was used. After 20
-//! consecutive windows in which the calls did not reach it, it returns to `concurrency`.
+//! **The limit grows** after any other window in which more than half of the permits were in use.
+//! It returns to `concurrency` after 20 consecutive windows in which it was not reached.
 //!
-//! **The bulkhead forgets an overload.** A call is *under pressure* if it meets an overload, or if
-//! it takes over twice the baseline while the limit is reached.
+//! **The limit resets after an overload.** A call is *under pressure* if it gets an overload
+//! response, or if it takes over twice the baseline while all permits are in use.
 //!
 //! - The limit returns to `concurrency`, and all measurements are dropped, 55 s after the start of
 //!   the last call under pressure. At least 25 s must have passed since the end of that call.
-//! - A limit that is still needed stays. It is needed while over a quarter of it is in use, and it
-//!   was reached within the last 25 s or the last 20 durations of a call.
-//! - A window that has too few calls after 55 s is dropped, once no call is in flight. So a quiet
-//!   client never lowers its limit.
+//! - The limit does not reset while it is still needed. That means that over a quarter of the
+//!   permits are in use, and all were in use recently: within 25 s, or within 20 times the latency
+//!   of a call.
+//! - A window that has too few calls after 55 s is discarded, once no call is in flight. So a
+//!   client with few calls never lowers its limit.
 //!
 //! Cancelled calls and other failures are not measured. A [`queue`](BulkheadConfig::queue) keeps
 //! short bursts from being rejected.
 //!
 //! Several clients of one service can each have an adaptive limit. Keep the sum of their
-//! `min_concurrency` near the capacity of the service, or below it. A limit in the server keeps a
-//! shorter queue, because it sees the whole load.
+//! `min_concurrency` near the capacity of the service, or below it. An adaptive limit on the server
+//! reduces queueing further, because it sees the whole load.
 //!
-//! To learn the baseline, the bulkhead must see the service without a queue once. It finds a queue
-//! late if the queue does not grow, or if some calls skip it.
+//! To learn the baseline, the bulkhead must once see the service without queueing. It detects
+//! queueing late if the service's queue has a constant length, or if some calls bypass that queue.
 //!
 //! Keep a fixed limit for long streams, because only the time until the response is measured.
 //!
@@ -155,9 +161,9 @@
 //! - [`backlog_wait`](BulkheadConfig::backlog_wait) shortens the wait while the queue is never
 //!   empty. Set it to the usual duration of a call, and
 //!   [`backlog_after`](BulkheadConfig::backlog_after) to 20 times that.
-//! - [`by_priority`](BulkheadConfig::by_priority) serves the most important calls first, and keeps
-//!   places in the queue for them, or permits if there is no queue. The layers of `deadline` carry
-//!   the [`Priority`](crate::Priority) from service to service.
+//! - [`by_priority`](BulkheadConfig::by_priority) serves the most important calls first. It
+//!   reserves part of the queue for them, or some permits if there is no queue. The layers of the
+//!   module `deadline` carry the [`Priority`](crate::Priority) from service to service.
 //!
 //! ```
 //! use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
@@ -172,19 +178,19 @@
 //! # Ok::<(), mainstay::ConfigError>(())
 //! ```
 //!
-//! # A runtime that is behind
-//! Handlers that compute never fill a bulkhead: their requests wait in tokio and in the kernel,
-//! before any layer sees them. So the bulkhead of a server also measures the lag, the time for
-//! which tasks have waited for the current thread. Above [`max_lag`](BulkheadConfig::max_lag), it
-//! rejects calls.
+//! # Scheduler lag
+//! CPU-bound handlers never fill a bulkhead, because new requests wait in tokio and in the kernel
+//! before any layer sees them. So a server's bulkhead also measures the *lag*: how long runnable
+//! tasks have waited for the current thread. It rejects calls while the lag is above
+//! [`max_lag`](BulkheadConfig::max_lag).
 //!
-//! Three things change the lag at which a call is rejected:
+//! Three things change that threshold:
 //!
 //! - **A deadline lowers it** to half of the call's remaining time, but not below 100 ms.
 //! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times
 //!   the lag of a normal call, a low call three quarters, and a background call half.
-//! - **An overload halves it.** That lasts for twice the limit after each such rejection, and for
-//!   at least 1 s. The expected work of the calls that were just admitted then counts as lag too.
+//! - **Each rejection for lag halves it** for a while: for twice the lag limit, and at least 1 s.
+//!   During that time, the expected CPU time of newly admitted calls counts as lag too.
 //!
 //! The measurement follows these rules:
 //!
@@ -195,10 +201,11 @@
 //!   arrive.
 //!
 //! # Calls of one key
-//! A client within its rate can still take all permits, if its calls are slow. Inside a rate limit
-//! with a key, the bulkhead therefore bounds the calls of each key:
-//! [`key_concurrency`](BulkheadConfig::key_concurrency). If several rate limits have a key, the
-//! outermost one counts. Both layers must be in one stack or `ServiceBuilder`.
+//! A client that stays within its rate limit can still take all permits, if its calls are slow. So
+//! if an outer rate limit identifies clients by a key, the bulkhead also limits the concurrent
+//! calls of each key, to [`key_concurrency`](BulkheadConfig::key_concurrency). If several rate
+//! limits have a key, the bulkhead uses the outermost one. Both layers must be in one stack or
+//! `ServiceBuilder`.
 //!
 //! # Readiness
 //! The bulkhead is always ready. It polls its inner service in `call`, after the call has its
@@ -211,22 +218,24 @@
 //!   ready later is not called.
 //! - If the inner service fails to become ready, the future returns that error.
 //!
-//! # A trial
-//! With [`trial`](BulkheadConfig::trial), the layer decides as usual, but rejects no call. It
-//! counts each call that it would have rejected in `mainstay_trial_rejections_total`, and logs it
-//! at level debug. [`guide::limits`](crate::guide::limits) shows a rollout.
+//! # Dry run
+//! The setting [`trial`](BulkheadConfig::trial) turns on a dry run, also known as shadow mode. The
+//! layer decides as usual, but rejects no call. It counts each call that it would have rejected in
+//! `mainstay_trial_rejections_total`, and logs it at level debug.
+//! [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
-//! - A call that passes only because of the trial takes no permit, and does not count for its key.
-//!   It is not among the calls [in flight](BulkheadHandle::in_flight), also after the trial.
-//! - Such calls still load the service. If that makes other calls slower, the trial counts more
-//!   calls than the limit would reject.
-//! - A trial delays no call, so it cannot have a queue. It cannot have an adaptive limit either.
-//!   Calls that wait when a trial begins keep their places and their `max_wait`.
+//! - A call that passes only because of the dry run takes no permit, and does not count for its
+//!   key. It never counts as [in flight](BulkheadHandle::in_flight), even after the dry run has
+//!   ended.
+//! - Such calls still load the service. If that makes other calls slower, the dry run reports more
+//!   rejections than the enforced limit would cause.
+//! - A dry run delays no call, so it cannot have a queue. It cannot have an adaptive limit either.
+//!   Calls that are queued when it begins keep their positions and their `max_wait`.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
 //! |---|---|---|---|
-//! | [`BulkheadFull`](crate::Kind::BulkheadFull) | `No` | no permit is free, and the queue is full for calls of this priority; the free permits are for higher priorities; the runtime is behind | when to retry |
+//! | [`BulkheadFull`](crate::Kind::BulkheadFull) | `No` | no permit is free, and the queue is full for calls of this priority; the free permits are for higher priorities; the scheduler lag is too high | when to retry |
 //! | [`RateLimited`](crate::Kind::RateLimited) | `No` | the key has too many calls in flight | when to retry |
 //! | [`QueueTimeout`](crate::Kind::QueueTimeout) | `No` | no permit became free within `max_wait`, or within `backlog_wait` during a backlog | when to retry |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | the limit and the elapsed time |
@@ -234,7 +243,7 @@
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|
-//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 in the stack of a client, unless the limit is adaptive; then at least `min_concurrency` | at least 1 |
+//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 for a fixed limit in a client stack; at least `min_concurrency` for an adaptive limit | at least 1 |
 //! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
 //! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
 //! | [`queue`](BulkheadConfig::queue) | 0: reject immediately; `concurrency` if `max_wait`, `backlog_wait` or `order` is set | any |

@@ -1,14 +1,17 @@
-//! Retries failed calls, limited by a budget.
+//! Retries failed calls with exponential backoff and jitter, within a retry budget.
 //!
-//! Use it for failures that pass on their own: a lost connection, a restart, a short overload.
-//! Retry at **one** level only: the outermost one that can decide whether a retry is safe.
+//! Start with [the guide](crate::guide::retry), which has examples for HTTP. This page is the
+//! reference.
+//!
+//! Use the layer for transient failures: a lost connection, a restart, a short overload. Retry at
+//! **one** level only: the outermost one that can decide whether a retry is safe.
 //!
 //! Do **not** use it
 //! - for requests that must not run twice, unless a [`Replay`] rule excludes them,
 //! - for work that must survive the process: use a queue for that.
 //!
-//! If all clients of a service retry, the service receives the sum of their retries. Keep the
-//! [budget](#budget).
+//! Keep the [retry budget](#budget), which limits the retries of all calls together. A failing
+//! service receives the retries of all its clients at once.
 //!
 //! ```
 //! use mainstay::retry::{RetryConfig, RetryLayer};
@@ -25,7 +28,8 @@
 //! # }
 //! ```
 //!
-//! A classifier decides which results are failures, and a handle reads the counters:
+//! A *classifier* is a function that decides which results are failures. The layer's *handle* reads
+//! its counters:
 //!
 //! ```
 //! use mainstay::retry::{RetryConfig, RetryLayer, Stop};
@@ -46,13 +50,14 @@
 //! let handle = layer.handle();
 //!
 //! static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
-//! let mut service = ServiceBuilder::new().layer(layer).service_fn(|item: u16| async move {
+//! let inventory = |item: u16| async move {
 //!     match ATTEMPTS.fetch_add(1, Ordering::Relaxed) {
 //!         0 => Err("connection reset".into()),
 //!         1 => Ok(503),
 //!         _ => Ok::<u16, BoxError>(item),
 //!     }
-//! });
+//! };
+//! let mut service = ServiceBuilder::new().layer(layer).service_fn(inventory);
 //!
 //! assert_eq!(service.ready().await?.call(200).await?, 200);
 //! assert_eq!(handle.snapshot().further_attempts(), 2);
@@ -80,14 +85,14 @@
 //! | the wait would end at or after `max_elapsed` | `Elapsed` |
 //! | the [`budget`] does not allow a retry | `Budget` |
 //!
-//! A wait therefore starts only if it can end in time. Its length is:
+//! So the layer starts a wait only if it will end in time. There are two kinds of wait:
 //!
-//! - **Backoff:** drawn as [`Jitter`] describes, starting from `base_delay`, or from
-//!   `base_overload` after an overload.
-//! - **Pushback:** if the service asked for a wait ([`Pushback::After`](crate::Pushback::After)),
-//!   no retry is sent earlier. A service asks all callers that it rejects at one moment for the
-//!   same wait. To spread them out, the layer adds a random time of up to the same length, at most
-//!   `base_overload`. The next backoff starts at its base again.
+//! - **Backoff:** it starts at `base_delay`, or at `base_overload` after an overload such as a 503.
+//!   [`Jitter`] randomises it.
+//! - **Pushback:** the service asked for a wait ([`Pushback::After`](crate::Pushback::After)), as
+//!   with `Retry-After`. The layer never retries earlier. Callers that were rejected together would
+//!   also return together, so the layer adds a random time. That time is at most the requested
+//!   wait, and at most `base_overload`. The next backoff starts at its base again.
 //!
 //! After the wait, the inner service has `ready_max` to become ready.
 //!
@@ -96,33 +101,53 @@
 //!   with its connection and anything else that its body holds.
 //! - If readiness fails, the call ends with that error.
 //!
-//! One result is changed. If the last attempt ends with a rejection that has `Executed::No`, for
-//! example from an open circuit, but an earlier attempt may have run, `Executed` becomes
-//! [`Unknown`](crate::Executed::Unknown). The caller reads it as a statement about the whole call.
+//! The layer changes the last result in one case. The last attempt may end in a
+//! [`Rejection`](crate::Rejection) with `Executed::No`, as from an open circuit, although an
+//! earlier attempt may have run. The layer then sets
+//! [`Executed::Unknown`](crate::Executed::Unknown), because the caller reads that value as a
+//! statement about the whole call.
 //!
 //! # Which requests are sent again
-//! [`Replay`] copies requests and decides whether a retry is safe. The default, [`ByClone`], clones
-//! every request and treats every retry as safe. **Set your own rule if some requests must not run
-//! twice.** An unsafe request is still retried if it did not run
-//! ([`Executed::No`](crate::Executed::No)), and after the failures that [`Resend`] allows. The last
-//! attempt is sent without making a copy, except in a job.
+//! A [`Replay`] rule copies requests, and decides whether a retry is safe. `RetryLayer::new` uses
+//! [`ByClone`], which clones every request and treats every retry as safe. **Set your own rule if
+//! some requests must not run twice.**
+//!
+//! For HTTP, use `RetryLayer::http`, and choose what it retries with `retry_statuses` and
+//! `retry_methods`. A retried POST can run twice. Do not use `ByClone` with streamed HTTP bodies:
+//! it also retries a body that was too large to buffer, and the caller gets `BodyLost` instead of
+//! the response.
+//!
+//! An unsafe request is still retried if it did not run ([`Executed::No`](crate::Executed::No)),
+//! and after the failures that [`Resend`] allows. The layer makes no copy before the last attempt,
+//! except in batch mode.
+//!
+//! # Budget
+//! Each layer has its own [`WindowedBudget`]. It allows retries for 20 % of the calls, or 2 retries
+//! a second if that is more. Beyond that, a reserve allows 20 further retries, or 100 if the
+//! service asked for a wait. [`RetryConfig::budget_ratio`] and the other `budget_` settings change
+//! these numbers, also in a settings file.
+//!
+//! You can set [another budget](budget), or share one between layers. The layer checks the budget
+//! before the wait, and refunds a retry that it does not send.
 //!
 //! # Jobs
-//! A rejection, such as that of an open circuit, normally ends a call at once. A loop over many
-//! items would then fail all of them in a moment. With [`max_waiting`](RetryConfig::max_waiting)
-//! above zero, calls wait instead. `Preset::Batch` of a stack sets it.
+//! A rejection by an inner layer, such as an open circuit breaker, normally ends a call at once. A
+//! loop over many items would then fail all of them within moments. In *batch mode*, calls wait
+//! instead. A [`max_waiting`](RetryConfig::max_waiting) above zero turns it on, and so does a
+//! stack's `Preset::Batch`. A *worker* is a task or future of yours that sends one item after
+//! another.
 //!
-//! **After a rejection** by a circuit, a bulkhead, a rate limit, a quota or a throttle, the call
-//! waits and then tries again. The request has not run, so this is safe for every request, and it
-//! uses no attempt.
+//! **After a rejection** by a circuit breaker, bulkhead, rate limit, quota or throttle, the call
+//! waits and then tries again. The request has not run, so this is safe for every request, and uses
+//! no attempt.
 //!
-//! - The call waits for the rejection's `retry_after`, and for a random time. That time is at most
-//!   250 ms after the first rejection. Its range grows by 250 ms with each further one, up to 20 s.
-//!   So the calls return gradually after a long wait.
-//! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the whole wait. Without them, a
-//!   circuit that is forced open pauses the job.
-//! - If the call's time ends before the `retry_after`, the call waits until its time ends, and then
-//!   fails. If it failed at once, the job would run through all its items.
+//! - The call waits for the rejection's `retry_after`, plus a random time. That time is at most
+//!   250 ms after the first rejection. Its maximum grows by 250 ms with each further rejection, up
+//!   to 20 s. So the load returns gradually after a long wait.
+//! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the total wait. Without them, a
+//!   circuit that is forced open pauses the batch.
+//! - If one of these limits comes before the end of `retry_after`, the call waits until that limit,
+//!   and then fails. If it failed at once, all remaining items would fail at once too.
 //! - The call fails at once if `max_waiting` calls already wait, or if `retry_after` is above
 //!   `max_delay`.
 //!
@@ -131,49 +156,42 @@
 //! - The default budget does not apply, because the number of workers limits the load. A
 //!   [budget that you set](RetryLayer::budget) applies.
 //! - If the service asks for a wait, the call adds its backoff to that wait.
-//! - A call that cannot be sent again, such as a POST without a key, fails. It returns its failure
-//!   only after the wait that the service asked for, so that its worker does not lose the next item
-//!   too.
-//! - An overload whose retry the service forbids, such as a 429 with `x-should-retry: false`, is
-//!   not sent again either. In an outage, it is delayed like such a POST.
+//! - A call that cannot be sent again, such as a POST without an idempotency key, fails. It returns
+//!   its failure only after the wait that the service asked for, so that the worker's next item
+//!   does not fail too.
 //!
-//! **An outage** begins when the first attempts of 10 calls have failed, and no attempt has
-//! succeeded in between. The job then saves its attempts.
+//! **The layer assumes an outage** once the first attempts of 10 calls have failed, and no attempt
+//! has succeeded in between. It then slows the retries, so that each call's attempts last longer.
 //!
 //! - The first retry of a call is sent as usual. Each later retry gets a further random delay, of
-//!   up to 10 s for each other call that waits. So all calls together send about one such retry in
-//!   5 s.
-//! - A call that cannot be sent again gets such a delay before it returns its failure.
+//!   up to 10 s times the number of other waiting calls. So all calls together send about one such
+//!   retry every 5 s.
+//! - A call that cannot be sent again gets such a delay before it returns its failure. So does an
+//!   overload response that forbids retries, such as a 429 with `x-should-retry: false`.
 //! - No delay is longer than half of the call's remaining time.
-//! - Calls still use up their attempts, only slowly. A long outage costs up to one item in
+//! - Calls still use up their attempts, only slowly. In a long outage, up to one item fails every
 //!   `attempts` × 5 s.
-//! - Ten adjacent items that always fail look like an outage, and slow the job in the same way.
+//! - Ten consecutive items that always fail look like an outage, and slow the batch in the same
+//!   way.
 //!
-//! **The outage ends** when any attempt succeeds. Each waiting call notices that within 20 s. It
-//! also ends if a new call begins after 25 s in which no call has failed or waited.
+//! **The outage ends** when any attempt succeeds. Each waiting call then continues within 20 s. The
+//! outage also ends if a new call begins after 25 s in which no call has failed or waited.
 //!
-//! An outage that has lasted for `max_delay` no longer delays calls. So a job ends even if its
-//! service never returns: each item then uses up its attempts, as fast as its backoff and the
-//! circuit allow.
+//! An outage that has lasted for `max_delay` no longer delays calls. So a batch ends even if the
+//! service never recovers: each item then uses up its attempts, as fast as its backoff and the
+//! circuit breaker allow.
 //!
 //! # Nested retries
-//! Each attempt runs with its [`Attempt`](crate::Attempt) in the context: its number, the maximum,
-//! and how the previous attempt ended. If a retry layer finds the `Attempt` of an outer one, it
-//! forwards the call and leaves retries to the outer layer. Three layers of three attempts then
-//! send 3 requests, not 27.
+//! During each attempt, inner layers can read the current [`Attempt`](crate::Attempt): its number,
+//! the maximum, and how the previous attempt ended. If a retry layer finds the `Attempt` of an
+//! outer retry layer, it only forwards the call, and leaves retries to that layer. Three layers of
+//! three attempts then send 3 requests, not 27.
 //!
 //! Each forwarded call is counted ([`Stop::Nested`]). [`Nested::Retry`] turns forwarding off. An
 //! outer layer with only one attempt does not retry, so inner layers ignore it.
 //!
-//! A request whose idempotency key a layer has just generated is not forwarded. The outer layer's
-//! next attempt would get another key, so the inner layer retries it.
-//!
-//! # Budget
-//! Each layer has its own [`WindowedBudget`]. It allows retries for 20 % of the calls, or 2 a
-//! second if there are few calls. It also has a reserve of 100 retries, most of them for calls that
-//! the service asked to come back. [`RetryConfig::budget_ratio`] and its neighbours change these
-//! numbers, also in a file. You can set [another budget](budget), or share one between layers.
-//! The budget is checked before the wait. A retry that is not sent is refunded.
+//! The inner layer does retry a request whose idempotency key was generated between the two retry
+//! layers. The outer layer's next attempt would get a different key.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
@@ -208,17 +226,20 @@
 //!
 //! [`RetryHandle::snapshot`] returns the last two. Events:
 //!
-//! - info: the budget is exhausted; retries are allowed again after ten seconds without a denied
-//!   retry.
-//! - debug: `retrying`, with `attempt`, `cause` and `wait`; a call is not retried (again), with the
-//!   reason.
+//! - info: the budget is exhausted. A second event reports its recovery, after ten seconds without
+//!   a denied retry.
+//! - debug: `retrying`, with `attempt`, `cause` and `wait`. Another event has the reason why the
+//!   layer stopped retrying a call.
 //!
 //! # Causes
-//! [`RetryLayer::on_retry`] passes each retry to a closure. If a call ends in a rejection after a
-//! failed attempt, that failure is the rejection's `source()`. If a later attempt was cut off, as
-//! by a timeout, the source has only the text of the failure: that attempt may have run.
+//! [`RetryLayer::on_retry`] calls your closure for each retry, with the failure that caused it. If
+//! a call ends in a rejection after a failed attempt, that failure is the rejection's `source()`.
+//! If a later attempt was interrupted, as by a timeout, the source has only the failure's text. The
+//! original error could suggest that nothing was sent, although the later attempt may have run.
 //!
-//! | Way in | The log and the closure get | The source is |
+//! The available detail depends on how you call the layer:
+//!
+//! | Called through | The log and the closure get | The source is |
 //! |---|---|---|
 //! | `send_with`, the middleware of reqwest | the error | the error |
 //! | `FunctionStack` | the error's `Debug` text | the error |

@@ -1,15 +1,18 @@
 //! Ends calls that take too long.
 //!
-//! Use it around every call that leaves the process, directly above the transport. Choose the limit
-//! from the latency that you measure, at the percentile of false timeouts that you accept. For
-//! example, p99.9 ends one good call in a thousand. Keep the limit below the caller's own limit.
+//! Start with [the guide](crate::guide::timeout), which also covers deadlines. This page is the
+//! reference.
+//!
+//! Use the layer for every call that leaves the process, directly around the transport. Choose the
+//! limit from a high percentile of the measured latency. For example, a limit at p99.9 ends one
+//! healthy call in a thousand. Keep the limit below the caller's own timeout.
 //!
 //! Do **not** use it to limit a whole stack that contains retries. Give the call a
 //! [`Deadline`](crate::Deadline) instead, which every layer respects.
 //!
-//! Over HTTP, the timeout covers a call until the response's head arrives. To limit the body, put
-//! `http::BodyTimeoutLayer` directly above it. An upload also counts toward the limit, unless
-//! `while_uploading` is set.
+//! Over HTTP, the timeout covers a call until the response headers arrive. To limit the response
+//! body, put `http::BodyTimeoutLayer` directly outside this layer. The time of an upload counts
+//! toward the limit, unless you set `while_uploading`.
 //!
 //! ```
 //! use mainstay::timeout::TimeoutLayer;
@@ -42,7 +45,7 @@
 //! let error = service.ready().await?.call(60_000).await.unwrap_err();
 //! let rejection = error.rejection().expect("the layer ended the call");
 //! assert_eq!(rejection.kind(), Kind::Timeout);
-//! assert_eq!(rejection.executed(), Executed::Unknown); // the service may still have run the call
+//! assert_eq!(rejection.executed(), Executed::Unknown); // the call may still have run
 //! # Ok(())
 //! # }
 //! ```
@@ -82,8 +85,8 @@
 //! | `mainstay_timeout_pending` | gauge: pending calls with a running timer |
 //!
 //! # In a stack
-//! Put it below the retry and the breaker. Then each attempt of a retry has its own limit, and the
-//! breaker counts timeouts as failures.
+//! Put it inside the retry layer and the circuit breaker. Then each attempt has its own limit, and
+//! the breaker counts timeouts as failures.
 
 mod config;
 mod future;

@@ -3,6 +3,7 @@
 #[path = "../support/mod.rs"]
 pub mod support;
 
+mod advice;
 mod builder;
 mod deadlines;
 mod defaults;
