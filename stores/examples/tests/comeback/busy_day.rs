@@ -4,6 +4,10 @@
 //! tenant. No call may fail, starve, or use the connection of another tenant.
 //!
 //! Waits are counted in calls of the direct users, so the speed of the machine does not matter.
+//!
+//! The first days have long timeouts, so that no call may fail. The others have the default
+//! timeouts, which a busy machine can reach. There, a call may fail only after it has really waited
+//! that long, and only if the direct users have not overtaken it.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -24,7 +28,7 @@ use mainstay_postgres::replicas::{Replicas, ReplicasConfig};
 use mainstay_postgres::{Database, PostgresStore};
 use mainstay_store_tests::Engine;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 use crate::postgres::admin;
@@ -38,6 +42,10 @@ const ROUNDS: u64 = 16;
 const CALLERS: u8 = 2;
 /// No call takes this long, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
+/// With the defaults, a claim waits for at least half of the `store_timeout` of 1 s.
+const CLAIM_WAIT: Duration = Duration::from_millis(500);
+/// The default `time_limit` of a `Database`.
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// Records each key that is written in the session of another tenant. A key of [`Call::Result`] or
 /// [`Call::Release`] has its tenant as fingerprint.
@@ -85,7 +93,15 @@ impl Call {
     }
 }
 
+/// The timeouts of the idempotency layer and of its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Timeouts {
+    Long,
+    Default,
+}
+
 struct Day<P> {
+    timeouts: Timeouts,
     pool: P,
     size: u32,
     servers: Replicas<P>,
@@ -108,15 +124,9 @@ async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
     let replica = primary.replica(&[]).await;
     crate::postgres::admin(&replica).await;
 
-    let mut days = JoinSet::new();
-    for size in [1, 3] {
-        let servers = [&primary, &replica].map(url);
-        days.spawn(Day::<deadpool_postgres::Pool>::new(&servers, size).run("deadpool 0.14"));
-        days.spawn(Day::<deadpool_postgres_0_15::Pool>::new(&servers, size).run("deadpool 0.15"));
-        days.spawn(Day::<sqlx::PgPool>::new(&servers, size).run("sqlx 0.8"));
-        days.spawn(Day::<sqlx_0_9::PgPool>::new(&servers, size).run("sqlx 0.9"));
-    }
-    let mut violations = days.join_all().await.concat();
+    let servers = [&primary, &replica].map(url);
+    let mut violations = run_days(&servers, Timeouts::Long).await;
+    violations.extend(run_days(&servers, Timeouts::Default).await);
     let strangers = admin.query("SELECT DISTINCT operation FROM strangers", &[]);
     for row in strangers.await.unwrap() {
         let operation: &str = row.get(0);
@@ -125,16 +135,38 @@ async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
+/// Runs a day with each driver and pool size, and returns the violations.
+async fn run_days(servers: &[String; 2], timeouts: Timeouts) -> Vec<String> {
+    use deadpool_postgres::Pool as Pool0_14;
+    use deadpool_postgres_0_15::Pool as Pool0_15;
+
+    let mut days = JoinSet::new();
+    for size in [1, 3] {
+        days.spawn(Day::<Pool0_14>::new(servers, size, timeouts).run("deadpool 0.14"));
+        days.spawn(Day::<Pool0_15>::new(servers, size, timeouts).run("deadpool 0.15"));
+        days.spawn(Day::<sqlx::PgPool>::new(servers, size, timeouts).run("sqlx 0.8"));
+        days.spawn(Day::<sqlx_0_9::PgPool>::new(servers, size, timeouts).run("sqlx 0.9"));
+    }
+    days.join_all().await.concat()
+}
+
 impl<P: TenantPool> Day<P> {
-    fn new([primary, replica]: &[String; 2], size: u32) -> Arc<Self> {
+    fn new([primary, replica]: &[String; 2], size: u32, timeouts: Timeouts) -> Arc<Self> {
         let pool = P::with_hooks(primary, size);
-        let store = PostgresStore::new(&Database::new(pool.clone()).time_limit(LIMIT));
+        let mut database = Database::new(pool.clone());
+        let mut idempotency = IdempotencyConfig::at_least_once();
+        if timeouts == Timeouts::Long {
+            database = database.time_limit(LIMIT);
+            idempotency = idempotency.lease(2 * LIMIT).store_timeout(LIMIT);
+        }
+        let store = PostgresStore::new(&database);
         // With the long wait, the replica serves the reads on a busy machine too.
         let config = ReplicasConfig::default().time_limit(LIMIT).wait(LIMIT);
         let replicas = [P::with_hooks(replica, 1)];
         Arc::new(Self {
             servers: Replicas::new(pool.clone(), replicas, config).unwrap(),
-            app: payments(store.clone()),
+            app: payments(store.clone(), idempotency),
+            timeouts,
             pool,
             size,
             store,
@@ -158,7 +190,8 @@ impl<P: TenantPool> Day<P> {
         }
         users.join_all().await;
         let violations = self.violations.lock().unwrap();
-        let named = |text| format!("{driver}, pool of {}: {text}", self.size);
+        let day = format!("pool of {}, {:?} timeouts", self.size, self.timeouts);
+        let named = |text| format!("{driver}, {day}: {text}");
         violations.iter().map(named).collect()
     }
 
@@ -183,7 +216,11 @@ impl<P: TenantPool> Day<P> {
     async fn repeat(self: Arc<Self>, call: Call) {
         while !self.is_over.load(Relaxed) {
             let before = self.direct_calls.load(Relaxed);
-            let result = self.call(call).await;
+            let began = Instant::now();
+            let result = match self.call(call).await {
+                Err(_) if self.may_time_out(began, TIME_LIMIT) => Ok(()),
+                result => result,
+            };
             let rounds = (self.direct_calls.load(Relaxed) - before) / DIRECT_USERS;
             // Only on a single connection are the direct users held up by a slow statement of ours.
             let is_in_line = self.size == 1 && !matches!(call, Call::Read);
@@ -200,6 +237,11 @@ impl<P: TenantPool> Day<P> {
             };
             self.violations.lock().unwrap().insert(violation);
         }
+    }
+
+    /// Returns true if this day has the default `limit`, and that much time has passed.
+    fn may_time_out(&self, began: Instant, limit: Duration) -> bool {
+        self.timeouts == Timeouts::Default && began.elapsed() >= limit
     }
 
     async fn call(&self, call: Call) -> Result<(), BoxError> {
@@ -226,8 +268,13 @@ impl<P: TenantPool> Day<P> {
             let request = Request::post("/")
                 .header("idempotency-key", key)
                 .header("outcome", expected.as_u16());
+            let began = Instant::now();
             let response = self.app.clone().oneshot(request.body(Body::empty())?);
             let status = response.await?.status();
+            if self.may_time_out(began, CLAIM_WAIT) {
+                // The claim or its release may have timed out, so the state of the key is unknown.
+                return Ok(());
+            }
             if status != expected {
                 return Err(format!("{status} in place of {expected}").into());
             }
@@ -237,10 +284,7 @@ impl<P: TenantPool> Day<P> {
 }
 
 /// The handler responds with the status of the header `outcome`.
-fn payments<P: TenantPool>(store: PostgresStore<P>) -> Router {
-    let config = IdempotencyConfig::at_least_once()
-        .lease(2 * LIMIT)
-        .store_timeout(LIMIT);
+fn payments<P: TenantPool>(store: PostgresStore<P>, config: IdempotencyConfig) -> Router {
     let once = IdempotencyLayer::http("payments", config, store).unwrap();
     let layers = ServiceBuilder::new()
         .layer(RespondLayer::new())
