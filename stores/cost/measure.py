@@ -2,11 +2,11 @@
 """Measures the work that an order causes in PostgreSQL, on a server of its own.
 
     cargo build --release -p mainstay-postgres-cost
-    stores/cost/measure.py rates now=target/release/place_orders
-    stores/cost/measure.py counts now=target/release/place_orders \\
-        --example now=target/debug/mainstay-orders --dbos PYTHON_WITH_DBOS
+    stores/cost/measure.py rates target/release/place_orders
+    stores/cost/measure.py counts target/release/place_orders \\
+        --example target/debug/mainstay-orders --dbos PYTHON_WITH_DBOS
 
-Name several builds to compare them in one run. Each case has a database of its own.
+Give several builds to compare them in one run. Each case has a database of its own.
 """
 
 import argparse
@@ -29,6 +29,8 @@ from pathlib import Path
 from typing import Protocol
 
 DRIVERS = ["sqlx", "deadpool"]
+# With and without `Database::shared_connections`.
+WAYS = ["shared", "unshared"]
 DISTANCES = {"0 ms": "direct", "2 ms": "2"}
 CUSTOMERS = 64
 ROUND_SECONDS = 2
@@ -241,7 +243,7 @@ def counts(builds: dict[str, str], examples: dict[str, str], dbos: str | None) -
 
 
 def rates(builds: dict[str, str], rounds: int) -> None:
-    print(f"| Orders a second | median of {rounds} | range | against the first build, by round |")
+    print(f"| Orders a second | median of {rounds} | range | ratio to plain SQL, by round |")
     with postgres([]) as server:
         for driver, (distance, argument) in itertools.product(DRIVERS, DISTANCES.items()):
             with ExitStack() as stack:
@@ -251,12 +253,12 @@ def rates(builds: dict[str, str], rounds: int) -> None:
                     command = [program, server.address, database, driver, way, argument]
                     shops[name] = Program(stack, command)
                 measured = take_turns(shops, rounds)
-            first = measured[next(iter(builds))]
+            plain = measured["plain SQL"]
             for name, values in measured.items():
-                ratios = [value / other for value, other in zip(values, first, strict=True)]
+                ratios = [value / other for value, other in zip(values, plain, strict=True)]
                 print(
                     f"| {driver}, {distance}, {name} | {statistics.median(values):.0f} "
-                    f"| {min(values):.0f} to {max(values):.0f} | {statistics.median(ratios):.2f} |",
+                    f"| {min(values):.0f} to {max(values):.0f} | {statistics.median(ratios):.3f} |",
                     flush=True,
                 )
 
@@ -276,15 +278,15 @@ def take_turns(shops: dict[str, Program], rounds: int) -> dict[str, list[float]]
 
 def ways(builds: dict[str, str]) -> dict[str, tuple[str, str]]:
     """Returns the program and its way for each build, and for the baseline."""
-    safe = {name: (program, "safe") for name, program in builds.items()}
+    safe = {f"{name}, {way}": (program, way) for name, program in builds.items() for way in WAYS}
     return {**safe, "plain SQL": (next(iter(builds.values())), "plain")}
 
 
 def named(argument: str) -> tuple[str, str]:
-    name, _, path = argument.partition("=")
+    name, _, path = argument.rpartition("=")
     if not os.access(path, os.X_OK):
-        raise argparse.ArgumentTypeError(f"{argument!r} is not NAME=PATH of a program")
-    return name, os.path.abspath(path)
+        raise argparse.ArgumentTypeError(f"{argument!r} is not [NAME=]PATH of a program")
+    return name or path, os.path.abspath(path)
 
 
 def main() -> None:
@@ -292,8 +294,8 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("table", choices=["counts", "rates"])
-    parser.add_argument("builds", nargs="+", type=named, help="NAME=PATH of place_orders")
-    parser.add_argument("--example", action="append", default=[], type=named, help="NAME=PATH")
+    parser.add_argument("builds", nargs="+", type=named, help="[NAME=]PATH of place_orders")
+    parser.add_argument("--example", action="append", default=[], type=named, help="[NAME=]PATH")
     parser.add_argument("--dbos", help="a Python that has the package dbos")
     parser.add_argument("--rounds", type=int, default=7)
     arguments = parser.parse_args()

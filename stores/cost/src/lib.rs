@@ -31,9 +31,14 @@ pub struct Shop<B> {
 }
 
 impl<B: Books> Shop<B> {
-    /// Creates the tables, and starts the work in the background.
+    /// Opens a shop with the settings of `examples/orders`.
     pub async fn open(books: B) -> Result<Self, BoxError> {
         let database = Database::new(books.clone()).prepared().shared_connections();
+        Self::with_database(books, database).await
+    }
+
+    /// Creates the tables, and starts the work in the background.
+    pub async fn with_database(books: B, database: Database<B>) -> Result<Self, BoxError> {
         database.migrate().await?;
         database.migrate_sagas().await?;
         books.create_table().await?;

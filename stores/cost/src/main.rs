@@ -1,6 +1,8 @@
 //! Places orders for `measure.py`.
 //!
-//! `place_orders SERVER DATABASE sqlx|deadpool safe|plain direct|MILLISECONDS`
+//! `place_orders SERVER DATABASE sqlx|deadpool shared|unshared|plain direct|MILLISECONDS`
+//!
+//! `shared` calls `Database::shared_connections`, `unshared` does not, and `plain` is one `INSERT`.
 //!
 //! Each line of the input has a number of orders, and a number of customers that place them. The
 //! reply has the seconds that they took, and the packets that were sent to the server so far.
@@ -10,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use mainstay_postgres::Database;
 use mainstay_postgres_cost::{Books, Shop, order_id};
 use mainstay_store_tests::{Distance, Route};
 use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
@@ -27,7 +30,9 @@ enum Way<B> {
 async fn main() -> Result<(), BoxError> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [server, database, driver, way, distance] = &arguments[..] else {
-        return Err("usage: SERVER DATABASE sqlx|deadpool safe|plain direct|MILLISECONDS".into());
+        return Err(
+            "usage: SERVER DATABASE sqlx|deadpool shared|unshared|plain direct|MILLISECONDS".into(),
+        );
     };
     let server = server.parse()?;
     let route = route(server, distance).await?;
@@ -55,12 +60,16 @@ async fn route(server: SocketAddr, distance: &str) -> Result<Option<Route>, BoxE
 
 async fn serve<B: Books>(books: B, way: &str, route: Option<Route>) -> Result<(), BoxError> {
     let way = match way {
-        "safe" => Way::Safe(Arc::new(Shop::open(books).await?)),
+        "shared" => Way::Safe(Arc::new(Shop::open(books).await?)),
+        "unshared" => {
+            let database = Database::new(books.clone()).prepared();
+            Way::Safe(Arc::new(Shop::with_database(books, database).await?))
+        }
         "plain" => {
             books.create_table().await?;
             Way::Plain(books)
         }
-        _ => return Err(format!("the way is {way}; use safe or plain").into()),
+        _ => return Err(format!("the way is {way}; use shared, unshared or plain").into()),
     };
     let mut lines = BufReader::new(stdin()).lines();
     let mut placed = 0;
