@@ -378,6 +378,8 @@ pub mod changelog {}
         doc = "[mainstay::stack::SendWith]: crate::guide::features"
     ),
     doc = "[mainstay::stack::SendWith]: crate::stack::SendWith",
+    doc = "[migrating.md]: crate::guide::migrating",
+    doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
@@ -480,6 +482,7 @@ pub mod degradation {}
         doc = "[mainstay::retry#causes]: crate::guide::features"
     ),
     doc = "[mainstay::retry#causes]: crate::retry#causes",
+    doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#jobs]: crate::guide::retry#jobs",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
@@ -671,10 +674,16 @@ pub mod limits {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md]: crate::guide::errors",
+    doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
+    doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
+    doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
+    doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
     doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[troubleshooting.md#a-builder-method-in-an-if]: crate::guide::troubleshooting#a-builder-method-in-an-if",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/migrating.md"))]
@@ -727,6 +736,8 @@ pub mod operations {}
     doc = "[caching.md]: crate::guide::caching",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[limits.md]: crate::guide::limits",
+    doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
+    doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[scatter.md]: crate::guide::scatter",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
@@ -803,6 +814,7 @@ pub mod scatter {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = ""
 )]
@@ -939,7 +951,10 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
+    doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
+    doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[sdks.md]: crate::guide::sdks",

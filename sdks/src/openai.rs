@@ -1,4 +1,5 @@
-use async_openai::{Client, config::OpenAIConfig, error::OpenAIError, middleware::ReqwestService};
+use async_openai::middleware::ReqwestService;
+use async_openai::{Client, config::OpenAIConfig, error::OpenAIError};
 use mainstay::{ConfigError, Error, http::ByStatus, stack::Stack};
 use std::time::Duration;
 use tower::ServiceExt;

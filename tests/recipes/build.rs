@@ -10,8 +10,13 @@ const PAGES: [(&str, &str); 3] = [
     ("merging.rs", "../../crates/replication/docs/merging.md"),
 ];
 
-/// Each section of this page is a program of its own. Its file has the name of its heading.
-const SHORT_RECIPES: &str = "../../docs/recipes.md";
+/// Each section of these pages is a program of its own. Its file has the name of its heading, after
+/// the page's prefix.
+const PAGES_BY_SECTION: [(&str, &str); 3] = [
+    ("", "../../docs/recipes.md"),
+    ("clients-", "../../docs/clients.md"),
+    ("migrating-", "../../docs/migrating.md"),
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = PathBuf::from(env::var("OUT_DIR")?);
@@ -19,11 +24,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo::rerun-if-changed={page}");
         fs::write(folder.join(file), code(&fs::read_to_string(page)?))?;
     }
-    println!("cargo::rerun-if-changed={SHORT_RECIPES}");
-    for section in fs::read_to_string(SHORT_RECIPES)?.split("\n## ").skip(1) {
-        let heading = section.lines().next().unwrap_or_default();
-        let file = format!("{}.rs", heading.to_lowercase().replace(' ', "-"));
-        fs::write(folder.join(file), code(section))?;
+    for (prefix, page) in PAGES_BY_SECTION {
+        println!("cargo::rerun-if-changed={page}");
+        for section in fs::read_to_string(page)?.split("\n## ").skip(1) {
+            let heading = section.lines().next().unwrap_or_default();
+            let file = format!("{prefix}{}.rs", heading.to_lowercase().replace(' ', "-"));
+            fs::write(folder.join(file), code(section))?;
+        }
     }
     Ok(())
 }

@@ -10,6 +10,15 @@ mod batching {
     include!(concat!(env!("OUT_DIR"), "/batching.rs"));
 }
 
+mod downloads {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/clients-uploads-and-downloads.rs"
+    ));
+}
+
 mod merging {
     mod network;
     mod tests;
@@ -27,6 +36,7 @@ mod scatter {
     include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
 }
 
+mod migrating;
 mod short;
 
 use std::time::Duration;

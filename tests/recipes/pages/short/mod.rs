@@ -26,6 +26,12 @@ mod no_retry {
     include!(concat!(env!("OUT_DIR"), "/no-retry-for-one-request.rs"));
 }
 
+mod classifier {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/a-custom-classifier.rs"));
+}
+
 mod wait {
     mod tests;
 
@@ -47,7 +53,7 @@ mod older_reqwest {
 }
 
 /// Returns the URL of the server.
-async fn serve_locally(app: axum::Router) -> String {
+pub(crate) async fn serve_locally(app: axum::Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, app).into_future());

@@ -58,3 +58,20 @@ async fn many_waits_open_no_circuit_and_lose_no_mail() {
     let results = futures::future::join_all((0..80).map(send)).await;
     assert_eq!(results.iter().filter(|sent| sent.is_err()).count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn budget_fails_most_of_a_thousand_waiting_mails() {
+    let start = Instant::now();
+    let mailer = mailer(move |_| async move {
+        tokio::time::sleep(crate::ms(100)).await;
+        match start.elapsed().as_secs() {
+            0 => Err(slow_down(1)),
+            _ => Ok(()),
+        }
+    });
+    let mailer = mailer.unwrap();
+    let mails = (0..1000).map(|_| mailer.clone().oneshot("hello".to_owned()));
+    let results = futures::future::join_all(mails).await;
+    let sent = results.iter().flatten().count();
+    assert!((250..=300).contains(&sent), "{sent}");
+}

@@ -1,0 +1,42 @@
+use std::time::Duration;
+
+use mainstay::Outcome;
+use mainstay::coordination::LeaderElection;
+use mainstay::http::ByStatus;
+use mainstay::shutdown::Shutdown;
+use mainstay::stack::{ClientStack, Stack};
+
+fn by_reqwest(_: Result<&reqwest::Response, &reqwest::Error>) -> Outcome {
+    Outcome::Success
+}
+
+fn classifier_in_a_field() -> ClientStack {
+    let stack = Stack::client("api").classify(by_reqwest);
+    stack.build().unwrap().into()
+}
+
+fn classifier_in_a_middleware(client: reqwest_middleware::ClientBuilder) {
+    client.with(Stack::client("api").classify(by_reqwest).build().unwrap());
+}
+
+fn late_classifier() {
+    Stack::client("api").without_breaker().classify(ByStatus);
+}
+
+fn statuses_and_classifier() {
+    let stack = Stack::client("api").classify(by_reqwest);
+    stack.retry_statuses([503]);
+}
+
+fn optional_deadline(deadline: Option<Duration>) {
+    let mut stack = Stack::client("api");
+    if let Some(deadline) = deadline {
+        stack = stack.deadline(deadline);
+    }
+}
+
+fn endless_closure(shutdown: Shutdown, election: &LeaderElection) {
+    shutdown.leader(election, async |_term| loop {});
+}
+
+fn main() {}

@@ -1,0 +1,50 @@
+//! The ports of `docs/migrating.md`, beside the real reqwest-retry.
+
+mod backend;
+
+mod choices {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/migrating-choose-what-happens-in-an-outage.rs"
+    ));
+}
+
+mod own_loop {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/migrating-a-hand-written-retry-loop.rs"
+    ));
+}
+
+mod middleware {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/migrating-reqwest-retry.rs"));
+}
+
+mod breakers {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/migrating-circuit-breakers.rs"));
+}
+
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Middleware};
+use reqwest_retry::{RetryTransientMiddleware, policies::ExponentialBackoff};
+
+fn client() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+fn client_with(middleware: impl Middleware) -> ClientWithMiddleware {
+    ClientBuilder::new(client()).with(middleware).build()
+}
+
+/// reqwest-retry sleeps on tokio's clock, so it runs in virtual time too.
+fn old_client() -> ClientWithMiddleware {
+    let policy = ExponentialBackoff::builder().build_with_max_retries(3);
+    client_with(RetryTransientMiddleware::new_with_policy(policy))
+}
