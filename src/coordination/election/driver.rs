@@ -127,6 +127,11 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     if !waits && self.store.found_leader() {
                         return Ok(None);
                     }
+                    let retry = if waits {
+                        retry
+                    } else {
+                        retry.min(self.recheck_delay())
+                    };
                     self.wait_to_retry(retry).await;
                 }
                 Some(Err(error @ AcquireError::Unavailable { retry, .. })) => {
@@ -156,6 +161,13 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
             }
             Either::Right(()) => None,
         }
+    }
+
+    /// Returns the delay before a campaign that does not wait checks again for a leader. If it
+    /// waited for the end of the lease, it could miss the whole term, and run the same job again.
+    fn recheck_delay(&self) -> Duration {
+        self.rng
+            .duration(Duration::ZERO..=nth(self.timing.ttl(), 5))
     }
 
     /// Waits for the time that the store suggests, or until the lease is released. The wait has a
