@@ -301,6 +301,10 @@ pub mod transport;
 mod value;
 mod verdict;
 
+// First, because rustdoc lists the methods of `StackBuilder` in the order of their modules.
+#[cfg(feature = "stack")]
+pub mod stack;
+
 #[cfg(feature = "balance")]
 pub mod balance;
 #[cfg(feature = "breaker")]
@@ -333,8 +337,6 @@ pub mod rate;
 pub mod retry;
 #[cfg(feature = "shutdown")]
 pub mod shutdown;
-#[cfg(feature = "stack")]
-pub mod stack;
 #[cfg(feature = "status")]
 pub mod status;
 #[cfg(feature = "switch")]

@@ -7,18 +7,38 @@ use crate::stack::{ClientBuilder, Inner, Innermost};
 
 use super::BalanceLayer;
 
-impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+    ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last>,
+    >
+{
     /// Sends each attempt to one of several URLs; see [`balance`](crate::balance).
     ///
     /// The layer takes the place of [`around_attempt`](Self::around_attempt). Add a layer that signs
     /// requests after it, so that it sees the final URL.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn balance<N>(
+    pub fn balance<Classifier>(
         self,
-        layer: BalanceLayer<N>,
-    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E::Layers>>
+        layer: BalanceLayer<Classifier>,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last::Layers>,
+    >
     where
-        E: Innermost<BalanceLayer<N>> + FollowsUrls,
+        Last: Innermost<BalanceLayer<Classifier>> + FollowsUrls,
     {
         self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }

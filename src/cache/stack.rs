@@ -4,7 +4,18 @@ use crate::stack::{ClientBuilder, HasFront, Outer};
 
 use super::{CacheLayer, Storage};
 
-impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Answers calls with stored and shared results; see [`cache`](crate::cache). It needs the
     /// feature `cache`.
     ///
@@ -12,10 +23,19 @@ impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M,
     /// hit needs no permit, and one fetch has all retries. The cache keeps its own
     /// [classifier](CacheLayer::classify).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn cache<P: Storage, N>(
+    pub fn cache<Rules: Storage, Classifier>(
         mut self,
-        mut cache: CacheLayer<P, N>,
-    ) -> ClientBuilder<Outer<D, B, Cached<A, P, N>>, R, M, K, C, Y, T, I> {
+        mut cache: CacheLayer<Rules, Classifier>,
+    ) -> ClientBuilder<
+        Outer<Deadline, Bodies, Cached<Around, Rules, Classifier>>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         cache.stack_deadline = self.share_deadline();
         let listed = self.replace(cache.handle());
         listed.map_front(|fallback, switch, _| (fallback, switch, cache))

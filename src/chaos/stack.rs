@@ -4,18 +4,38 @@ use crate::stack::{ClientBuilder, Inner, Innermost};
 
 use super::ChaosLayer;
 
-impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+    ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last>,
+    >
+{
     /// Injects faults into the attempts; see [`chaos`](crate::chaos). It needs the feature `chaos`.
     ///
     /// The layer takes the place of [`around_attempt`](Self::around_attempt). Add it after
     /// [`balance`](Self::balance) if the balancer shall see the faults.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn chaos<N, P>(
+    pub fn chaos<Respond, Filter>(
         self,
-        layer: ChaosLayer<N, P>,
-    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E::Layers>>
+        layer: ChaosLayer<Respond, Filter>,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last::Layers>,
+    >
     where
-        E: Innermost<ChaosLayer<N, P>>,
+        Last: Innermost<ChaosLayer<Respond, Filter>>,
     {
         self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }

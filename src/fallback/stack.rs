@@ -11,22 +11,33 @@ use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
 
 use super::{FallbackLayer, Http, Safe};
 
-impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Responds with `answer` while the service is down; see [`fallback`](crate::fallback). It is
-    /// the outermost part, and uses the classifier and the safe requests of the retry layer.
+    /// the outermost layer, and uses the classifier and the safe requests of the retry layer.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn fallback<N>(
+    pub fn fallback<Answer>(
         self,
-        answer: N,
+        answer: Answer,
     ) -> ClientBuilder<
-        Outer<D, B, A::With<FallbackLayer<N>, A::Switch, A::Cache>>,
-        R,
-        M,
-        K,
-        C,
-        Y,
-        T,
-        I,
+        Outer<Deadline, Bodies, Around::With<FallbackLayer<Answer>, Around::Switch, Around::Cache>>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
     > {
         let layer = FallbackLayer::new(self.name().clone(), answer);
         let builder = self.replace(layer.handle());

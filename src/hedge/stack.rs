@@ -7,14 +7,34 @@ use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
 
 use super::{HedgeConfig, HedgeLayer};
 
-impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, Throttle, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Sends a second request if the first one is unusually slow; see [`hedge`](crate::hedge). It
     /// uses the classifier, the replay rule and the budget of the retry layer.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn hedge(
         self,
         config: impl Into<HedgeConfig>,
-    ) -> ClientBuilder<O, R, Middle<HedgeLayer, L, Q>, K, C, Y, T, I> {
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Middle<HedgeLayer, Throttle, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         let hedge = valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
         let set = self.replace(hedge.handle()).set(config.into());
         set.map_middle(|(_, l, q)| (hedge, l, q))

@@ -4,7 +4,18 @@ use crate::stack::{ClientBuilder, Middle};
 
 use super::QuotaLayer;
 
-impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, Throttle, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
     /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
     ///
@@ -12,10 +23,19 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     ///
     /// [`RetryConfig::resend`]: crate::retry::RetryConfig::resend
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn quota<E, U, P, X>(
+    pub fn quota<Estimate, Usage, Reports, Context>(
         mut self,
-        mut quota: QuotaLayer<E, U, P, X>,
-    ) -> ClientBuilder<O, R, Middle<H, L, QuotaLayer<E, U, P, X>>, K, C, Y, T, I> {
+        mut quota: QuotaLayer<Estimate, Usage, Reports, Context>,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, Throttle, QuotaLayer<Estimate, Usage, Reports, Context>>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         quota.stack_deadline = self.share_deadline();
         let builder = self.replace(quota.handle());
         builder.map_middle(|(h, l, _)| (h, l, quota))

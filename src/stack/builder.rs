@@ -15,15 +15,88 @@ use super::deadline::ClientDeadline;
 use super::handle::{Sources, missing, warn_of_replaced};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
-/// Puts layers together in the documented order; created by the functions of
-/// [`Stack`](super::Stack).
+/// Configures the layers of a client or a server, and puts them in the recommended order.
 ///
-/// `L` lists the layers: [`Client`](super::Client) or [`Server`](super::Server).
+/// Start with a function of [`Stack`](super::Stack), change the settings that you need, and finish
+/// with [`build`](Self::build). Every setting has a default.
+///
+/// # A client
+/// A client starts with a retry layer, a bulkhead, a circuit breaker and timeouts. `send_with`
+/// needs the feature `reqwest`. To wrap a tower service, use [`StackLayer::service`].
+///
+/// ```no_run
+/// use mainstay::stack::{ClientStack, SendWith, Stack};
+/// use std::time::Duration;
+///
+/// # async fn run() -> Result<(), tower::BoxError> {
+/// let stock: ClientStack = Stack::client("stock")
+///     .timeout(Duration::from_secs(2)) // for each attempt
+///     .deadline(Duration::from_secs(5)) // for the whole call
+///     .retry(4) // attempts, including the first
+///     .build()?
+///     .into();
+/// let request = reqwest::Client::new().get("http://127.0.0.1:3000/items");
+/// let response = request.send_with(&stock).await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # A server
+/// A server starts with a bulkhead and a timeout, and turns their rejections into responses. It
+/// also reads the caller's trace context and deadline.
+///
+/// ```
+/// use axum::{Router, routing::get};
+/// use mainstay::stack::Stack;
+/// use std::time::Duration;
+///
+/// let stack = Stack::server("stock")
+///     .timeout(Duration::from_secs(10)) // for each request
+///     .bulkhead(500) // concurrent requests
+///     .build()?;
+/// let app: Router = Router::new().route("/items", get(async || "7")).layer(stack);
+/// # Ok::<(), mainstay::ConfigError>(())
+/// ```
+///
+/// # Methods by purpose
+/// | To | Client | Server |
+/// |---|---|---|
+/// | limit the time | [`timeout`](Self::timeout), [`deadline`](Self::deadline), [`body_timeout`](Self::body_timeout) | [`timeout`](#method.timeout-1), [`deadline`](#method.deadline-1), [`request_body`](Self::request_body) |
+/// | retry | [`retry`](Self::retry), [`retry_statuses`](Self::retry_statuses), [`retry_methods`](Self::retry_methods), [`on_retry`](Self::on_retry) | |
+/// | retry a body that is not `Clone` | [`replay_bodies`](Self::replay_bodies), [`copy_body`](Self::copy_body) | |
+/// | stop calling a service that fails | [`breaker`](Self::breaker) | |
+/// | choose which results are failures | [`classify`](Self::classify) | |
+/// | limit the load | [`bulkhead`](Self::bulkhead), [`quota`](Self::quota), [`throttle`](Self::throttle) | [`bulkhead`](#method.bulkhead-1), [`rate`](Self::rate) |
+/// | use idempotency keys | [`idempotency_keys`](#method.idempotency_keys), [`keyed_writes`](#method.keyed_writes) | [`idempotency`](#method.idempotency) |
+/// | propagate traces and deadlines | [`trace`](Self::trace), [`send_deadline`](Self::send_deadline) | on by default; see [`trace`](#method.trace-1) |
+/// | reduce latency | [`hedge`](Self::hedge), [`cache`](#method.cache) | |
+/// | fail over or degrade | [`balance`](Self::balance), [`fallback`](Self::fallback), [`switch`](Self::switch) | |
+/// | inject faults | [`chaos`](#method.chaos) | |
+/// | adapt the transport's error type | [`own_error`](Self::own_error), [`boxed_errors`](#method.boxed_errors) | |
+/// | add your own layer | [`around_call`](Self::around_call), [`around_attempt`](Self::around_attempt) | [`around_handler`](Self::around_handler) |
+/// | customise a layer | [`map_retry`](Self::map_retry) and other `map_*` | [`map_respond`](Self::map_respond) and other `map_*` |
+/// | remove a layer | [`without_retry`](Self::without_retry) and other `without_*` | [`without_trace`](Self::without_trace) and other `without_*` |
+/// | change settings at run time | [`registry`](Self::registry), [`part`](Self::part) | the same |
+///
+/// # Type parameters
+/// The compiler infers them all. `Layers` is [`Client`](super::Client) or
+/// [`Server`](super::Server), which have one parameter for each position in the stack. A position
+/// without a layer has tower's `Identity`. Most parameters are named after their layer, except:
+///
+/// | Parameter | Layers |
+/// |---|---|
+/// | `Out`, `Mid`, `In` | a client's optional layers [outside the retry](super::Outer), [between retry and bulkhead](super::Middle), and [next to the transport](super::Inner) |
+/// | `Around` | those of `around_call` or `around_handler`; in a client also fallback, switch and cache |
+/// | `Bodies`, `Body` | the layer of `replay_bodies`, and that of `request_body` |
+/// | `Last` | the innermost layers: those of `around_attempt` or `idempotency`, and the error adapter |
+///
+/// A method that adds or removes a layer returns a builder of another type, so you cannot call it
+/// in only one branch of an `if`. Methods that return `Self` have no such limit.
 #[derive(Clone, Debug)]
 #[must_use = "a stack does nothing until `build` is called"]
-pub struct StackBuilder<L> {
+pub struct StackBuilder<Layers> {
     name: Name,
-    layers: L,
+    layers: Layers,
     parts: Vec<Part>,
     /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
     added: Vec<Part>,
@@ -44,8 +117,9 @@ pub struct StackBuilder<L> {
     pub(super) listed_in: Option<Registries>,
 }
 
-impl<L> StackBuilder<L> {
-    pub(super) fn new(name: Name, layers: L, parts: Vec<Part>) -> Self {
+/// Clients and servers.
+impl<Layers> StackBuilder<Layers> {
+    pub(super) fn new(name: Name, layers: Layers, parts: Vec<Part>) -> Self {
         let sources = Sources {
             is_client: parts.iter().any(|part| matches!(part, Part::Retry(_))),
             ..Sources::default()
@@ -71,24 +145,25 @@ impl<L> StackBuilder<L> {
         &self.name
     }
 
-    pub(super) const fn layers(&self) -> &L {
+    pub(super) const fn layers(&self) -> &Layers {
         &self.layers
     }
 
-    /// Lists the stack in `registry`, under its name.
+    /// Adds the stack to `registry` under its name, so that you can read and change its settings at
+    /// run time.
     pub fn registry(mut self, registry: &Registry) -> Self {
         self.registry = Some(registry.clone());
         self
     }
 
-    /// Lists a layer that you add yourself, for example with `around_attempt` or `around_handler`.
-    /// The handle, the registry, the settings file and the status page then treat it as a part of
-    /// this stack.
+    /// Registers the handle of a mainstay layer that you add yourself, for example with
+    /// `around_attempt` or `around_handler`. The stack's handle, the registry, the settings file
+    /// and the status page then include that layer.
     ///
-    /// A stack has one part of each kind. List a second one under another name, with
+    /// A stack can register one layer of each kind. Register a second one under another name, with
     /// [`Registry::add`].
     ///
-    /// Also list a layer that [replaces](super#a-layer-that-is-replaced) one of the stack.
+    /// Also register a layer that [replaces](super#a-layer-that-is-replaced) one of the stack.
     pub fn part(mut self, handle: impl Into<Part>) -> Self {
         self.added.push(handle.into());
         self
@@ -117,7 +192,7 @@ impl<L> StackBuilder<L> {
     }
 
     /// Changes the layers. `part` is then read and changed through the registry and the handle.
-    pub(super) fn map<M>(self, change: impl FnOnce(L) -> M) -> StackBuilder<M> {
+    pub(super) fn map<M>(self, change: impl FnOnce(Layers) -> M) -> StackBuilder<M> {
         StackBuilder {
             name: self.name,
             layers: change(self.layers),
@@ -175,8 +250,8 @@ impl<L> StackBuilder<L> {
     ///
     /// # Errors
     /// If a setting is out of range, or if two settings that are set contradict each other. Also
-    /// if [`part`](Self::part) has added a kind of part that the stack already has.
-    pub fn build(mut self) -> Result<StackLayer<L>, ConfigError> {
+    /// if [`part`](Self::part) has added a kind of layer that the stack already has.
+    pub fn build(mut self) -> Result<StackLayer<Layers>, ConfigError> {
         self.wrong.clone()?;
         let mut replaced = self.unlist_replaced();
         replaced.retain(|old| self.added.iter().all(|new| new.kind() != old.kind()));

@@ -25,15 +25,15 @@ use super::{Part, StackBuilder};
 /// The layers of a client, the outermost first: outer layers, retry, middle layers, bulkhead,
 /// breaker, body timeout, timeout, inner layers.
 #[derive(Clone, Debug)]
-pub struct Client<O, R, M, K, C, Y, T, I> {
-    pub(super) outer: O,
-    pub(super) retry: R,
-    pub(super) middle: M,
-    pub(super) bulkhead: K,
-    pub(super) breaker: C,
-    pub(super) body_timeout: Y,
-    pub(super) timeout: T,
-    pub(super) inner: I,
+pub struct Client<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In> {
+    pub(super) outer: Out,
+    pub(super) retry: Retry,
+    pub(super) middle: Mid,
+    pub(super) bulkhead: Bulkhead,
+    pub(super) breaker: Breaker,
+    pub(super) body_timeout: BodyTimeout,
+    pub(super) timeout: Timeout,
+    pub(super) inner: In,
 }
 
 impl<S, O, R, H, L, Q, K, C, Y, T, I> Layer<S> for Client<O, R, Middle<H, L, Q>, K, C, Y, T, I>
@@ -71,7 +71,8 @@ where
 }
 
 /// The builder of a client's stack.
-pub type ClientBuilder<O, R, M, K, C, Y, T, I> = StackBuilder<Client<O, R, M, K, C, Y, T, I>>;
+pub type ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In> =
+    StackBuilder<Client<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>>;
 
 /// The layers of an HTTP client.
 pub type HttpClient<O = Outer, M = Middle> = Client<
@@ -91,14 +92,15 @@ pub type PlainClient<O = Outer, M = Middle> =
 
 /// The layers outside of the retry: the form of errors with the layers of `around_call`, the
 /// deadline, and recorded request bodies.
-pub type Outer<D = Identity, B = Identity, A = Identity> = (A, D, B);
+pub type Outer<Deadline = Identity, Bodies = Identity, Around = Identity> =
+    (Around, Deadline, Bodies);
 
 /// The layers between the retry and the bulkhead: hedge, throttle and quota.
-pub type Middle<H = Identity, L = Identity, Q = Identity> = (H, L, Q);
+pub type Middle<Hedge = Identity, Throttle = Identity, Quota = Identity> = (Hedge, Throttle, Quota);
 
 /// The layers next to the transport: trace, deadline, and the layers of `around_attempt` with the
 /// layer that lets the transport's error hold rejections.
-pub type Inner<T = Identity, D = Identity, E = ErrorLayer> = (T, D, E);
+pub type Inner<Trace = Identity, Deadline = Identity, Last = ErrorLayer> = (Trace, Deadline, Last);
 
 impl StackBuilder<HttpClient> {
     pub(super) fn http(name: Name) -> Self {
@@ -158,20 +160,23 @@ impl StackBuilder<PlainClient> {
     }
 }
 
-/// Settings, in any order. They do not change the order of the layers.
-impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
-    /// Sets the limit of one attempt, until the head of its response. Default: 30 s, or the
+/// Client: the common settings. You can call them in any order.
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+{
+    /// Sets the timeout of each attempt, until the response headers. Default: 30 s, or the
     /// [deadline](Self::deadline) if that is shorter.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
     }
 
-    /// Sets how failed calls are retried.
+    /// Sets how failed calls are retried. Takes a [`RetryConfig`], or the number of attempts
+    /// including the first. Default: 3 attempts.
     pub fn retry(self, config: impl Into<RetryConfig>) -> Self {
         self.set(config.into())
     }
 
-    /// Sets when the circuit opens and closes.
+    /// Sets when the circuit breaker opens and closes.
     pub fn breaker(self, config: impl Into<BreakerConfig>) -> Self {
         self.set(config.into())
     }
@@ -188,9 +193,20 @@ impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
     }
 }
 
-/// The layers outside of the retry.
-impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
-    /// Limits the whole call, with all its attempts and waits, whichever parts are on. A file or
+/// Client: the layers outside of the retry.
+impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
+    /// Limits the whole call, with all its attempts and waits, whichever layers are on. A file or
     /// the handle can also give a deadline to a client that does not call this method.
     ///
     /// It covers the waits for a permit, a quota and a cache. It ends a running attempt if the
@@ -199,7 +215,16 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     pub fn deadline(
         self,
         config: impl Into<DeadlineConfig>,
-    ) -> ClientBuilder<Outer<DeadlineLayer, B, A>, R, M, K, C, Y, T, I> {
+    ) -> ClientBuilder<
+        Outer<DeadlineLayer, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         let name = self.name().clone();
         let deadline = valid(DeadlineLayer::named(name, DeadlineConfig::default()));
         self.replace(deadline.handle())
@@ -209,223 +234,41 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
 
     /// Records streamed request bodies, so that a retry can send them again. The transport then
     /// gets requests with a [`ReplayBody`](crate::http::ReplayBody).
-    pub fn replay_bodies(self) -> ClientBuilder<Outer<D, ReplayBodyLayer, A>, R, M, K, C, Y, T, I> {
+    pub fn replay_bodies(
+        self,
+    ) -> ClientBuilder<
+        Outer<Deadline, ReplayBodyLayer, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         self.map_outer(|(around, deadline, _)| (around, deadline, ReplayBodyLayer::new()))
     }
 }
 
-/// The layers between the retry and the bulkhead have their methods in their own folders.
-impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
-    pub(crate) fn map_middle<N>(
-        self,
-        change: impl FnOnce(Middle<H, L, Q>) -> N,
-    ) -> ClientBuilder<O, R, N, K, C, Y, T, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: change(client.middle),
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-}
-
-/// The layers next to the transport.
-impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
-    /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
-    /// off.
-    ///
-    /// A request that is not HTTP must implement [`Carrier`](crate::context::Carrier).
-    pub fn trace(self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<TraceClientLayer, D, E>> {
-        let trace = TraceClientLayer::new(self.name().clone());
-        self.replace(trace.handle())
-            .map_inner(|(_, deadline, errors)| (trace, deadline, errors))
-    }
-
-    /// Sends the time that is left with each attempt, so that the callee stops when its caller
-    /// does.
-    pub fn send_deadline(
-        self,
-        config: impl Into<DeadlineClientConfig>,
-    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, DeadlineClientLayer<CoverBody>, E>> {
-        let deadline = valid(DeadlineClientLayer::http(
-            self.name().clone(),
-            DeadlineClientConfig::default(),
-        ));
-        self.replace(deadline.handle())
-            .set(config.into())
-            .map_inner(|(trace, _, errors)| (trace, deadline, errors))
-    }
-
-    /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
-    /// `BoxError`.
-    pub fn own_error(mut self) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, Identity>> {
-        if self.has_attempt_layers {
-            let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
-            self.wrong = self.wrong.and(Err(wrong));
-        }
-        self.map_inner(|(trace, deadline, _)| (trace, deadline, Identity::new()))
-    }
-}
-
-/// Parts that are left out, and changes that are more than settings.
-impl<O, R, M, K, C, Y, T, I> ClientBuilder<O, R, M, K, C, Y, T, I> {
-    /// Leaves the retry out. Requests then need not be `Clone`.
-    pub fn without_retry(self) -> ClientBuilder<O, Identity, M, K, C, Y, T, I> {
-        self.without("retry").map_retry(|_| Identity::new())
-    }
-
-    /// Leaves the bulkhead out.
-    pub fn without_bulkhead(self) -> ClientBuilder<O, R, M, Identity, C, Y, T, I> {
-        self.without("bulkhead").map_bulkhead(|_| Identity::new())
-    }
-
-    /// Leaves the breaker out.
-    pub fn without_breaker(self) -> ClientBuilder<O, R, M, K, Identity, Y, T, I> {
-        self.without("breaker").map_breaker(|_| Identity::new())
-    }
-
-    /// Leaves the limits of response bodies out. Responses then keep the body type of the
-    /// transport.
-    pub fn without_body_timeout(self) -> ClientBuilder<O, R, M, K, C, Identity, T, I> {
-        self.without("body_timeout")
-            .map_body_timeout(|_| Identity::new())
-    }
-
-    /// Leaves the timeout out. A deadline still ends a running attempt.
-    pub fn without_timeout(self) -> ClientBuilder<O, R, M, K, C, Y, Identity, I> {
-        self.without("timeout").map_timeout(|_| Identity::new())
-    }
-
-    /// Changes the retry layer, for example its classifier, its budget, or which requests are safe
-    /// to send again.
-    pub fn map_retry<N>(
-        self,
-        change: impl FnOnce(R) -> N,
-    ) -> ClientBuilder<O, N, M, K, C, Y, T, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: change(client.retry),
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-
-    /// Changes the bulkhead layer, for example until when a call holds its permit.
-    pub fn map_bulkhead<N>(
-        self,
-        change: impl FnOnce(K) -> N,
-    ) -> ClientBuilder<O, R, M, N, C, Y, T, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: change(client.bulkhead),
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-
-    /// Changes the breaker layer, for example its classifier.
-    pub fn map_breaker<N>(
-        self,
-        change: impl FnOnce(C) -> N,
-    ) -> ClientBuilder<O, R, M, K, N, Y, T, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: change(client.breaker),
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-
-    /// Changes the timeout layer, for example to compute the limit of each request.
-    pub fn map_timeout<N>(
-        self,
-        change: impl FnOnce(T) -> N,
-    ) -> ClientBuilder<O, R, M, K, C, Y, N, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: change(client.timeout),
-            inner: client.inner,
-        })
-    }
-
-    pub(super) fn map_outer<N>(
-        self,
-        change: impl FnOnce(O) -> N,
-    ) -> ClientBuilder<N, R, M, K, C, Y, T, I> {
-        self.map(|client| Client {
-            outer: change(client.outer),
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-
-    fn map_body_timeout<N>(
-        self,
-        change: impl FnOnce(Y) -> N,
-    ) -> ClientBuilder<O, R, M, K, C, N, T, I> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: change(client.body_timeout),
-            timeout: client.timeout,
-            inner: client.inner,
-        })
-    }
-
-    pub(super) fn map_inner<N>(
-        self,
-        change: impl FnOnce(I) -> N,
-    ) -> ClientBuilder<O, R, M, K, C, Y, T, N> {
-        self.map(|client| Client {
-            outer: client.outer,
-            retry: client.retry,
-            middle: client.middle,
-            bulkhead: client.bulkhead,
-            breaker: client.breaker,
-            body_timeout: client.body_timeout,
-            timeout: client.timeout,
-            inner: change(client.inner),
-        })
-    }
-}
-
-impl<O, KR, P, X, M, K, C, Y, T, I> ClientBuilder<O, RetryLayer<KR, P, X>, M, K, C, Y, T, I> {
+impl<Out, Classifier, Replayer, Context, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        RetryLayer<Classifier, Replayer, Context>,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Calls `watch` for each retry, before its wait; see [`RetryLayer::on_retry`].
     pub fn on_retry(self, watch: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
         self.map_retry(|retry| retry.on_retry(watch))
     }
 }
 
-/// The retries of an HTTP client.
+/// Client: the retries of HTTP requests.
 impl<Out, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<
         Out,
@@ -495,16 +338,47 @@ impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeou
     }
 }
 
-impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
-    ClientBuilder<O, RetryLayer<KR, P, XR>, M, K, BreakerLayer<KC, XC, H>, Y, T, I>
+impl<
+    Out,
+    RetryClassifier,
+    Replayer,
+    RetryContext,
+    Mid,
+    Bulkhead,
+    BreakerClassifier,
+    BreakerContext,
+    Until,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Out,
+        RetryLayer<RetryClassifier, Replayer, RetryContext>,
+        Mid,
+        Bulkhead,
+        BreakerLayer<BreakerClassifier, BreakerContext, Until>,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
-    /// Sets which results are failures, for all parts of the stack.
-    pub fn classify<N: Clone>(
+    /// Sets which results are failures, for all layers of the stack.
+    pub fn classify<New: Clone>(
         mut self,
-        classify: N,
-    ) -> ClientBuilder<O, RetryLayer<N, P, XR>, M, K::Layer, BreakerLayer<N, XC, H>, Y, T, I>
+        classify: New,
+    ) -> ClientBuilder<
+        Out,
+        RetryLayer<New, Replayer, RetryContext>,
+        Mid,
+        Bulkhead::Layer,
+        BreakerLayer<New, BreakerContext, Until>,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
     where
-        K: WithClassifier<N>,
+        Bulkhead: WithClassifier<New>,
     {
         if self.layers().retry.lists.statuses.is_some() {
             let allowed = "left out, because a custom classifier chooses the statuses itself";
@@ -514,5 +388,274 @@ impl<O, KR, P, XR, M, K, KC, XC, H, Y, T, I>
         self.map_retry(|retry| retry.classify(classify.clone()))
             .map_bulkhead(|bulkhead| bulkhead.with_classifier(classify.clone()))
             .map_breaker(|breaker| breaker.classify(classify))
+    }
+}
+
+// The layers between the retry and the bulkhead have their methods in their own folders.
+impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, Throttle, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
+    pub(crate) fn map_middle<New>(
+        self,
+        change: impl FnOnce(Middle<Hedge, Throttle, Quota>) -> New,
+    ) -> ClientBuilder<Out, Retry, New, Bulkhead, Breaker, BodyTimeout, Timeout, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: change(client.middle),
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+}
+
+/// Client: the layers next to the transport.
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+    ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last>,
+    >
+{
+    /// Sends the W3C trace context with each attempt. The registry and the handle can turn this
+    /// off.
+    ///
+    /// A request that is not HTTP must implement [`Carrier`](crate::context::Carrier).
+    pub fn trace(
+        self,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<TraceClientLayer, Deadline, Last>,
+    > {
+        let trace = TraceClientLayer::new(self.name().clone());
+        self.replace(trace.handle())
+            .map_inner(|(_, deadline, errors)| (trace, deadline, errors))
+    }
+
+    /// Sends the time that is left with each attempt, so that the callee stops when its caller
+    /// does.
+    pub fn send_deadline(
+        self,
+        config: impl Into<DeadlineClientConfig>,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, DeadlineClientLayer<CoverBody>, Last>,
+    > {
+        let deadline = valid(DeadlineClientLayer::http(
+            self.name().clone(),
+            DeadlineClientConfig::default(),
+        ));
+        self.replace(deadline.handle())
+            .set(config.into())
+            .map_inner(|(trace, _, errors)| (trace, deadline, errors))
+    }
+
+    /// Keeps the transport's error type, which must be a [`StackError`](crate::StackError) such as
+    /// `BoxError`.
+    pub fn own_error(
+        mut self,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Identity>,
+    > {
+        if self.has_attempt_layers {
+            let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
+            self.wrong = self.wrong.and(Err(wrong));
+        }
+        self.map_inner(|(trace, deadline, _)| (trace, deadline, Identity::new()))
+    }
+}
+
+/// Client: removing and customising layers.
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+{
+    /// Leaves the retry out. Requests then need not be `Clone`.
+    pub fn without_retry(
+        self,
+    ) -> ClientBuilder<Out, Identity, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In> {
+        self.without("retry").map_retry(|_| Identity::new())
+    }
+
+    /// Leaves the bulkhead out.
+    pub fn without_bulkhead(
+        self,
+    ) -> ClientBuilder<Out, Retry, Mid, Identity, Breaker, BodyTimeout, Timeout, In> {
+        self.without("bulkhead").map_bulkhead(|_| Identity::new())
+    }
+
+    /// Leaves the breaker out.
+    pub fn without_breaker(
+        self,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Identity, BodyTimeout, Timeout, In> {
+        self.without("breaker").map_breaker(|_| Identity::new())
+    }
+
+    /// Leaves the limits of response bodies out. Responses then keep the body type of the
+    /// transport.
+    pub fn without_body_timeout(
+        self,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, Identity, Timeout, In> {
+        self.without("body_timeout")
+            .map_body_timeout(|_| Identity::new())
+    }
+
+    /// Leaves the timeout out. A deadline still ends a running attempt.
+    pub fn without_timeout(
+        self,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Identity, In> {
+        self.without("timeout").map_timeout(|_| Identity::new())
+    }
+
+    /// Changes the retry layer, for example its classifier, its budget, or which requests are safe
+    /// to send again.
+    pub fn map_retry<New>(
+        self,
+        change: impl FnOnce(Retry) -> New,
+    ) -> ClientBuilder<Out, New, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: change(client.retry),
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    /// Changes the bulkhead layer, for example until when a call holds its permit.
+    pub fn map_bulkhead<New>(
+        self,
+        change: impl FnOnce(Bulkhead) -> New,
+    ) -> ClientBuilder<Out, Retry, Mid, New, Breaker, BodyTimeout, Timeout, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: change(client.bulkhead),
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    /// Changes the breaker layer, for example its classifier.
+    pub fn map_breaker<New>(
+        self,
+        change: impl FnOnce(Breaker) -> New,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, New, BodyTimeout, Timeout, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: change(client.breaker),
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    /// Changes the timeout layer, for example to compute the limit of each request.
+    pub fn map_timeout<New>(
+        self,
+        change: impl FnOnce(Timeout) -> New,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, New, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: change(client.timeout),
+            inner: client.inner,
+        })
+    }
+
+    pub(super) fn map_outer<New>(
+        self,
+        change: impl FnOnce(Out) -> New,
+    ) -> ClientBuilder<New, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In> {
+        self.map(|client| Client {
+            outer: change(client.outer),
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    fn map_body_timeout<New>(
+        self,
+        change: impl FnOnce(BodyTimeout) -> New,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, New, Timeout, In> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: change(client.body_timeout),
+            timeout: client.timeout,
+            inner: client.inner,
+        })
+    }
+
+    pub(super) fn map_inner<New>(
+        self,
+        change: impl FnOnce(In) -> New,
+    ) -> ClientBuilder<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, New> {
+        self.map(|client| Client {
+            outer: client.outer,
+            retry: client.retry,
+            middle: client.middle,
+            bulkhead: client.bulkhead,
+            breaker: client.breaker,
+            body_timeout: client.body_timeout,
+            timeout: client.timeout,
+            inner: change(client.inner),
+        })
     }
 }

@@ -10,8 +10,17 @@ use crate::retry::RetryLayer;
 
 use super::ClientBuilder;
 
-impl<O, KR, X, M, K, C, Y, T, I>
-    ClientBuilder<O, RetryLayer<KR, SafeMethods, X>, M, K, C, Y, T, I>
+impl<Out, Classifier, Context, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        RetryLayer<Classifier, SafeMethods, Context>,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Copies request bodies with `copy` instead of `Clone`, for the body type of an SDK:
     /// `.copy_body(OctoBody::try_clone)`.
@@ -19,10 +28,19 @@ impl<O, KR, X, M, K, C, Y, T, I>
     /// If `copy` returns `None`, the request is sent once. An empty body needs no copy. Call this
     /// after a [`map_retry`](Self::map_retry) that sets [`SafeMethods`].
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn copy_body<B>(
+    pub fn copy_body<ReqBody>(
         self,
-        copy: fn(&B) -> Option<B>,
-    ) -> ClientBuilder<O, RetryLayer<KR, CopyBody<B>, X>, M, K, C, Y, T, I> {
+        copy: fn(&ReqBody) -> Option<ReqBody>,
+    ) -> ClientBuilder<
+        Out,
+        RetryLayer<Classifier, CopyBody<ReqBody>, Context>,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         self.map_retry(|retry| {
             let methods = retry.replay;
             retry.replay(CopyBody { methods, copy })

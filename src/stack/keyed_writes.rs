@@ -11,7 +11,18 @@ use crate::idempotency::{IdempotencyKey, IdempotencyKeyLayer, Which};
 
 use super::client::{ClientBuilder, Outer};
 
-impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Lists the writes of a [tonic client](super::Stack::tonic_client) that the server runs once
     /// for each key. It needs the features `tonic` and `idempotency`.
     ///
@@ -39,9 +50,18 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     pub fn keyed_writes(
         mut self,
         methods: impl IntoIterator<Item: Into<String>>,
-    ) -> ClientBuilder<Outer<D, B, (A, KeyedWritesLayer)>, R, M, K, C, Y, T, I>
+    ) -> ClientBuilder<
+        Outer<Deadline, Bodies, (Around, KeyedWritesLayer)>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
     where
-        A: IsTonic,
+        Around: IsTonic,
     {
         if self.has_wildcard_reads {
             let allowed = "single methods, in a client with `keyed_writes`";

@@ -169,6 +169,10 @@
 //! | `mainstay_settings_rejected` | 1 while the last change of a source is rejected |
 //! | `mainstay_settings_unused_tables` | tables of a source that no stack has used so far |
 
+// First, because rustdoc lists the methods of `StackBuilder` in the order of their modules.
+mod client;
+mod server;
+
 #[cfg(not(all(
     feature = "cache",
     feature = "chaos",
@@ -179,7 +183,6 @@ mod absent;
 mod builder;
 mod call_error;
 mod changes;
-mod client;
 mod copy_body;
 mod deadline;
 mod defaults;
@@ -204,7 +207,6 @@ mod registry;
 mod reqwest;
 mod rules;
 mod run;
-mod server;
 mod slot;
 
 use crate::value::Name;
@@ -243,7 +245,9 @@ pub use reqwest::{ClientStack, HttpStack, SendWith};
 pub use server::{HttpServer, RateLimits, Server, ServerBuilder};
 pub(crate) use slot::Slot;
 
-/// Starts a stack.
+/// Starts a stack: the recommended layers of a client or a server, in the right order.
+///
+/// Each function returns a [`StackBuilder`], whose page has examples and a table of all settings.
 #[derive(Clone, Copy, Debug)]
 pub enum Stack {}
 

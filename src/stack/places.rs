@@ -11,7 +11,7 @@ use crate::{http::PostAndPatch, idempotency::IdempotencyKeyLayer};
 use super::StackBuilder;
 use super::client::{ClientBuilder, Inner, Outer};
 
-impl<L> StackBuilder<L> {
+impl<Layers> StackBuilder<Layers> {
     /// Lets `add` put a layer of mainstay into an open place. Such a layer makes no credential.
     #[doc(hidden)] // public for `mainstay-opentelemetry`
     pub fn known_layer<M>(self, add: impl FnOnce(Self) -> StackBuilder<M>) -> StackBuilder<M> {
@@ -22,7 +22,18 @@ impl<L> StackBuilder<L> {
     }
 }
 
-impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Adds a layer that sees each call once, outside of the deadline and the retries. This is the
     /// place for a request id. A layer that is added later goes inside, as with tower's
     /// `ServiceBuilder`. The stack's fallback, switch and cache are outside of all such layers.
@@ -39,10 +50,19 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     /// let stack = Stack::client("stock").around_call(tenant).build()?;
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
-    pub fn around_call<N>(
+    pub fn around_call<New>(
         mut self,
-        layer: N,
-    ) -> ClientBuilder<Outer<D, B, (A, N)>, R, M, K, C, Y, T, I> {
+        layer: New,
+    ) -> ClientBuilder<
+        Outer<Deadline, Bodies, (Around, New)>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         self.has_own_layers = true;
         self.map_outer(|(around, deadline, bodies)| ((around, layer), deadline, bodies))
     }
@@ -59,37 +79,89 @@ impl<A, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, 
     #[cfg(feature = "idempotency")]
     pub fn idempotency_keys(
         self,
-    ) -> ClientBuilder<Outer<D, B, (A, IdempotencyKeyLayer<PostAndPatch>)>, R, M, K, C, Y, T, I>
-    {
+    ) -> ClientBuilder<
+        Outer<Deadline, Bodies, (Around, IdempotencyKeyLayer<PostAndPatch>)>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         let keys = IdempotencyKeyLayer::http(self.name().clone());
         self.known_layer(|builder| builder.around_call(keys))
     }
 }
 
-/// Fallback, switch and cache have their methods in their own folders.
-impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+// Fallback, switch and cache have their methods in their own folders.
+impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Changes the fallback, the switch and the cache. A part that is left out is `Identity`.
-    pub(crate) fn map_front<F, W, H>(
+    pub(crate) fn map_front<Fallback, Switch, Cache>(
         self,
-        change: impl FnOnce(A::Fallback, A::Switch, A::Cache) -> (F, W, H),
-    ) -> ClientBuilder<Outer<D, B, A::With<F, W, H>>, R, M, K, C, Y, T, I> {
+        change: impl FnOnce(
+            Around::Fallback,
+            Around::Switch,
+            Around::Cache,
+        ) -> (Fallback, Switch, Cache),
+    ) -> ClientBuilder<
+        Outer<Deadline, Bodies, Around::With<Fallback, Switch, Cache>>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         self.map_outer(|(around, deadline, bodies)| (around.map_front(change), deadline, bodies))
     }
 }
 
-impl<O, R, M, K, C, Y, T, Tr, D, E> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E>> {
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+    ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last>,
+    >
+{
     /// Adds a layer that sees each attempt, next to the transport. This is the place for a
     /// signature or a token that expires. A layer that is added later goes inside.
     ///
     /// The layer's time counts towards the timeout, and the breaker and the retry classify its
     /// results. Its service must be `Clone`, and must keep the error type. Call
     /// [`own_error`](Self::own_error) before this method.
-    pub fn around_attempt<N>(
+    pub fn around_attempt<New>(
         mut self,
-        layer: N,
-    ) -> ClientBuilder<O, R, M, K, C, Y, T, Inner<Tr, D, E::Layers>>
+        layer: New,
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        Inner<Trace, Deadline, Last::Layers>,
+    >
     where
-        E: Innermost<N>,
+        Last: Innermost<New>,
     {
         self.has_own_layers = true;
         self.has_attempt_layers = true;

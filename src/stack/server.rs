@@ -23,11 +23,23 @@ use super::builder::valid;
 use super::{Part, StackBuilder};
 
 /// The layers of a server, the outermost first: responses for rejections, trace, deadline, rate
-/// limits, bulkhead, timeout, the limit on request bodies (`U`), the layer around the handler,
+/// limits, bulkhead, timeout, the limit on request bodies (`Body`), the layer around the handler,
 /// idempotency and errors.
 #[derive(Clone, Debug)]
 // A tuple and not named fields, because the public bound of `Layer` names this tuple.
-pub struct Server<R, C, D, Q, K, T, I, E, U = Identity>((R, C, D, Q, K, T, U, I, E));
+pub struct Server<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body = Identity>(
+    (
+        Respond,
+        Trace,
+        Deadline,
+        Rate,
+        Bulkhead,
+        Timeout,
+        Body,
+        Around,
+        Last,
+    ),
+);
 
 impl<R, C, D, Q, K, T, I, E> Server<R, C, D, Q, K, T, I, E> {
     pub(super) fn new(layers: (R, C, D, Q, K, T, I, E)) -> Self {
@@ -51,8 +63,17 @@ where
 }
 
 /// A server's stack that is not complete yet.
-pub type ServerBuilder<R, C, D, Q, K, T, I, E, U = Identity> =
-    StackBuilder<Server<R, C, D, Q, K, T, I, E, U>>;
+pub type ServerBuilder<
+    Respond,
+    Trace,
+    Deadline,
+    Rate,
+    Bulkhead,
+    Timeout,
+    Around,
+    Last,
+    Body = Identity,
+> = StackBuilder<Server<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>>;
 
 /// The layers of an HTTP server.
 pub type HttpServer = Server<
@@ -99,28 +120,42 @@ impl StackBuilder<HttpServer> {
     }
 }
 
-/// Settings, in any order. They do not change the order of the layers.
-impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
-    /// Sets the limit of the handler, until the head of its response. Default: 30 s, or longer if
+/// Server: the common settings. You can call them in any order.
+impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+    ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+{
+    /// Sets the timeout of the handler, until the response headers. Default: 30 s, or longer if
     /// [other settings](super#defaults) need that.
     pub fn timeout(self, config: impl Into<TimeoutConfig>) -> Self {
         self.set(config.into())
     }
 
-    /// Sets how many requests may be in flight.
+    /// Sets how many requests may be in flight. Default: 1,000.
     pub fn bulkhead(self, config: impl Into<BulkheadConfig>) -> Self {
         self.set(config.into())
     }
 
-    /// Sets the time of requests whose caller sends no deadline, and how deadlines are read.
+    /// Sets the deadline of requests whose caller sends none, and how deadlines are read.
     pub fn deadline(self, config: impl Into<DeadlineServerConfig>) -> Self {
         self.set(config.into())
     }
 }
 
-/// The trace layer.
-impl<R, M, V, D, Q, K, T, I, E, U> ServerBuilder<R, TraceServerLayer<M, V>, D, Q, K, T, I, E, U> {
-    /// Lists the trace layer as a part of the stack, with these settings. The registry and the
+/// Server: trace context.
+impl<Respond, Sampler, Trust, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+    ServerBuilder<
+        Respond,
+        TraceServerLayer<Sampler, Trust>,
+        Deadline,
+        Rate,
+        Bulkhead,
+        Timeout,
+        Around,
+        Last,
+        Body,
+    >
+{
+    /// Configures the trace layer, and registers it with the stack. The registry and the
     /// handle can then turn it off.
     pub fn trace(self, config: impl Into<TraceConfig>) -> Self {
         let (_, trace, ..) = &self.layers().0;
@@ -129,15 +164,20 @@ impl<R, M, V, D, Q, K, T, I, E, U> ServerBuilder<R, TraceServerLayer<M, V>, D, Q
     }
 }
 
-/// Parts that are added or left out, and changes that are more than settings.
-impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
+/// Server: adding, removing and customising layers.
+impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+    ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+{
     /// Puts a layer of your own around the handler, such as an authentication. It is outside of the
     /// [idempotency](Self::idempotency) layer. [`part`](Self::part) lists its handle.
     ///
     /// For several layers, pass a tuple, the outermost first. A second call replaces the layer of
     /// the first, and logs a warning.
-    pub fn around_handler<N>(self, layer: N) -> ServerBuilder<R, C, D, Q, K, T, N, E, U> {
-        if !is_identity::<I>() {
+    pub fn around_handler<New>(
+        self,
+        layer: New,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, New, Last, Body> {
+        if !is_identity::<Around>() {
             let scope = Scope::new("stack", self.name().clone());
             warning(
                 &scope,
@@ -153,14 +193,27 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
         })
     }
 
-    /// Runs each request with an idempotency key once. The layer is the innermost one, and a part
-    /// of the stack. [`guide::servers`](crate::guide::servers) has an example.
+    /// Runs each request with an idempotency key once. The layer is the innermost one, and the
+    /// stack registers it. [`guide::servers`](crate::guide::servers) has an example.
     #[cfg(feature = "idempotency")]
     #[expect(clippy::type_complexity, reason = "the type lists all layers")]
-    pub fn idempotency<P, A, S: Store, F, X>(
+    pub fn idempotency<Prepare, Capture, KeyStore: Store, KeyScope, Context>(
         self,
-        layer: IdempotencyLayer<P, A, S, F, X>,
-    ) -> ServerBuilder<R, C, D, Q, K, T, I, (IdempotencyLayer<P, A, S, F, X>, E), U> {
+        layer: IdempotencyLayer<Prepare, Capture, KeyStore, KeyScope, Context>,
+    ) -> ServerBuilder<
+        Respond,
+        Trace,
+        Deadline,
+        Rate,
+        Bulkhead,
+        Timeout,
+        Around,
+        (
+            IdempotencyLayer<Prepare, Capture, KeyStore, KeyScope, Context>,
+            Last,
+        ),
+        Body,
+    > {
         self.part(layer.handle()).map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -191,11 +244,21 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     /// # drop(app);
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
-    pub fn request_body<B, N>(
+    pub fn request_body<ReqBody, NewBody>(
         self,
         config: impl Into<RequestBodyConfig>,
-        convert: fn(RequestBody<B>) -> N,
-    ) -> ServerBuilder<R, C, D, Q, K, T, I, E, RequestBodyLayer<B, N>> {
+        convert: fn(RequestBody<ReqBody>) -> NewBody,
+    ) -> ServerBuilder<
+        Respond,
+        Trace,
+        Deadline,
+        Rate,
+        Bulkhead,
+        Timeout,
+        Around,
+        Last,
+        RequestBodyLayer<ReqBody, NewBody>,
+    > {
         let default = RequestBodyConfig::default();
         let layer = valid(RequestBodyLayer::new(self.name().clone(), default, convert));
         self.without("request_body")
@@ -229,12 +292,22 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     #[expect(clippy::type_complexity, reason = "the type lists all layers")]
-    pub fn rate<F, G, H, X>(
+    pub fn rate<Key, Cost, Report, Context>(
         self,
-        layer: RateLayer<F, G, H, X>,
-    ) -> ServerBuilder<R, C, D, Q::With<RateLayer<F, G, H, X>>, K, T, I, E, U>
+        layer: RateLayer<Key, Cost, Report, Context>,
+    ) -> ServerBuilder<
+        Respond,
+        Trace,
+        Deadline,
+        Rate::With<RateLayer<Key, Cost, Report, Context>>,
+        Bulkhead,
+        Timeout,
+        Around,
+        Last,
+        Body,
+    >
     where
-        Q: RateLimits,
+        Rate: RateLimits,
     {
         self.with(layer.handle())
             .map_rate(|limits| limits.with(layer))
@@ -242,11 +315,17 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
 
     /// Leaves out the rate limits that were added so far. `without_rate().rate(layer)` replaces
     /// them, also in code that is generic over them.
-    pub fn without_rate(self) -> ServerBuilder<R, C, D, Identity, K, T, I, E, U> {
+    pub fn without_rate(
+        self,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Identity, Bulkhead, Timeout, Around, Last, Body>
+    {
         self.without("rate").map_rate(|_| Identity::new())
     }
 
-    fn map_rate<N>(self, change: impl FnOnce(Q) -> N) -> ServerBuilder<R, C, D, N, K, T, I, E, U> {
+    fn map_rate<New>(
+        self,
+        change: impl FnOnce(Rate) -> New,
+    ) -> ServerBuilder<Respond, Trace, Deadline, New, Bulkhead, Timeout, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -264,31 +343,40 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Leaves the trace context out.
-    pub fn without_trace(self) -> ServerBuilder<R, Identity, D, Q, K, T, I, E, U> {
+    pub fn without_trace(
+        self,
+    ) -> ServerBuilder<Respond, Identity, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
+    {
         self.without("trace").map_trace(|_| Identity::new())
     }
 
     /// Leaves the deadlines of callers out.
-    pub fn without_deadline(self) -> ServerBuilder<R, C, Identity, Q, K, T, I, E, U> {
+    pub fn without_deadline(
+        self,
+    ) -> ServerBuilder<Respond, Trace, Identity, Rate, Bulkhead, Timeout, Around, Last, Body> {
         self.without("deadline_server")
             .map_deadline(|_| Identity::new())
     }
 
     /// Leaves the bulkhead out.
-    pub fn without_bulkhead(self) -> ServerBuilder<R, C, D, Q, Identity, T, I, E, U> {
+    pub fn without_bulkhead(
+        self,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Identity, Timeout, Around, Last, Body> {
         self.without("bulkhead").map_bulkhead(|_| Identity::new())
     }
 
     /// Leaves the timeout out.
-    pub fn without_timeout(self) -> ServerBuilder<R, C, D, Q, K, Identity, I, E, U> {
+    pub fn without_timeout(
+        self,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Identity, Around, Last, Body> {
         self.without("timeout").map_timeout(|_| Identity::new())
     }
 
     /// Changes the layer that makes responses of rejections, for example their statuses.
-    pub fn map_respond<N>(
+    pub fn map_respond<New>(
         self,
-        change: impl FnOnce(R) -> N,
-    ) -> ServerBuilder<N, C, D, Q, K, T, I, E, U> {
+        change: impl FnOnce(Respond) -> New,
+    ) -> ServerBuilder<New, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -306,10 +394,10 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Changes the trace layer, for example its sampler.
-    pub fn map_trace<N>(
+    pub fn map_trace<New>(
         self,
-        change: impl FnOnce(C) -> N,
-    ) -> ServerBuilder<R, N, D, Q, K, T, I, E, U> {
+        change: impl FnOnce(Trace) -> New,
+    ) -> ServerBuilder<Respond, New, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -327,10 +415,10 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Changes the deadline layer, for example which headers it reads.
-    pub fn map_deadline<N>(
+    pub fn map_deadline<New>(
         self,
-        change: impl FnOnce(D) -> N,
-    ) -> ServerBuilder<R, C, N, Q, K, T, I, E, U> {
+        change: impl FnOnce(Deadline) -> New,
+    ) -> ServerBuilder<Respond, Trace, New, Rate, Bulkhead, Timeout, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -348,10 +436,10 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Changes the bulkhead layer, for example until when a request holds its permit.
-    pub fn map_bulkhead<N>(
+    pub fn map_bulkhead<New>(
         self,
-        change: impl FnOnce(K) -> N,
-    ) -> ServerBuilder<R, C, D, Q, N, T, I, E, U> {
+        change: impl FnOnce(Bulkhead) -> New,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Rate, New, Timeout, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((
@@ -369,10 +457,10 @@ impl<R, C, D, Q, K, T, I, E, U> ServerBuilder<R, C, D, Q, K, T, I, E, U> {
     }
 
     /// Changes the timeout layer, for example to compute the limit of each request.
-    pub fn map_timeout<N>(
+    pub fn map_timeout<New>(
         self,
-        change: impl FnOnce(T) -> N,
-    ) -> ServerBuilder<R, C, D, Q, K, N, I, E, U> {
+        change: impl FnOnce(Timeout) -> New,
+    ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, New, Around, Last, Body> {
         self.map(|Server(layers)| {
             let (respond, trace, deadline, rate, bulkhead, timeout, body, around, error) = layers;
             Server((

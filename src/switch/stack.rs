@@ -4,22 +4,33 @@ use crate::stack::{ClientBuilder, HasFront, Outer};
 
 use super::SwitchLayer;
 
-impl<A: HasFront, D, B, R, M, K, C, Y, T, I> ClientBuilder<Outer<D, B, A>, R, M, K, C, Y, T, I> {
+impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Outer<Deadline, Bodies, Around>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Rejects the calls for which a feature is off; see [`switch`](crate::switch). It is inside the
-    /// fallback, and outside of all other parts.
+    /// fallback, and outside of all other layers.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
-    pub fn switch<U>(
+    pub fn switch<User>(
         self,
-        layer: SwitchLayer<U>,
+        layer: SwitchLayer<User>,
     ) -> ClientBuilder<
-        Outer<D, B, A::With<A::Fallback, SwitchLayer<U>, A::Cache>>,
-        R,
-        M,
-        K,
-        C,
-        Y,
-        T,
-        I,
+        Outer<Deadline, Bodies, Around::With<Around::Fallback, SwitchLayer<User>, Around::Cache>>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
     > {
         let builder = self.replace(layer.handle());
         builder.map_front(|fallback, _, cache| (fallback, layer, cache))

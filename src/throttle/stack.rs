@@ -5,7 +5,18 @@ use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
 
 use super::{ThrottleConfig, ThrottleLayer};
 
-impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y, T, I> {
+impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, Throttle, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
+{
     /// Rejects a share of the calls while the service is overloaded; see
     /// [`throttle`](crate::throttle). It uses the classifier of the retry layer.
     ///
@@ -15,7 +26,16 @@ impl<O, R, H, L, Q, K, C, Y, T, I> ClientBuilder<O, R, Middle<H, L, Q>, K, C, Y,
     pub fn throttle(
         self,
         config: impl Into<ThrottleConfig>,
-    ) -> ClientBuilder<O, R, Middle<H, ThrottleLayer, Q>, K, C, Y, T, I> {
+    ) -> ClientBuilder<
+        Out,
+        Retry,
+        Middle<Hedge, ThrottleLayer, Quota>,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    > {
         let name = self.name().clone();
         let throttle = valid(ThrottleLayer::new(name, ThrottleConfig::default()));
         let set = self.replace(throttle.handle()).set(config.into());
