@@ -25,8 +25,9 @@ NOTES = [
 ]
 # These are wider than the replacements, so that a new wording is noticed.
 LEFTOVERS = [
-    r"(?:not|n't) (?:been )?(?:yet (?:published|released)|(?:published|released) yet)",
-    r"(?:crates?|mainstay\S*) (?:is|are) (?:still )?(?:not |un)published",
+    # The examples and tests stay unpublished.
+    r"(?<!`tests`\sare\s)(?:not|n't) (?:been |yet )*published|unpublished",
+    r"not yet released|not released yet",
     r"until (?:the crates?|mainstay\S*) (?:is|are) published",
     r"not (?:yet )?on crates\.io",
     r"\d \| not released|\] - unreleased",
