@@ -965,12 +965,12 @@ pub mod troubleshooting {}
 
 #[doc = "# Every setting of a stack\n```toml"]
 #[cfg_attr(doc, doc = include_str!("../docs/stacks.toml"))]
-#[doc = "```"]
+#[doc = "```\n<style>.docblock pre code { white-space: pre-wrap }</style>"]
 pub mod stack_settings {}
 
 #[doc = "# Every setting of single layers\n```toml"]
 #[cfg_attr(doc, doc = include_str!("../docs/settings.toml"))]
-#[doc = "```"]
+#[doc = "```\n<style>.docblock pre code { white-space: pre-wrap }</style>"]
 pub mod layer_settings {}
 
 #[cfg_attr(

@@ -148,7 +148,7 @@
 //! ```
 //!
 //! This lock is for processes on one Unix machine. Across machines, use
-//! [a quorum of your own nodes](guide::coordination), or a lock in
+//! [a quorum of your own nodes](guide::coordination#a-quorum-of-your-own-nodes), or a lock in
 //! [PostgreSQL, etcd or Kubernetes](guide#companion-crates).
 //!
 //! # When to choose mainstay
@@ -176,7 +176,8 @@
 //!   [Migrating](guide::migrating) shows how to wait for the service instead, or to retry every
 //!   call. For a loop over many items, use [`Preset::Batch`](guide::retry#jobs), whose calls wait.
 //! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
-//!   idempotency key or certainly did not run.
+//!   idempotency key or certainly did not run. `.retry_methods(..)` and `.retry_statuses(..)`
+//!   replace the default lists.
 //! - **State is per process:** circuit breakers, retry budgets and the `MemoryStore`. To share
 //!   idempotency keys between replicas, or keep them over a restart, use
 //!   [PostgreSQL or Redis](guide#companion-crates).
