@@ -21,7 +21,8 @@
 //!         AcceptorService::embedded(resource, AcceptorId(1), timing, tokens, clock)
 //!     });
 //!     let acceptors = [(AcceptorId(1), acceptor.clone())];
-//!     QuorumLease::new(resource, node, acceptors, QuorumConfig::new(timing).clock(clock)).unwrap()
+//!     let config = QuorumConfig::new(timing).clock(clock);
+//!     QuorumLease::new(resource, node, acceptors, config).unwrap()
 //! };
 //! check(open).await?;
 //! check_expiry(open).await?;

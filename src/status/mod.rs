@@ -17,7 +17,9 @@
 //!
 //! let health = Health::new(&registry)
 //!     .check("disk", Check::essential(async || tokio::fs::metadata(".").await))
-//!     .check("mail", Check::informative(async || tokio::net::lookup_host("localhost:25").await));
+//!     .check("mail", Check::informative(async || {
+//!         tokio::net::lookup_host("localhost:25").await
+//!     }));
 //! let app: Router = Router::new()
 //!     .merge(health.probes())
 //!     .nest("/status", health.router()); // with authentication, see docs/status.md

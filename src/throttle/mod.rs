@@ -27,7 +27,9 @@
 //! # async fn main() -> Result<(), BoxError> {
 //! let stock = ServiceBuilder::new()
 //!     .layer(ThrottleLayer::http("stock", ThrottleConfig::default())?)
-//!     .service_fn(async |()| Ok::<_, BoxError>(http::Response::builder().status(503).body(())?));
+//!     .service_fn(async |()| {
+//!         Ok::<_, BoxError>(http::Response::builder().status(503).body(())?)
+//!     });
 //!
 //! let mut sent = 0;
 //! for _ in 0..1000 {

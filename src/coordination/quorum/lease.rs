@@ -39,7 +39,7 @@ use super::{LeaseRequest, LeaseResponse, QuorumConfig};
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let timing = Timing::new(TimingConfig::default())?;
 /// let acceptors = [1, 2, 3].map(AcceptorId).map(|id| {
-///     let store = EphemeralTokenStore::new("ledger"); // a `FileTokenStore` where tokens must last
+///     let store = EphemeralTokenStore::new("ledger"); // a `FileTokenStore` if tokens must last
 ///     (id, AcceptorService::embedded("ledger", id, timing, store, BootClock))
 /// });
 ///
