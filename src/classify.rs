@@ -35,10 +35,13 @@ impl Outcome {
 /// A failure, with what retry and breaker need to know about it.
 #[derive(Clone, Copy, Debug, Eq)]
 #[must_use]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Failure {
     transient: bool,
     overload: bool,
     counted: bool,
+    /// True if the server has replayed the stored failure of an earlier call.
+    stale: bool,
     executed: Executed,
     pushback: Pushback,
     declined: Option<Declined>,
@@ -79,6 +82,7 @@ impl Failure {
             transient: true,
             overload: false,
             counted: true,
+            stale: false,
             executed: Executed::Unknown,
             pushback: Pushback::None,
             declined: None,
@@ -121,6 +125,7 @@ impl Failure {
     /// waits, and the circuit stays closed.
     pub const fn with_counted(mut self, counted: bool) -> Self {
         self.counted = counted;
+        self.stale = false;
         self
     }
 
@@ -129,6 +134,16 @@ impl Failure {
         self.executed = executed;
         self.declined = None;
         self
+    }
+
+    pub(crate) const fn with_stale(mut self, stale: bool) -> Self {
+        self.stale = stale;
+        self
+    }
+
+    /// Returns true if the failure is evidence that the service is failing now.
+    pub(crate) const fn is_evidence(self) -> bool {
+        self.counted && !self.stale
     }
 
     pub(crate) const fn with_declined(mut self, declined: Option<Declined>) -> Self {
@@ -161,7 +176,8 @@ impl Failure {
         self.overload
     }
 
-    /// Returns true if a circuit breaker counts the failure.
+    /// Returns true if a circuit breaker counts the failure. A breaker still skips the replay of an
+    /// earlier call's response, unless a classifier calls [`with_counted`](Self::with_counted).
     pub const fn is_counted(self) -> bool {
         self.counted
     }

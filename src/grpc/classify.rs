@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
 use crate::error::StackError;
-use crate::http::{key_status, retry_after};
+use crate::http::{is_replay, key_status, retry_after};
 use crate::transport;
 
 use super::pushback::retry_same_call_after;
@@ -154,6 +154,8 @@ impl ByCode {
         }
         match self.outcome(code) {
             Outcome::Failure(failure) => {
+                let is_stale = is_replay(metadata) && key_status::is_first_attempt();
+                let failure = failure.with_stale(is_stale);
                 Outcome::Failure(failure.with_pushback(pushback(metadata)))
             }
             Outcome::Success if code == Code::Aborted && self.answers & bit(code) == 0 => {

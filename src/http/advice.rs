@@ -18,6 +18,7 @@ pub(super) struct Advice {
     /// The wait that the service asks for, which may be zero.
     pub(super) wait: Option<Duration>,
     pub(super) should_retry: Option<bool>,
+    pub(super) is_replay: bool,
     /// The failure of a duplicate request that gets no result.
     pub(super) without_result: Option<Failure>,
 }
@@ -33,8 +34,9 @@ impl Advice {
     pub(super) fn read(status: u16, headers: &HeaderMap) -> Self {
         let wait = millis(headers).or_else(|| retry_after(headers));
         let wait = wait.or_else(|| implied_wait(status, headers));
+        let is_replay = is_replay(headers);
         // The advice in a replay is as old as the first response.
-        let (wait, should_retry) = if is_replay(headers) {
+        let (wait, should_retry) = if is_replay {
             (None, Some(false))
         } else {
             (wait, should_retry(headers))
@@ -49,6 +51,7 @@ impl Advice {
             declined,
             wait,
             should_retry,
+            is_replay,
             without_result: key_status::failure(headers),
         }
     }

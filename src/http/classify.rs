@@ -5,6 +5,7 @@ use crate::error::{Executed, StackError};
 use crate::transport;
 
 use super::advice::Advice;
+use super::key_status::is_first_attempt;
 
 /// Classifies an HTTP call by the response's status and headers, or by the client's error.
 ///
@@ -39,7 +40,8 @@ use super::advice::Advice;
 /// `x-should-retry` and `Stripe-Should-Retry` overrule the table from the status 400. `false` stops
 /// the retries. `true` turns a success into a transient failure that a breaker does not count. The
 /// request is still retried only if a retry is safe. A response with `Idempotency-Replayed: true`
-/// is never retried, and its wait is ignored.
+/// is never retried, and its wait is ignored. A breaker counts it only if it is the response to a
+/// retry, because an earlier call may have stored it long ago.
 ///
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever its
 /// method. A mistake of the caller is neither retried nor counted. Enable the feature that is named
@@ -175,6 +177,7 @@ fn of_status(status: u16, advice: Advice) -> Outcome {
         _ => return Outcome::Success,
     };
     let failure = failure.with_pushback(pushback(advice)).with_code(status);
+    let failure = failure.with_stale(advice.is_replay && is_first_attempt());
     Outcome::Failure(failure.with_declined(advice.declined))
 }
 
