@@ -8,7 +8,11 @@ mod caller;
 mod handler;
 mod histories;
 mod network;
+mod outages;
 mod results;
 mod server;
 #[path = "../support/mod.rs"]
 pub mod support;
+#[expect(dead_code, reason = "these tests make only unary calls")]
+#[path = "../tonic_kit/mod.rs"]
+mod tonic_kit;
