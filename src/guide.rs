@@ -239,7 +239,7 @@ pub mod benchmarks {}
     doc = "[mainstay::breaker#services-that-hang]: crate::breaker#services-that-hang",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
@@ -268,7 +268,7 @@ pub mod breaker {}
     ),
     doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
     doc = "[mainstay::context::Priority]: crate::context::Priority",
-    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
@@ -305,7 +305,7 @@ pub mod caching {}
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[idempotency.md#limits-and-keys]: crate::guide::idempotency#limits-and-keys",
+    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     cfg_attr(
         docsrs,
         doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
@@ -383,7 +383,7 @@ pub mod changelog {}
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
+    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
@@ -483,8 +483,8 @@ pub mod degradation {}
     ),
     doc = "[mainstay::retry#causes]: crate::retry#causes",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
+    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
 )]
@@ -680,9 +680,9 @@ pub mod limits {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
+    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
-    doc = "[retry.md#jobs]: crate::guide::retry#jobs",
     doc = "[troubleshooting.md#a-builder-method-in-an-if]: crate::guide::troubleshooting#a-builder-method-in-an-if",
     doc = ""
 )]
@@ -778,9 +778,9 @@ pub mod releasing {}
     doc = "[mainstay::retry]: crate::retry",
     cfg_attr(
         not(feature = "retry"),
-        doc = "[mainstay::retry#jobs]: crate::guide::features"
+        doc = "[mainstay::retry#batch-mode]: crate::guide::features"
     ),
-    doc = "[mainstay::retry#jobs]: crate::retry#jobs",
+    doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
@@ -842,7 +842,7 @@ pub mod security {}
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#limits-and-keys]: crate::guide::idempotency#limits-and-keys",
+    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),

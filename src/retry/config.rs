@@ -177,7 +177,7 @@ impl RetryConfig {
         pub const fn nested(nested: Nested);
 
         /// The maximum number of calls that wait instead of failing, as the calls of a
-        /// [job](super#jobs) do. Default: 0, so every rejection ends its call.
+        /// [batch](super#batch-mode) do. Default: 0, so every rejection ends its call.
         pub const fn max_waiting(calls: u32) = Defaulted::set;
 
         /// The failures after which a request that is not safe is sent again. Default:

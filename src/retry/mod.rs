@@ -130,7 +130,7 @@
 //! You can set [another budget](budget), or share one between layers. The layer checks the budget
 //! before the wait, and refunds a retry that it does not send.
 //!
-//! # Jobs
+//! # Batch mode
 //! A rejection by an inner layer, such as an open circuit breaker, normally ends a call at once. A
 //! loop over many items would then fail all of them within moments. In *batch mode*, calls wait
 //! instead. A [`max_waiting`](RetryConfig::max_waiting) above zero turns it on, and so does a

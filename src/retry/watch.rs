@@ -24,7 +24,7 @@ impl RetryEvent<'_> {
         self.attempt
     }
 
-    /// Returns the wait before that attempt. An outage can delay a [job](super#jobs) further.
+    /// Returns the wait before that attempt. An outage can delay a [batch](super#batch-mode) further.
     pub const fn wait(&self) -> Duration {
         self.wait
     }

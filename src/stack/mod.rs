@@ -125,7 +125,7 @@
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
 //! | `retry.base_overload`, `retry.max_delay` | their defaults, but [at least](crate::retry#defaults) `retry.base_delay` |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
-//! | `bulkhead.queue`, `bulkhead.max_wait` | in a [job](crate::retry#jobs): `retry.max_waiting`, and an hour |
+//! | `bulkhead.queue`, `bulkhead.max_wait` | in a [batch](crate::retry#batch-mode): `retry.max_waiting`, and an hour |
 //! | `request_body.idle` | 10 s, but at most half of `timeout.limit` |
 //! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in a job |
 //! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`; at most an hour, unless you set a finite `quota.max_wait` |

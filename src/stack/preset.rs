@@ -39,7 +39,7 @@ pub enum Preset {
     Critical,
     /// A job that works through many items in the background. Its calls wait instead of failing:
     /// for a permit, a circuit, a quota, a `Retry-After` of up to an hour, and the end of an
-    /// outage. See [jobs](crate::retry#jobs).
+    /// outage. See [batch mode](crate::retry#batch-mode).
     ///
     /// Only a [deadline](super::ClientBuilder::deadline) limits the whole wait of a call. Up to
     /// 100,000 calls wait.
