@@ -762,8 +762,8 @@ pub mod releasing {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
-    doc = "[grpc.md]: crate::guide::grpc",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
+    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[limits.md]: crate::guide::limits",
     cfg_attr(

@@ -167,7 +167,8 @@
 //!   up to 10 s times the number of other waiting calls. So all calls together send about one such
 //!   retry every 5 s.
 //! - A call that cannot be sent again gets such a delay before it returns its failure. So does an
-//!   overload response that forbids retries, such as a 429 with `x-should-retry: false`.
+//!   overload or a server error that forbids retries, such as a 429 with `x-should-retry: false`.
+//!   The 409 for an old idempotency key is not delayed.
 //! - No delay is longer than half of the call's remaining time.
 //! - Calls still use up their attempts, only slowly. In a long outage, up to one item fails every
 //!   `attempts` × 5 s.
