@@ -39,7 +39,8 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
-    r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(coordination\.md|settings\.toml|stacks\.)"
+    r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(settings\.toml|stacks\.)"
+    r"|docs/(caching|coordination|recipes)\.md|stores/\w+/README\.md"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `house` reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one of our examples.
