@@ -23,7 +23,8 @@ impl Registry {
     ///
     /// - **A setting that the file leaves out has its value from the code.** When a setting is
     ///   removed from the file, that value returns. Settings that are set nowhere
-    ///   [follow](crate::stack#defaults) those of the file.
+    ///   [follow](crate::stack#defaults) those of the file. The exception is a layer that two
+    ///   stacks share: if both of their tables configure it, a removed value can stay in effect.
     /// - **Files add up.** If two have the same setting, the file that was first loaded later wins.
     ///   Another load of the same path replaces the settings of that file.
     /// - The whole file is checked before anything changes. Then the settings change in place:
