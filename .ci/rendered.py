@@ -1,4 +1,5 @@
-"""Fails if a link in the rendered docs of our crates leads to no file, or to no anchor in it.
+"""Fails if a link in the rendered docs of our crates leads to no file, or to no anchor in it. Also fails if a
+reader must scroll to see a line of Rust or TOML.
 
     rendered.py <target/doc>
 
@@ -17,6 +18,10 @@ from urllib.parse import unquote
 IMPLS = re.compile(r'<h2 id="(?:trait|synthetic|blanket)-implementations"')
 LINK = re.compile(r'<(?:a|img) [^>]*?(?:href|src)="([^"]*)"')
 OUTSIDE = ("http://", "https://", "data:", "mailto:")
+# Commands and the output of programs are left out, because many cannot be wrapped.
+CODE = re.compile(r'<pre class="(?:rust rust-example|language-toml)[^>]*>(.*?)</pre>', re.DOTALL)
+# A code block of rustdoc has room for 908 pixels, and a character takes 9.6.
+COLUMNS = 94
 
 
 @cache
@@ -37,19 +42,33 @@ def is_alive(page: Path, link: str) -> bool:
     return target.is_file() and not anchors(target).isdisjoint({anchor, unquote(anchor)})
 
 
+def wide_lines(content: str) -> list[str]:
+    # The pages with the settings files let the browser wrap their comments.
+    if "white-space: pre-wrap" in content:
+        return []
+    # The methods from `Deref` have the examples of other crates.
+    content, _, _ = content.partition('id="deref-methods')
+    code = html.unescape(re.sub(r"<[^>]*>", "", "\n".join(CODE.findall(content))))
+    return [line for line in code.splitlines() if len(line) > COLUMNS]
+
+
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     folder = Path(sys.argv[1])
-    count, dead = 0, []
+    count, dead, wide = 0, [], []
     for page in sorted(folder.glob("mainstay*/**/*.html")):
         _, _, content = page.read_text(encoding="utf-8").partition('id="main-content"')
-        links = {link for link in LINK.findall(IMPLS.split(content, maxsplit=1)[0]) if not link.startswith(OUTSIDE)}
+        content = IMPLS.split(content, maxsplit=1)[0]
+        wide += [f"{page.relative_to(folder)}: {line}" for line in wide_lines(content)]
+        links = {link for link in LINK.findall(content) if not link.startswith(OUTSIDE)}
         count += len(links)
         dead += [f"{page.relative_to(folder)}: {link}" for link in sorted(links) if not is_alive(page, link)]
     if dead or not count:
         sys.exit("\n".join([*dead, f"{len(dead)} of {count} links in {folder} are dead"]))
-    print(f"{count} links in {folder} are alive")
+    if wide:
+        sys.exit("\n".join([*wide, f"{len(wide)} lines of code have more than {COLUMNS} columns"]))
+    print(f"{count} links in {folder} are alive, and all code fits")
 
 
 if __name__ == "__main__":
