@@ -173,8 +173,9 @@
 //!   `Retry-After`.
 //! - **Bursts and fan-outs can fail in a short outage.** If many calls fail at once, the budget
 //!   runs out and the circuit can open, so most of them are not retried.
-//!   [Migrating](guide::migrating) shows how to wait for the service instead, or to retry every
-//!   call. For a loop over many items, use [`Preset::Batch`](guide::retry#batch-mode), whose calls wait.
+//!   [Migrating](guide::migrating#choose-what-happens-in-an-outage) shows how to wait for the
+//!   service instead, or to retry every call. For a loop over many items, use
+//!   [`Preset::Batch`](guide::retry#batch-mode), whose calls wait.
 //! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
 //!   idempotency key or certainly did not run. `.retry_methods(..)` and `.retry_statuses(..)`
 //!   replace the default lists.

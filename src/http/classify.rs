@@ -55,13 +55,15 @@ use super::key_status::is_first_attempt;
 /// use mainstay::{Classify, Outcome};
 /// use tower::BoxError;
 ///
-/// let by = |result: Result<&Response<()>, &BoxError>| match (ByStatus.classify(result), result) {
-///     (Outcome::Failure(failure), Ok(response))
-///         if response.status() == StatusCode::TOO_MANY_REQUESTS =>
-///     {
-///         Outcome::Failure(failure.with_counted(true))
+/// let by = |result: Result<&Response<()>, &BoxError>| {
+///     match (ByStatus.classify(result), result) {
+///         (Outcome::Failure(failure), Ok(response))
+///             if response.status() == StatusCode::TOO_MANY_REQUESTS =>
+///         {
+///             Outcome::Failure(failure.with_counted(true))
+///         }
+///         (outcome, _) => outcome,
 ///     }
-///     (outcome, _) => outcome,
 /// };
 /// # let _ = |e: &BoxError| by.classify(Err(e));
 /// ```
