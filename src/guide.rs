@@ -54,6 +54,7 @@
     doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
     doc = "[measurements/README.md]: crate::guide::elsewhere#docs-measurements-readme-md",
     doc = "[migrating.md]: crate::guide::migrating",
+    doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     cfg_attr(
         docsrs,
         doc = "[opentelemetry/README.md]: https://docs.rs/mainstay-opentelemetry/latest/mainstay_opentelemetry/index.html"
@@ -82,6 +83,7 @@
     ),
     doc = "[postgres/replicas.md]: crate::guide::elsewhere#stores-postgres-docs-replicas-md",
     doc = "[recipes.md]: crate::guide::recipes",
+    doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-new-token-after-a-401]: crate::guide::recipes#a-new-token-after-a-401",
     doc = "[recipes.md#a-server-without-a-proxy]: crate::guide::recipes#a-server-without-a-proxy",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
