@@ -168,17 +168,17 @@
 //! # Limits
 //!
 //! - **Retries have a budget,** so that they cannot multiply the load in an outage. By default, a
-//!   client may [retry](guide::retry) 20 % of its calls, or 2 calls a second if that is more. A
-//!   reserve allows 20 more retries, or 100 if the server asked the client to wait, as with
-//!   `Retry-After`.
+//!   client's [retries](guide::retry) are limited to 20 % of its calls, or 2 retries a second if
+//!   that is more. All its calls also share a reserve of 100 retries, which refills by 2 a second.
+//!   They may use only 20 of these, unless the server asked them to wait, as with `Retry-After`.
 //! - **Bursts and fan-outs can fail in a short outage.** If many calls fail at once, the budget
 //!   runs out and the circuit can open, so most of them are not retried.
 //!   [Migrating](guide::migrating#choose-what-happens-in-an-outage) shows how to wait for the
 //!   service instead, or to retry every call. For a loop over many items, use
 //!   [`Preset::Batch`](guide::retry#batch-mode), whose calls wait.
 //! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
-//!   idempotency key or certainly did not run. `.retry_methods(..)` and `.retry_statuses(..)`
-//!   replace the default lists.
+//!   idempotency key or certainly did not run. To choose which methods and statuses a client stack
+//!   retries, list them all in `.retry_methods(..)` and `.retry_statuses(..)`.
 //! - **State is per process:** circuit breakers, retry budgets and the `MemoryStore`. To share
 //!   idempotency keys between replicas, or keep them over a restart, use
 //!   [PostgreSQL or Redis](guide#companion-crates).
@@ -231,8 +231,8 @@
 //!   [Clients](guide::clients#the-order) and [servers](guide::servers#the-order) give the reasons.
 //! - **Shared state.** Create each layer once for each dependency. All services that it wraps, and
 //!   their clones, share its state. Clone the service for each call.
-//! - **Errors.** A layer that ends a call itself, as a timeout does, returns a [`Rejection`]. All
-//!   layers keep the error type of the inner service, so that type must be able to hold a
+//! - **Errors.** A layer that ends a call itself, as a timeout does, returns a [`Rejection`]. Such
+//!   a layer keeps the error type of the inner service, so that type must be able to hold a
 //!   rejection: see [`StackError`]. tower's `BoxError` can. [`error::layer()`] wraps other types.
 //! - **Turning a layer off.** With `enabled(false)` in its settings, a layer passes all calls
 //!   through. You can turn it on again at run time. An idempotency or leader layer that is off

@@ -189,8 +189,9 @@
 //! - **A deadline lowers it** to half of the call's remaining time, but not below 100 ms.
 //! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times
 //!   the lag of a normal call, a low call three quarters, and a background call half.
-//! - **Each rejection for lag halves it** for a while: for twice the lag limit, and at least 1 s.
-//!   During that time, the expected CPU time of newly admitted calls counts as lag too.
+//! - **An overload halves it.** That lasts for twice the lag limit after the latest rejection for
+//!   lag, and for at least 1 s. During that time, the expected CPU time of newly admitted calls
+//!   counts as lag too.
 //!
 //! The measurement follows these rules:
 //!

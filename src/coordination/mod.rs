@@ -272,8 +272,8 @@
 //! time.
 //!
 //! If no renewal succeeds, the leader's [`Leadership`] changes three times: to `AtRisk` after half
-//! of the lease, to `Expiring` when the margin begins, and to `Lost` when the lease expires. A
-//! failed or unanswered renewal does not shorten the current lease.
+//! of the lease, to `Expiring` when the margin begins, and to `Lost` when the lease expires or is
+//! released. A failed or unanswered renewal does not shorten the current lease.
 //!
 //! # How to choose the times
 //! **`ttl`** determines the time without a leader after a crash. For a single candidate, that is at
