@@ -40,7 +40,7 @@ pub struct Failure {
     transient: bool,
     overload: bool,
     counted: bool,
-    /// True if the server has replayed the stored failure of an earlier call.
+    /// True if the response reports the failure of an earlier call with the same idempotency key.
     stale: bool,
     executed: Executed,
     pushback: Pushback,
@@ -141,9 +141,8 @@ impl Failure {
         self
     }
 
-    /// Returns true if the failure is evidence that the service is failing now.
-    pub(crate) const fn is_evidence(self) -> bool {
-        self.counted && !self.stale
+    pub(crate) const fn is_stale(self) -> bool {
+        self.stale
     }
 
     pub(crate) const fn with_declined(mut self, declined: Option<Declined>) -> Self {

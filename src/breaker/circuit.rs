@@ -212,6 +212,13 @@ impl Circuit {
         self.settle_as(permit, Some(fault), now);
     }
 
+    /// Returns true if a call that got the failure of an earlier call is a successful probe.
+    #[cold]
+    pub(super) fn accepts_stale_probe(&self, permit: &Permit, now: Instant) -> bool {
+        matches!(permit.role, Role::Probe(_))
+            && self.policy.lock().accepts_stale_probe(permit.epoch, now)
+    }
+
     /// Ends an admitted call without a result.
     pub(super) fn release(&self, permit: &Permit, now: Instant) {
         let probe = match permit.role {

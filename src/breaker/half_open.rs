@@ -19,6 +19,10 @@ use super::open_duration::small_part;
 
 pub(super) const PROBES_MAX: u8 = 64;
 
+/// The time for which probes with old idempotency keys make way for a new request. Traffic that is
+/// busy enough to open the default circuit has two requests in this time.
+const STALE_PROBES: Duration = Duration::from_secs(1);
+
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
 pub(super) struct HalfOpen {
@@ -37,6 +41,7 @@ pub(super) struct HalfOpen {
     due: Option<Instant>,
     /// Every call is a probe until then.
     unlimited_until: Option<Instant>,
+    first_stale_probe: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +81,7 @@ impl HalfOpen {
             failures: 0,
             due: Some(due),
             unlimited_until: Some(due),
+            first_stale_probe: None,
         }
     }
 
@@ -132,6 +138,15 @@ impl HalfOpen {
         } else {
             ProbeResult::Late
         }
+    }
+
+    /// Records a probe that got the failure of an earlier call. Returns true if it is a success.
+    ///
+    /// Such a probe has not reached the handler. But a worker that sends its oldest keys first may
+    /// never give the slot to a new request, so these probes must close the circuit in the end.
+    pub(super) fn accepts_stale_probe(&mut self, now: Instant) -> bool {
+        let first = *self.first_stale_probe.get_or_insert(now);
+        now.saturating_duration_since(first) >= STALE_PROBES
     }
 
     /// Ends a probe without a result. Returns true if it was still running.

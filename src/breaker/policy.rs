@@ -276,6 +276,11 @@ impl Policy {
             .is_some_and(|half_open| half_open.release(probe))
     }
 
+    pub(super) fn accepts_stale_probe(&mut self, epoch: Epoch, now: Instant) -> bool {
+        self.half_open(epoch)
+            .is_some_and(|half_open| half_open.accepts_stale_probe(now))
+    }
+
     /// Rejects all calls until the circuit is reset.
     pub(super) fn force_open(&mut self) -> Transition {
         let opened = Opened {

@@ -79,6 +79,7 @@
 //! | the service forbade retries ([`Pushback::Never`](crate::Pushback::Never)) | `Pushback` |
 //! | this was the last attempt | `Attempts` |
 //! | there is no copy of the request to send | `NotReplayable` |
+//! | `retry_statuses` is set, and lacks the response's status | `NotTransient` |
 //! | a retry is not safe, and the request may have run | `NotSafe` |
 //! | the service asked for a wait above `max_delay` | `Pushback` |
 //! | the wait would end at or after the caller's [`Deadline`](crate::Deadline) | `Deadline` |
@@ -167,8 +168,8 @@
 //!   up to 10 s times the number of other waiting calls. So all calls together send about one such
 //!   retry every 5 s.
 //! - A call that cannot be sent again gets such a delay before it returns its failure. So does an
-//!   overload or a server error that forbids retries, such as a 429 with `x-should-retry: false`.
-//!   The 409 for an old idempotency key is not delayed.
+//!   overload or `UNAVAILABLE` that forbids retries, such as a 429 with `x-should-retry: false`.
+//!   The response for an old idempotency key is not delayed.
 //! - No delay is longer than half of the call's remaining time.
 //! - Calls still use up their attempts, only slowly. In a long outage, up to one item fails every
 //!   `attempts` × 5 s.

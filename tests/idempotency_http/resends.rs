@@ -1,12 +1,15 @@
 //! Callers that send many idempotency keys into an outage of the server.
 
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
 
 use axum::Router;
 use axum::routing::post;
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::{Request, StatusCode};
+use mainstay::breaker::BreakerConfig;
 use mainstay::stack::{Preset, Stack};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
@@ -62,4 +65,75 @@ async fn batch_slows_down_while_an_overload_blocks_its_keys() {
         let paid = responses.filter(|it| it.status() == 200).count();
         assert!(paid >= 340, "{status}: {paid}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batch_does_not_wait_for_bad_items_or_old_overloads() {
+    for (status, header) in [
+        (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            ("x-should-retry", "false"),
+        ),
+        (
+            StatusCode::TOO_MANY_REQUESTS,
+            ("idempotency-replayed", "true"),
+        ),
+    ] {
+        let bank: Router = Router::new().route("/", post((status, [header])));
+        let stack = Stack::preset(Preset::Batch, "bank").build().unwrap();
+        let client = stack.service(bank);
+        let began = Instant::now();
+        for order in 0..15 {
+            client.clone().oneshot(payment(order)).await.unwrap();
+        }
+        assert_eq!(began.elapsed(), Duration::ZERO, "{status}");
+    }
+}
+
+fn textbook() -> BreakerConfig {
+    BreakerConfig::textbook(15 * SECOND).consecutive_failures(NonZeroU32::new(5))
+}
+
+#[tokio::test(start_paused = true)]
+async fn resent_keys_do_not_hide_an_outage_that_lasts() {
+    for status in [
+        StatusCode::SERVICE_UNAVAILABLE,
+        StatusCode::INTERNAL_SERVER_ERROR,
+    ] {
+        for (breaker, most) in [(BreakerConfig::default(), 200), (textbook(), 10)] {
+            let stack = Stack::client("bank").breaker(breaker).build().unwrap();
+            let client = stack.service(bank(status, Duration::ZERO..Duration::MAX));
+            let orders = (0..400).map(async |order| {
+                sleep(order * 100 * MS).await;
+                let mut was_sent = false;
+                for _ in 0..5 {
+                    was_sent |= client.clone().oneshot(payment(order)).await.is_ok();
+                    sleep(130 * MS).await;
+                }
+                u32::from(was_sent)
+            });
+            let blocked_keys: u32 = join_all(orders).await.into_iter().sum();
+            assert!(blocked_keys <= most, "{status}: {blocked_keys}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn circuit_closes_if_an_old_key_is_always_the_probe() {
+    let bank = bank(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO..SECOND);
+    let remote = tower::service_fn(|request: Request<String>| async {
+        sleep(MS).await;
+        bank.clone().oneshot(request).await
+    });
+    let stack = Stack::client("bank").breaker(textbook()).build().unwrap();
+    let client = stack.service(remote);
+    let send = |order| client.clone().oneshot(payment(order));
+    join_all((0..5).map(send)).await;
+    let mut paid = Vec::new();
+    for _ in 0..3 {
+        sleep(20 * SECOND).await;
+        let newest = join_all((0..6).map(send)).await.pop().unwrap();
+        paid.push(newest.is_ok_and(|response| response.status() == 200));
+    }
+    assert_eq!(paid, [false, false, true]);
 }
