@@ -114,6 +114,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 self.back_off();
                 return Err(CampaignError::Exhausted);
             }
+            let began = self.clock.now();
             match self.request().await {
                 Some(Ok(grant)) => return Ok(Some(grant)),
                 // The request took longer than a lease lasts. A granted lease is useless now, and
@@ -130,7 +131,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     let retry = if waits {
                         retry
                     } else {
-                        retry.min(self.recheck_delay())
+                        retry.min(self.recheck_delay(self.clock.now().since(began)))
                     };
                     self.wait_to_retry(retry).await;
                 }
@@ -165,9 +166,14 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
 
     /// Returns the delay before a campaign that does not wait checks again for a leader. If it
     /// waited for the end of the lease, it could miss the whole term, and run the same job again.
-    fn recheck_delay(&self) -> Duration {
-        self.rng
-            .duration(Duration::ZERO..=nth(self.timing.ttl(), 5))
+    ///
+    /// The delay grows with the time that the request `took`. On slow links, an early request would
+    /// outbid a candidate that is about to win.
+    fn recheck_delay(&self, took: Duration) -> Duration {
+        let jitter = self
+            .rng
+            .duration(Duration::ZERO..=nth(self.timing.ttl(), 5));
+        took.saturating_mul(2).saturating_add(jitter)
     }
 
     /// Waits for the time that the store suggests, or until the lease is released. The wait has a
