@@ -59,7 +59,7 @@ impl<P: Driver> Database<P> {
     ///
     /// One stalled connection attempt at a time gets 12 s, or this limit if it is longer. So keep
     /// the driver's `connect_timeout` below that, to fail over to a second host. Clones share that
-    /// attempt, and the longest of their limits applies to it.
+    /// attempt, and it gets the longest limit that a store or a running operation has.
     #[must_use]
     pub const fn time_limit(mut self, limit: Duration) -> Self {
         self.time_limit = limit;
@@ -106,8 +106,6 @@ impl<P: Driver> Database<P> {
     }
 
     pub(crate) fn server(&self) -> Server {
-        // Not in `time_limit`, which is a `const fn`.
-        self.borrower.extend_patience(self.time_limit);
         let mut server = Server::new(
             Arc::clone(&self.borrower),
             Arc::clone(&self.stall),

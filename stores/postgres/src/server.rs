@@ -38,6 +38,8 @@ pub(crate) struct Server {
     /// Set if the caller reads how long its operation waits for the pool.
     pub(crate) pool_time: Option<PoolTime>,
     limit: Duration,
+    /// Keeps the user's time limit in effect for connection attempts.
+    _patience: Option<Arc<Duration>>,
     begin: Arc<str>,
     stall: Stall,
     pub(crate) lookout: Arc<Lookout>,
@@ -75,6 +77,7 @@ impl Server {
         limit: Duration,
     ) -> Self {
         Self {
+            _patience: borrower.extend_patience(limit),
             borrower,
             supply: Supply::Pool,
             is_prepared: false,

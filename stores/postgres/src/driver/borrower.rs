@@ -10,7 +10,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ pub(crate) struct Borrower {
     orphans: Arc<Semaphore>,
     /// The patient login holds this.
     patient: Arc<tokio::sync::Mutex<()>>,
-    /// The limit of a patient login. It belongs to the pool, because all callers share that login.
-    patience: Mutex<Duration>,
+    /// The time limits of the pool's current users. They share the patient login.
+    limits: Mutex<Vec<Weak<Duration>>>,
     last_login: Mutex<Option<Login>>,
     pub(super) sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) watch: PoolWatch,
@@ -67,7 +67,7 @@ impl Borrower {
             pool,
             orphans: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))),
             patient: Arc::default(),
-            patience: Mutex::new(PATIENT),
+            limits: Mutex::default(),
             last_login: Mutex::default(),
             sweeping: Arc::default(),
             watch: PoolWatch::default(),
@@ -78,10 +78,13 @@ impl Borrower {
         &*self.pool
     }
 
-    /// Gives a patient login at least `limit`.
-    pub(crate) fn extend_patience(&self, limit: Duration) {
-        let mut patience = self.patience();
-        *patience = limit.max(*patience);
+    /// Gives a patient login at least `limit`, until the result is dropped.
+    pub(crate) fn extend_patience(&self, limit: Duration) -> Option<Arc<Duration>> {
+        let limit = (limit > PATIENT).then(|| Arc::new(limit))?;
+        let mut limits = self.limits();
+        limits.retain(|each| each.strong_count() > 0);
+        limits.push(Arc::downgrade(&limit));
+        Some(limit)
     }
 
     /// Waits for a connection. The caller limits the time.
@@ -106,8 +109,13 @@ impl Borrower {
         }
     }
 
-    fn patience(&self) -> MutexGuard<'_, Duration> {
-        self.patience.lock().unwrap_or_else(PoisonError::into_inner)
+    fn patience(&self) -> Duration {
+        let longest = self.limits().iter().filter_map(Weak::upgrade).max();
+        longest.map_or(PATIENT, |limit| *limit)
+    }
+
+    fn limits(&self) -> MutexGuard<'_, Vec<Weak<Duration>>> {
+        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn last_login(&self) -> MutexGuard<'_, Option<Login>> {
@@ -170,6 +178,7 @@ struct Request<T> {
     is_login: bool,
     /// True if this request has outlasted [`LOGIN`].
     is_patient: bool,
+    patience: Duration,
     patient: Option<OwnedMutexGuard<()>>,
     connecting: Option<Connecting>,
 }
@@ -190,6 +199,7 @@ enum Stage {
 impl<T: 'static> Request<T> {
     fn new(borrower: Arc<Borrower>, future: BoxFuture<'static, Result<T, Error>>) -> Self {
         Self {
+            patience: borrower.patience(),
             borrower,
             // A yield for the runtime's budget would look like progress.
             future: Box::pin(unconstrained(future)),
@@ -260,7 +270,7 @@ impl<T: 'static> Request<T> {
 
     /// Returns true if a silent login may go on waiting.
     fn stays_patient(&mut self) -> bool {
-        if self.progress.elapsed() >= *self.borrower.patience() {
+        if self.progress.elapsed() >= self.patience {
             return false;
         }
         let last_login = *self.borrower.last_login();

@@ -60,6 +60,20 @@ async fn connection_attempt_gets_12_s_or_a_longer_time_limit() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn time_limit_of_a_dropped_clone_no_longer_applies() {
+    let host = LostHost::default();
+    let database = host.database();
+    drop(PostgresStore::new(
+        &database.clone().time_limit(600 * SECOND),
+    ));
+    let began = Instant::now();
+    let store = PostgresStore::new(&database);
+    timeout(SECOND, store.claim(&claim())).await.unwrap_err();
+    host.0.closed().await;
+    assert_eq!(began.elapsed().as_secs(), 12);
+}
+
 /// The idempotency layer logs one warning for each text, and each claim has another time left.
 #[tokio::test(start_paused = true)]
 async fn claims_that_time_out_have_the_same_error_text() {
