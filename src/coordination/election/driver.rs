@@ -167,13 +167,14 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     /// Returns the delay before a campaign that does not wait checks again for a leader. If it
     /// waited for the end of the lease, it could miss the whole term, and run the same job again.
     ///
-    /// The delay grows with the time that the request `took`. On slow links, an early request would
+    /// There is no early check if the request `took` half of the ttl. On such slow links, it would
     /// outbid a candidate that is about to win.
     fn recheck_delay(&self, took: Duration) -> Duration {
-        let jitter = self
-            .rng
-            .duration(Duration::ZERO..=nth(self.timing.ttl(), 5));
-        took.saturating_mul(2).saturating_add(jitter)
+        let ttl = self.timing.ttl();
+        if took >= nth(ttl, 2) {
+            return Duration::MAX;
+        }
+        self.rng.duration(Duration::ZERO..=nth(ttl, 5))
     }
 
     /// Waits for the time that the store suggests, or until the lease is released. The wait has a
