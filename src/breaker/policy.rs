@@ -75,7 +75,8 @@ enum CircuitState {
     Closed(Option<Ramp>),
     /// Open until this instant; `None` means until it is reset.
     Open(Option<Instant>),
-    HalfOpen(HalfOpen),
+    /// Boxed: few circuits are half-open, and this state would enlarge all of them.
+    HalfOpen(Box<HalfOpen>),
     ForcedOpen,
     Disabled,
 }

@@ -141,7 +141,9 @@ impl<K, R, X> RetryLayer<K, R, X> {
     /// replaces an earlier `retry_statuses`.
     #[must_use]
     pub fn classify<C>(mut self, classify: C) -> RetryLayer<C, R, X> {
-        self.lists.statuses = None;
+        if self.lists.statuses().is_some() {
+            self.lists.make_mut().statuses = None;
+        }
         self.map_classifier(|_| classify)
     }
 

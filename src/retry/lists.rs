@@ -11,17 +11,31 @@ use crate::error::Executed;
 /// The status of a duplicate request while the first one is still running.
 const CONFLICT: u16 = 409;
 
+/// Takes only one pointer, because `PerKeyLayer` has a retry layer for each key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RetryLists(Option<Arc<Lists>>);
+
 /// A list that is `None` leaves the decision to the classifier or the replay rule.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RetryLists {
-    pub(crate) statuses: Option<Arc<[u16]>>,
-    pub(super) methods: Option<Arc<[String]>>,
+pub(super) struct Lists {
+    pub(super) statuses: Option<Vec<u16>>,
+    pub(super) methods: Option<Vec<String>>,
 }
 
 impl RetryLists {
+    #[inline]
+    pub(crate) fn statuses(&self) -> Option<&[u16]> {
+        self.0.as_ref()?.statuses.as_deref()
+    }
+
+    /// Returns the lists for a change that does not affect the layer's clones.
+    pub(super) fn make_mut(&mut self) -> &mut Lists {
+        Arc::make_mut(self.0.get_or_insert_default())
+    }
+
     /// Returns true if the list of statuses forbids the retry of a response with this failure.
     pub(super) fn excludes(&self, failure: Failure, has_key: bool) -> bool {
-        let (Some(statuses), Some(status)) = (&self.statuses, failure.code()) else {
+        let (Some(statuses), Some(status)) = (self.statuses(), failure.code()) else {
             return false;
         };
         // Only a balancer's `failover_on` gives a response this combination.
@@ -32,7 +46,7 @@ impl RetryLists {
 
     /// Returns whether the method is listed, or `None` if there is no list.
     pub(super) fn has_method(&self, method: &str) -> Option<bool> {
-        let methods = self.methods.as_ref()?;
+        let methods = self.0.as_ref()?.methods.as_ref()?;
         Some(methods.iter().any(|it| it == method || it == "*"))
     }
 }

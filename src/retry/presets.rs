@@ -62,7 +62,7 @@ impl<R> RetryLayer<ByStatus, R, RequestContext> {
         statuses: impl IntoIterator<Item: AsStatus>,
     ) -> Result<Self, ConfigError> {
         let statuses = statuses.into_iter().map(|it| valid_status(it.as_status()));
-        self.lists.statuses = Some(statuses.collect::<Result<_, _>>()?);
+        self.lists.make_mut().statuses = Some(statuses.collect::<Result<_, _>>()?);
         Ok(self)
     }
 }
@@ -95,7 +95,7 @@ impl<K, R> RetryLayer<K, R, RequestContext> {
         methods: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Self, ConfigError> {
         let methods = methods.into_iter().map(|it| valid_method(it.as_ref()));
-        self.lists.methods = Some(methods.collect::<Result<_, _>>()?);
+        self.lists.make_mut().methods = Some(methods.collect::<Result<_, _>>()?);
         Ok(self)
     }
 }

@@ -92,7 +92,7 @@ where
     #[inline]
     pub(super) fn outcome(&mut self, result: &AttemptResult<S, Req>) -> Outcome {
         let mut outcome = self.classify.classify(result.as_ref());
-        let statuses = &self.guard.shared().lists.statuses;
+        let statuses = self.guard.shared().lists.statuses();
         if let (Some(statuses), Outcome::Success, Ok(response)) = (statuses, outcome, result) {
             let listed = self.classify.failure_if_listed(response, statuses);
             outcome = listed.map_or(outcome, Outcome::Failure);

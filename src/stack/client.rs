@@ -380,7 +380,7 @@ impl<
     where
         Bulkhead: WithClassifier<New>,
     {
-        if self.layers().retry.lists.statuses.is_some() {
+        if self.layers().retry.lists.statuses().is_some() {
             let allowed = "left out, because a custom classifier chooses the statuses itself";
             let wrong = ConfigError::new("retry_statuses", "set", allowed);
             self.wrong = self.wrong.and(Err(wrong));

@@ -24,7 +24,7 @@ impl Policy {
     pub(super) fn begin_probation(&mut self, due: Instant) -> Transition {
         let hang_after = backoff_duration(&self.config, self.failed_probations);
         let half_open = HalfOpen::new(&self.config, hang_after, due);
-        self.enter(CircuitState::HalfOpen(half_open), None)
+        self.enter(CircuitState::HalfOpen(Box::new(half_open)), None)
     }
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
