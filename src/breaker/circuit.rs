@@ -215,8 +215,12 @@ impl Circuit {
     /// Returns true if a call that got the failure of an earlier call is a successful probe.
     #[cold]
     pub(super) fn accepts_stale_probe(&self, permit: &Permit, now: Instant) -> bool {
-        matches!(permit.role, Role::Probe(_))
-            && self.policy.lock().accepts_stale_probe(permit.epoch, now)
+        let Role::Probe(probe) = permit.role else {
+            return false;
+        };
+        self.policy
+            .lock()
+            .accepts_stale_probe(permit.epoch, probe, now)
     }
 
     /// Ends an admitted call without a result.

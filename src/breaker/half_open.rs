@@ -144,9 +144,11 @@ impl HalfOpen {
     ///
     /// Such a probe has not reached the handler. But a worker that sends its oldest keys first may
     /// never give the slot to a new request, so these probes must close the circuit in the end.
-    pub(super) fn accepts_stale_probe(&mut self, now: Instant) -> bool {
+    /// They wait for an older probe, which may have reached a handler that fails slowly.
+    pub(super) fn accepts_stale_probe(&mut self, probe: ProbeId, now: Instant) -> bool {
         let first = *self.first_stale_probe.get_or_insert(now);
-        now.saturating_duration_since(first) >= STALE_PROBES
+        let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
+        is_oldest && now.saturating_duration_since(first) >= STALE_PROBES
     }
 
     /// Ends a probe without a result. Returns true if it was still running.

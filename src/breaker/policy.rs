@@ -277,9 +277,14 @@ impl Policy {
             .is_some_and(|half_open| half_open.release(probe))
     }
 
-    pub(super) fn accepts_stale_probe(&mut self, epoch: Epoch, now: Instant) -> bool {
+    pub(super) fn accepts_stale_probe(
+        &mut self,
+        epoch: Epoch,
+        probe: ProbeId,
+        now: Instant,
+    ) -> bool {
         self.half_open(epoch)
-            .is_some_and(|half_open| half_open.accepts_stale_probe(now))
+            .is_some_and(|half_open| half_open.accepts_stale_probe(probe, now))
     }
 
     /// Rejects all calls until the circuit is reset.

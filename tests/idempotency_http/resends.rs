@@ -119,6 +119,32 @@ async fn resent_keys_do_not_hide_an_outage_that_lasts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn resent_keys_do_not_overtake_a_probe_that_fails_slowly() {
+    let pay = async || {
+        sleep(2500 * MS).await;
+        StatusCode::INTERNAL_SERVER_ERROR
+    };
+    let once = mainstay::http::route(layer().single_tenant());
+    let bank: Router = Router::new().route("/", post(pay)).layer(once);
+    let stack = Stack::client("bank").timeout(2 * SECOND).retry(1);
+    let client = stack.build().unwrap().service(bank);
+    let orders = (0..600).map(async |order| {
+        sleep(order * 100 * MS).await;
+        let mut was_sent = false;
+        for _ in 0..5 {
+            let began = Instant::now();
+            drop(client.clone().oneshot(payment(order)).await);
+            // An open circuit rejects a call at once.
+            was_sent |= !began.elapsed().is_zero();
+            sleep(1023 * MS).await;
+        }
+        u32::from(was_sent)
+    });
+    let blocked_keys: u32 = join_all(orders).await.into_iter().sum();
+    assert!(blocked_keys <= 300, "{blocked_keys}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn circuit_closes_if_an_old_key_is_always_the_probe() {
     let bank = bank(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO..SECOND);
     let remote = tower::service_fn(|request: Request<String>| async {
