@@ -178,7 +178,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
     }
 
     /// Sets the context. The layer reads deadlines and outer attempts from it, and marks attempts
-    /// in it.
+    /// in it. `retry_methods` has an effect only with `http::RequestContext`.
     #[must_use]
     pub fn context<Y>(self, context: Y) -> RetryLayer<K, R, Y> {
         RetryLayer {

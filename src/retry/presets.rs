@@ -87,6 +87,8 @@ impl<K, R> RetryLayer<K, R, RequestContext> {
     /// - A streamed body that is too large to replay is sent once. The caller gets its response.
     /// - For a request without an idempotency key, the list takes precedence over `is_safe` of a
     ///   custom [replay rule](Self::replay).
+    /// - The layer reads the method through [`RequestContext`]. If you then set a
+    ///   [context](Self::context) of another type, the list has no effect.
     ///
     /// # Errors
     /// If a method is invalid or has lowercase letters. Methods are case-sensitive.

@@ -9,6 +9,7 @@ use http::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioExecutor;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::breaker::State;
+use mainstay::context::Ambient;
 use mainstay::hedge::HedgeConfig;
 use mainstay::http::ByStatus;
 use mainstay::retry::{RetryConfig, RetryLayer, Stop};
@@ -127,6 +128,18 @@ async fn listed_methods_replace_the_safe_ones() {
     ] {
         let stack = stack().retry_methods([method]);
         assert_eq!(attempts(stack, line).await, expected, "{line}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_of_methods_has_no_effect_with_another_context() {
+    let echo = Echo::default();
+    let retry = RetryLayer::http("api", 3).unwrap();
+    let retry = retry.retry_methods(["POST"]).unwrap().context(Ambient);
+    let client = (retry, error::layer()).layer(echo.transport());
+    for (line, expected) in [("POST /502", 1), ("GET /502", 3)] {
+        client.clone().oneshot(request(line)).await.unwrap();
+        assert_eq!(echo.take_count(), expected, "{line}");
     }
 }
 
