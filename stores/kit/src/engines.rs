@@ -2,6 +2,8 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
@@ -26,22 +28,63 @@ pub(crate) const POSTGRES: &[&str] = &[
 
 /// Starts PostgreSQL with the user `postgres`, and with settings such as `deadlock_timeout=1s`.
 /// Returns `None` if it is not installed. It accepts connections shortly after its port is open.
+///
+/// All these servers of one process have the same system identifier, because they start from a copy
+/// of one cluster. A copy takes a tenth of the time of `initdb`.
 pub async fn postgres(settings: &[&str]) -> Option<Engine> {
-    let options = "--no-sync --auth=trust --username=postgres --encoding=UTF8 --locale=C";
-    let initdb = Command::new(program("initdb", POSTGRES)?).args(options.split(' '));
-    postgres_from(initdb, settings).await
+    // It is kept in memory, because nothing would remove a file at the end of the process.
+    static ARCHIVE: OnceLock<Vec<u8>> = OnceLock::new();
+
+    let initdb = initdb()?;
+    let archive = ARCHIVE.get_or_init(|| {
+        let template = create_cluster(initdb);
+        tar("--create", template.path());
+        fs::read(template.path().join("data.tar")).expect("the archive")
+    });
+    let folder = postgres_folder();
+    fs::write(folder.path().join("data.tar"), archive).expect("a writable folder");
+    tar("--extract", folder.path());
+    postgres_in(folder, settings).await
 }
 
-/// Starts PostgreSQL with the data that `create` writes.
-pub(crate) async fn postgres_from(create: Command, settings: &[&str]) -> Option<Engine> {
-    let postgres = program("postgres", POSTGRES)?;
+/// Like [`postgres`], but the server has a system identifier of its own.
+pub async fn distinct_postgres(settings: &[&str]) -> Option<Engine> {
+    postgres_in(create_cluster(initdb()?), settings).await
+}
+
+fn initdb() -> Option<Command> {
+    let options = "--no-sync --auth=trust --username=postgres --encoding=UTF8 --locale=C";
+    Some(Command::new(program("initdb", POSTGRES)?).args(options.split(' ')))
+}
+
+/// Copies between `data` and `data.tar` in `folder`, and keeps the owners of the files.
+fn tar(action: &str, folder: &Path) {
+    Command::new("tar")
+        .args([action, "--file"])
+        .args([folder.join("data.tar")])
+        .args([Path::new("--directory"), folder, Path::new("data")])
+        .run();
+}
+
+fn postgres_folder() -> TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     // The server may run as another user.
     fs::set_permissions(folder.path(), Permissions::from_mode(0o777)).expect("its owner");
-    let data = folder.path().join("data").into_os_string();
-    let create = create.args(["-D".into(), data.clone()]);
-    create.not_as_root("postgres").run();
+    folder
+}
 
+/// Returns a folder whose subfolder `data` was written by `create`.
+pub(crate) fn create_cluster(create: Command) -> TempDir {
+    let folder = postgres_folder();
+    let create = create.args(["-D".into(), folder.path().join("data")]);
+    create.not_as_root("postgres").run();
+    folder
+}
+
+/// Starts PostgreSQL with the subfolder `data` of `folder`.
+pub(crate) async fn postgres_in(folder: TempDir, settings: &[&str]) -> Option<Engine> {
+    let postgres = program("postgres", POSTGRES)?;
+    let data = folder.path().join("data").into_os_string();
     let port = free_port();
     let always = [
         &format!("port={port}"),

@@ -19,7 +19,7 @@ mod stopwatch;
 mod terms;
 
 pub use claims::{Contest, Won, claim_to_one_key};
-pub use engines::{Engine, etcd, etcd_with, postgres, redis, sentinel};
+pub use engines::{Engine, distinct_postgres, etcd, etcd_with, postgres, redis, sentinel};
 pub use faults::{Disturb, disturb};
 pub use proxy::Proxy;
 pub use route::{Distance, Route, Weather};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::engines::{POSTGRES, postgres_from};
+use crate::engines::{POSTGRES, create_cluster, postgres_in};
 use crate::{Command, Engine, program};
 
 /// How long a server may take to accept connections.
@@ -22,7 +22,7 @@ impl Engine {
         let backup = backup.args(["--dbname", &self.conninfo()]);
         // The default of 5 s would delay each change of the primary.
         let settings = [&["wal_retrieve_retry_interval=50ms"], settings].concat();
-        let replica = postgres_from(backup, &settings).await;
+        let replica = postgres_in(create_cluster(backup), &settings).await;
         let replica = replica.expect("PostgreSQL is installed");
         replica.until_ready().await;
         replica

@@ -18,7 +18,7 @@ use std::time::Duration;
 use deadpool_postgres::{Manager, Pool};
 use mainstay_postgres::Error;
 use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
-use mainstay_store_tests::{Engine, postgres};
+use mainstay_store_tests::{Engine, distinct_postgres};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::FromSqlOwned;
@@ -49,7 +49,7 @@ struct Node {
 impl Node {
     /// Starts a primary with the table `notes`, or returns `None` if PostgreSQL is not installed.
     async fn primary() -> Option<Self> {
-        let primary = Self::new(postgres(&["autovacuum=off"]).await?).await;
+        let primary = Self::new(distinct_postgres(&["autovacuum=off"]).await?).await;
         // Without the templates, a replica copies a third of the files.
         primary
             .run("UPDATE pg_database SET datistemplate = false")
