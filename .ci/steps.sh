@@ -2,6 +2,7 @@
 #
 # Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
 # the crate as `cargo test` builds it, the other members, and the whole workspace for checks that generate no code.
+# tests/workspace_hack lets the first two share their build.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch, $target and $module, and tools.sh sets $python
 
 others=(--locked --workspace --exclude mainstay --all-features)

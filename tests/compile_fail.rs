@@ -36,7 +36,14 @@ fn files(extension: &str) -> Vec<PathBuf> {
 
 /// Returns the library of each crate. Only cargo knows which of the files in `deps` is current.
 fn libraries() -> BTreeMap<String, PathBuf> {
+    // Cargo has set these for this test. The build script of ring would run again if it saw them.
+    let inherited = env::vars_os().filter(|(name, _)| {
+        let name = name.to_string_lossy();
+        !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_")
+    });
     let built = Command::new(env!("CARGO"))
+        .env_clear()
+        .envs(inherited)
         .args(["test", "--no-run", "--test=compile_fail"])
         .arg("--message-format=json")
         .output()
