@@ -144,7 +144,7 @@ impl HalfOpen {
     ///
     /// Such a probe has not reached the handler. But a worker that sends its oldest keys first may
     /// never give the slot to a new request, so these probes must close the circuit in the end.
-    /// They wait for an older probe, which may have reached a handler that fails slowly.
+    /// They are ignored while an older probe is running, because that probe may still fail.
     pub(super) fn accepts_stale_probe(&mut self, probe: ProbeId, now: Instant) -> bool {
         let first = *self.first_stale_probe.get_or_insert(now);
         let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
