@@ -136,6 +136,7 @@ async fn resent_keys_do_not_overtake_a_probe_that_fails_slowly() {
             drop(client.clone().oneshot(payment(order)).await);
             // An open circuit rejects a call at once.
             was_sent |= !began.elapsed().is_zero();
+            // After exactly a second, each resend would compete with a new order for the slot.
             sleep(1023 * MS).await;
         }
         u32::from(was_sent)
