@@ -93,6 +93,8 @@ pub(crate) async fn postgres_in(folder: TempDir, settings: &[&str]) -> Option<En
         "max_connections=200",
         // The tests kill the server, and not the machine. A busy disk would slow them down.
         "fsync=off",
+        // Otherwise each killed server leaves a megabyte in /dev/shm.
+        "dynamic_shared_memory_type=mmap",
     ];
     let settings = always.into_iter().chain(settings.iter().copied());
     let command = Command::new(postgres)
