@@ -9,8 +9,9 @@ others=(--locked --workspace --exclude mainstay --all-features)
 whole=(--locked --workspace --all-features)
 
 # These tests have tight bounds in real time, so they need idle cores. `stores` and `store-seeds` skip them, and the
-# weekly steps `timed`, `shared-rate` and `comeback` run them.
+# weekly steps `timed`, `shared-rate` and `comeback` run them. Each entry selects all tests whose names contain it.
 timed_tests=(
+    contract_with_short_leases
     lease_ends_although_the_leader_of_the_cluster_died_too
     long_outage_gets_few_attempts_without_a_long_gap
     one_put_turns_a_switch_in_three_processes

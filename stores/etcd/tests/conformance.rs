@@ -4,25 +4,39 @@
 
 pub mod support;
 
-use mainstay::coordination::NodeId;
-use mainstay::coordination::conformance::{check, check_expiry};
+use std::time::Duration;
 
-use support::{connect, lease, start};
+use mainstay::coordination::conformance::{check, check_expiry};
+use mainstay_store_tests::LONG_TTL;
+
+use support::{TTL, connect, leases, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_meets_the_contract() {
-    let Some(etcd) = start().await else { return };
-    let mut client = connect([etcd.address()]).await;
-    let open = |resource: &str, NodeId(node)| lease(&client, resource, node);
-    check(open).await.unwrap();
-    let left = client.leases().await.unwrap();
-    assert!(left.leases().len() < 16, "{left:?}");
+    meets_the_contract(LONG_TTL).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ends_without_renewal() {
+    ends_without_renewal(LONG_TTL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lease_meets_the_contract_with_short_leases() {
+    meets_the_contract(TTL).await;
+    ends_without_renewal(TTL).await;
+}
+
+async fn meets_the_contract(ttl: Duration) {
+    let Some(etcd) = start().await else { return };
+    let mut client = connect([etcd.address()]).await;
+    check(leases(&client, ttl)).await.unwrap();
+    let left = client.leases().await.unwrap();
+    assert!(left.leases().len() < 16, "{left:?}");
+}
+
+async fn ends_without_renewal(ttl: Duration) {
     let Some(etcd) = start().await else { return };
     let client = connect([etcd.address()]).await;
-    let open = |resource: &str, NodeId(node)| lease(&client, resource, node);
-    check_expiry(open).await.unwrap();
+    check_expiry(leases(&client, ttl)).await.unwrap();
 }

@@ -6,11 +6,12 @@ use std::error::Error as _;
 
 use etcd_client::{Client, ConnectOptions, Permission, PutOptions, Txn, TxnOp};
 use mainstay::coordination::conformance::check;
-use mainstay::coordination::{AcquireError, LeaseStore as _, NodeId, RenewError};
+use mainstay::coordination::{AcquireError, LeaseStore as _, RenewError};
 use mainstay_etcd::{EtcdConfig, EtcdLease};
+use mainstay_store_tests::LONG_TTL;
 use tokio::time::Instant;
 
-use support::{Member, TTL, cluster_with, connect, eventually, lease, start};
+use support::{Member, TTL, cluster_with, connect, eventually, lease, leases, start};
 
 #[tokio::test]
 async fn every_operation_ends_while_the_server_hangs() {
@@ -134,8 +135,7 @@ async fn user_with_access_to_the_prefix_can_lead() {
     etcd.server.kill();
     etcd.server.restart().await;
     etcd.is_ready().await;
-    let open = |resource: &str, NodeId(node)| lease(&client, resource, node);
-    check(open).await.unwrap();
+    check(leases(&client, LONG_TTL)).await.unwrap();
 }
 
 async fn log_in(etcd: &Member, user: &str) -> Client {

@@ -6,6 +6,7 @@
 
 #![expect(clippy::missing_panics_doc, reason = "a failed check of a test panics")]
 
+mod ageing;
 mod claims;
 pub mod comeback;
 mod engines;
@@ -18,6 +19,7 @@ mod standby;
 mod stopwatch;
 mod terms;
 
+pub use ageing::{StoredKeys, check_with_ageing};
 pub use claims::{Contest, Won, claim_to_one_key};
 pub use engines::{Engine, distinct_postgres, etcd, etcd_with, postgres, redis, sentinel};
 pub use faults::{Disturb, disturb};
@@ -27,3 +29,7 @@ pub use server::{Command, Server, free_port, is_thorough, program, rounds};
 pub use skew::with_wrong_clocks;
 pub use stopwatch::Stopwatch;
 pub use terms::{Candidates, Terms, campaign};
+
+/// A ttl for leader leases on a busy machine. An operation may take a quarter of the ttl, so this
+/// leaves it more than a second.
+pub const LONG_TTL: std::time::Duration = std::time::Duration::from_secs(5);

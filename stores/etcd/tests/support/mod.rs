@@ -86,6 +86,14 @@ pub fn lease(client: &Client, name: &str, node: u32) -> EtcdLease {
     EtcdLease::new(name, client.clone(), config().node(NodeId(node))).unwrap()
 }
 
+/// Returns the function with which the conformance suite opens its leases.
+pub fn leases(client: &Client, ttl: Duration) -> impl Fn(&str, NodeId) -> EtcdLease {
+    move |name, node| {
+        let config = EtcdConfig::from(TimingConfig::default().ttl(ttl)).node(node);
+        EtcdLease::new(name, client.clone(), config).unwrap()
+    }
+}
+
 /// Repeats an attempt until it succeeds.
 pub async fn eventually<T, E: Display>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
     let latest = Instant::now() + Duration::from_secs(30);
