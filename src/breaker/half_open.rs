@@ -19,9 +19,9 @@ use super::open_duration::small_part;
 
 pub(super) const PROBES_MAX: u8 = 64;
 
-/// The time for which probes with old idempotency keys make way for a new request. Traffic that is
-/// busy enough to open the default circuit has two requests in this time.
-const STALE_PROBES: Duration = Duration::from_secs(1);
+/// The time for which probes with old idempotency keys may keep other calls out. It is the default
+/// window, and spans the usual gaps between bursts of new requests.
+const STALE_PROBES: Duration = Duration::from_secs(10);
 
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
@@ -41,7 +41,10 @@ pub(super) struct HalfOpen {
     due: Option<Instant>,
     /// Every call is a probe until then.
     unlimited_until: Option<Instant>,
-    first_stale_probe: Option<Instant>,
+    /// The probes with a lower id had begun when a call last found no free slot.
+    id_at_rejection: u32,
+    /// The time since which probes with old idempotency keys have kept other calls out.
+    crowded_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,7 +84,8 @@ impl HalfOpen {
             failures: 0,
             due: Some(due),
             unlimited_until: Some(due),
-            first_stale_probe: None,
+            id_at_rejection: 0,
+            crowded_since: None,
         }
     }
 
@@ -118,8 +122,8 @@ impl HalfOpen {
         Ok(id)
     }
 
-    /// Returns whether a call would be admitted as a probe.
-    pub(super) fn would_admit(&self, now: Instant) -> Result<(), Option<Instant>> {
+    /// Returns whether a call would be admitted as a probe, and remembers a rejection.
+    pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
         let settled = self.successes.saturating_add(self.failures);
         let places = usize::from(self.allowed.saturating_sub(settled));
@@ -128,6 +132,7 @@ impl HalfOpen {
         if is_ahead(&self.unlimited_until) || blocking.clone().count() < places {
             return Ok(());
         }
+        self.id_at_rejection = self.next_id;
         Err(blocking.fold(None, time::sooner))
     }
 
@@ -143,10 +148,14 @@ impl HalfOpen {
     /// Records a probe that got the failure of an earlier call. Returns true if it is a success.
     ///
     /// Such a probe has not reached the handler. But a worker that sends its oldest keys first may
-    /// never give the slot to a new request, so these probes must close the circuit in the end.
-    /// They are ignored while an older probe is running, because that probe may still fail.
+    /// never give the slot to a new request, so probes that keep calls out must close the circuit
+    /// in the end. They are ignored while an older probe is running, because it may still fail.
     pub(super) fn accepts_stale_probe(&mut self, probe: ProbeId, now: Instant) -> bool {
-        let first = *self.first_stale_probe.get_or_insert(now);
+        let has_kept_a_call_out = probe.0 < self.id_at_rejection;
+        if !has_kept_a_call_out {
+            return false;
+        }
+        let first = *self.crowded_since.get_or_insert(now);
         let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
         is_oldest && now.saturating_duration_since(first) >= STALE_PROBES
     }

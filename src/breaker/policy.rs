@@ -157,10 +157,12 @@ impl Policy {
     }
 
     /// Returns whether a call would be admitted.
-    pub(super) fn would_admit(&self, now: Instant) -> Result<(), Rejected> {
-        match &self.state {
-            _ if self.lapsed_at(now).is_some() => Ok(()),
-            CircuitState::HalfOpen(half_open) if !self.do_probes_survive(now) => {
+    pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Rejected> {
+        if self.lapsed_at(now).is_some() || self.do_probes_survive(now) {
+            return Ok(());
+        }
+        match &mut self.state {
+            CircuitState::HalfOpen(half_open) => {
                 let reject = |until| Rejected::until(until, self.epoch, now);
                 half_open.would_admit(now).map_err(reject)
             }
@@ -283,8 +285,14 @@ impl Policy {
         probe: ProbeId,
         now: Instant,
     ) -> bool {
-        self.half_open(epoch)
-            .is_some_and(|half_open| half_open.accepts_stale_probe(probe, now))
+        let is_accepted = self
+            .half_open(epoch)
+            .is_some_and(|half_open| half_open.accepts_stale_probe(probe, now));
+        if is_accepted {
+            // The outage may go on. If its failures counted as usual, the circuit would open late.
+            self.evidence.forget_run();
+        }
+        is_accepted
     }
 
     /// Rejects all calls until the circuit is reset.

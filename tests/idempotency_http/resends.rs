@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use axum::Router;
+use axum::middleware::map_request;
 use axum::routing::post;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::{Request, StatusCode};
-use mainstay::breaker::BreakerConfig;
+use mainstay::breaker::{BreakerConfig, State};
 use mainstay::stack::{Preset, Stack};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
@@ -163,4 +164,55 @@ async fn circuit_closes_if_an_old_key_is_always_the_probe() {
         paid.push(newest.is_ok_and(|response| response.status() == 200));
     }
     assert_eq!(paid, [false, false, true]);
+}
+
+/// Returns a server that always fails. The delay lets a resent key occupy a probe slot.
+fn distant_broken_bank() -> Router {
+    let bank = bank(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        Duration::ZERO..Duration::MAX,
+    );
+    bank.layer(map_request(async |request: axum::extract::Request| {
+        sleep(MS).await;
+        request
+    }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_keys_close_the_circuit_only_after_keeping_calls_out_for_ten_seconds() {
+    let stack = Stack::client("bank").breaker(textbook()).build().unwrap();
+    let circuit = stack.handle().breaker().unwrap().clone();
+    let client = stack.service(distant_broken_bank());
+    let send = |order| client.clone().oneshot(payment(order));
+    join_all((0..5).map(send)).await;
+    sleep(15 * SECOND).await;
+    for (concurrent, seconds) in [(1, 60), (2, 10)] {
+        for second in 0..seconds {
+            join_all((0..concurrent).map(send)).await;
+            assert_eq!(circuit.state(), State::HalfOpen, "{concurrent}: {second}");
+            sleep(SECOND).await;
+        }
+    }
+    join_all((0..2).map(send)).await;
+    assert_eq!(circuit.state(), State::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn circuit_that_old_keys_have_closed_opens_again_as_usual() {
+    let stack = Stack::client("bank").build().unwrap();
+    let circuit = stack.handle().breaker().unwrap().clone();
+    let client = stack.service(distant_broken_bank());
+    let send = |order| client.clone().oneshot(payment(order));
+    for orders in [0..20, 20..40] {
+        for order in orders {
+            drop(send(order).await);
+            sleep(100 * MS).await;
+        }
+        assert_ne!(circuit.state(), State::Closed);
+        for _ in 0..150 {
+            join_all((0..20).map(send)).await;
+            sleep(100 * MS).await;
+        }
+        assert_eq!(circuit.state(), State::Closed);
+    }
 }
