@@ -13,7 +13,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::classify::Failure;
+use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
 use crate::layer::{StackDeadline, Trial};
 use crate::sync::atomic::{AtomicU64, Ordering};
@@ -212,15 +212,13 @@ impl Circuit {
         self.settle_as(permit, Some(fault), now);
     }
 
-    /// Returns true if a call that got the failure of an earlier call is a successful probe.
+    /// Returns how a call counts that got the failure of an earlier call.
     #[cold]
-    pub(super) fn accepts_stale_probe(&self, permit: &Permit, now: Instant) -> bool {
+    pub(super) fn stale_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
         let Role::Probe(probe) = permit.role else {
-            return false;
+            return Outcome::Ignored;
         };
-        self.policy
-            .lock()
-            .accepts_stale_probe(permit.epoch, probe, now)
+        self.policy.lock().stale_outcome(permit.epoch, probe, now)
     }
 
     /// Ends an admitted call without a result.

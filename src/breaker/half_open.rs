@@ -3,7 +3,8 @@
 //! # Invariants
 //! - P1: the probes in flight and the settled probes together never exceed `probes`, except after a
 //!   pause. A probe that has run for as long as the circuit was open no longer counts, so hung
-//!   probes do not block others. The textbook breaker has neither exception.
+//!   probes do not block others. The textbook breaker has neither exception. A probe that was
+//!   ignored is outside this limit.
 //! - P2: a probe is settled once, by its result or by the end of its lease. A result after that is
 //!   late.
 //! - P3: no two probes have the same id, so a late result is never attributed to another probe.
@@ -12,6 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::classify::{Failure, Outcome};
 use crate::time::{self, Instant};
 
 use super::config::BreakerConfig;
@@ -37,6 +39,8 @@ pub(super) struct HalfOpen {
     pub(super) lease: Duration,
     pub(super) successes: u8,
     failures: u8,
+    /// The ignored probes with old idempotency keys. They become failures if another probe fails.
+    stale: u8,
     /// The time from which the next probe is welcome. `None` means never, here and below.
     due: Option<Instant>,
     /// Every call is a probe until then.
@@ -82,6 +86,7 @@ impl HalfOpen {
             lease: *config.probe_lease,
             successes: 0,
             failures: 0,
+            stale: 0,
             due: Some(due),
             unlimited_until: Some(due),
             id_at_rejection: 0,
@@ -145,19 +150,26 @@ impl HalfOpen {
         }
     }
 
-    /// Records a probe that got the failure of an earlier call. Returns true if it is a success.
+    /// Records a probe that got the failure of an earlier call. Returns how it counts.
     ///
-    /// Such a probe has not reached the handler. But a worker that sends its oldest keys first may
-    /// never give the slot to a new request, so probes that keep calls out must close the circuit
-    /// in the end. They are ignored while an older probe is running, because it may still fail.
-    pub(super) fn accepts_stale_probe(&mut self, probe: ProbeId, now: Instant) -> bool {
-        let has_kept_a_call_out = probe.0 < self.id_at_rejection;
-        if !has_kept_a_call_out {
-            return false;
+    /// Such a probe has not reached the handler, so it fails only together with another probe.
+    /// If it never failed, it could take the last slot that the failed probes have left.
+    pub(super) fn stale_outcome(&mut self, probe: ProbeId, now: Instant) -> Outcome {
+        if self.failures > 0 {
+            return Outcome::Failure(Failure::transient());
         }
-        let first = *self.crowded_since.get_or_insert(now);
-        let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
-        is_oldest && now.saturating_duration_since(first) >= STALE_PROBES
+        // A worker that sends its oldest keys first may never give the slot to a new request.
+        let has_kept_a_call_out = probe.0 < self.id_at_rejection;
+        if has_kept_a_call_out {
+            let since = *self.crowded_since.get_or_insert(now);
+            // An older probe may still fail.
+            let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
+            if is_oldest && now.saturating_duration_since(since) >= STALE_PROBES {
+                return Outcome::Success;
+            }
+        }
+        self.stale = self.stale.saturating_add(1);
+        Outcome::Ignored
     }
 
     /// Ends a probe without a result. Returns true if it was still running.
@@ -205,7 +217,8 @@ impl HalfOpen {
         if success {
             self.successes = self.successes.saturating_add(1);
         } else {
-            self.failures = self.failures.saturating_add(1);
+            let stale = std::mem::take(&mut self.stale);
+            self.failures = self.failures.saturating_add(stale).saturating_add(1);
         }
         if self.successes >= self.needed {
             ProbeResult::Passed

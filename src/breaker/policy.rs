@@ -22,6 +22,7 @@ mod trial;
 
 use std::time::Duration;
 
+use crate::classify::Outcome;
 use crate::time::Instant;
 use crate::verdict::{Expiry, QUIET};
 
@@ -279,20 +280,16 @@ impl Policy {
             .is_some_and(|half_open| half_open.release(probe))
     }
 
-    pub(super) fn accepts_stale_probe(
-        &mut self,
-        epoch: Epoch,
-        probe: ProbeId,
-        now: Instant,
-    ) -> bool {
-        let is_accepted = self
-            .half_open(epoch)
-            .is_some_and(|half_open| half_open.accepts_stale_probe(probe, now));
-        if is_accepted {
+    pub(super) fn stale_outcome(&mut self, epoch: Epoch, probe: ProbeId, now: Instant) -> Outcome {
+        let Some(half_open) = self.half_open(epoch) else {
+            return Outcome::Ignored;
+        };
+        let outcome = half_open.stale_outcome(probe, now);
+        if outcome == Outcome::Success {
             // The outage may go on. If its failures counted as usual, the circuit would open late.
             self.evidence.forget_run();
         }
-        is_accepted
+        outcome
     }
 
     /// Rejects all calls until the circuit is reset.

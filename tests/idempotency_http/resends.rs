@@ -166,12 +166,9 @@ async fn circuit_closes_if_an_old_key_is_always_the_probe() {
     assert_eq!(paid, [false, false, true]);
 }
 
-/// Returns a server that always fails. The delay lets a resent key occupy a probe slot.
-fn distant_broken_bank() -> Router {
-    let bank = bank(
-        StatusCode::INTERNAL_SERVER_ERROR,
-        Duration::ZERO..Duration::MAX,
-    );
+/// Returns a server that fails at first. Its delay lets a resent key occupy a probe slot.
+fn distant_bank(outage: Duration) -> Router {
+    let bank = bank(StatusCode::INTERNAL_SERVER_ERROR, Duration::ZERO..outage);
     bank.layer(map_request(async |request: axum::extract::Request| {
         sleep(MS).await;
         request
@@ -182,7 +179,7 @@ fn distant_broken_bank() -> Router {
 async fn old_keys_close_the_circuit_only_after_keeping_calls_out_for_ten_seconds() {
     let stack = Stack::client("bank").breaker(textbook()).build().unwrap();
     let circuit = stack.handle().breaker().unwrap().clone();
-    let client = stack.service(distant_broken_bank());
+    let client = stack.service(distant_bank(Duration::MAX));
     let send = |order| client.clone().oneshot(payment(order));
     join_all((0..5).map(send)).await;
     sleep(15 * SECOND).await;
@@ -201,7 +198,7 @@ async fn old_keys_close_the_circuit_only_after_keeping_calls_out_for_ten_seconds
 async fn circuit_that_old_keys_have_closed_opens_again_as_usual() {
     let stack = Stack::client("bank").build().unwrap();
     let circuit = stack.handle().breaker().unwrap().clone();
-    let client = stack.service(distant_broken_bank());
+    let client = stack.service(distant_bank(Duration::MAX));
     let send = |order| client.clone().oneshot(payment(order));
     for orders in [0..20, 20..40] {
         for order in orders {
@@ -214,5 +211,23 @@ async fn circuit_that_old_keys_have_closed_opens_again_as_usual() {
             sleep(100 * MS).await;
         }
         assert_eq!(circuit.state(), State::Closed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_key_and_failed_probe_do_not_hold_all_slots() {
+    for probes in [[0, 5], [5, 0]] {
+        let breaker = textbook().probes(2).probe_successes(1);
+        let stack = Stack::client("bank").breaker(breaker).retry(1);
+        let client = stack.build().unwrap().service(distant_bank(30 * SECOND));
+        let send = |order| client.clone().oneshot(payment(order));
+        join_all((0..5).map(send)).await;
+        sleep(20 * SECOND).await;
+        for order in probes {
+            send(order).await.unwrap();
+        }
+        sleep(20 * SECOND).await;
+        let newest = join_all([0, 6].map(send)).await.pop().unwrap();
+        assert_eq!(newest.unwrap().status(), 200, "{probes:?}");
     }
 }
