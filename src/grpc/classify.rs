@@ -75,8 +75,15 @@ impl ByCode {
     ///
     /// gRPC recommends only codes that mean that the call was not processed. Other codes are safe
     /// if the method is idempotent (gRFC A6, *Retryable Status Codes*).
+    ///
+    /// To change only the retries, use `retry_codes` of the stack or the retry layer. It takes
+    /// tonic's codes.
     #[must_use]
-    pub fn transient(mut self, codes: impl IntoIterator<Item = Code>) -> Self {
+    // rustc quotes the line of `codes` if they have the wrong type.
+    pub fn transient(
+        mut self,
+        codes: impl IntoIterator<Item = Code>, // for `tonic::Code`s, use `.retry_codes(..)`
+    ) -> Self {
         self.transient = bits(codes);
         self
     }
@@ -202,6 +209,14 @@ impl ByCode {
     }
 }
 
+/// Returns the code that a client reads from the response headers, or `None` if the call is still
+/// in progress.
+fn code_of_head<B>(response: &http::Response<B>) -> Option<Code> {
+    let status = response.status();
+    let of_proxy = || (status != StatusCode::OK).then(|| Code::of_http(status));
+    Code::of_metadata(response.headers()).or_else(of_proxy)
+}
+
 /// Returns the failure of a call that conflicts with another call, which will have ended after
 /// `wait`.
 const fn conflict(wait: Duration) -> Failure {
@@ -229,6 +244,21 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByCode {
 
     fn note<T: Clone + Send + Sync + 'static>(&self, response: &mut http::Response<B>, note: T) {
         response.extensions_mut().insert(note);
+    }
+
+    fn failure_if_listed(&self, response: &http::Response<B>, codes: &[u16]) -> Option<Failure> {
+        let listed = codes.iter().map(|number| Code::of_number((*number).into()));
+        let by_list = self.transient(listed).answers([]);
+        let code = code_of_head(response)?;
+        if by_list.transient & bit(code) == 0 {
+            return None;
+        }
+        let Outcome::Failure(failure) = by_list.of_head(response)? else {
+            return None;
+        };
+        let is_counted =
+            matches!(self.of_head(response), Some(Outcome::Failure(usual)) if usual.is_counted());
+        Some(failure.with_counted(is_counted))
     }
 
     fn is_error_response(&self, response: &http::Response<B>) -> bool {

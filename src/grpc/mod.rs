@@ -7,7 +7,9 @@
 //! Do **not** use [`http::ByStatus`](crate::http::ByStatus) for gRPC: it reads a failed call as
 //! HTTP status 200, a success.
 //!
-//! A server with a limit on concurrent calls:
+//! With the feature `tonic`, the functions `server` and `channel` adapt single layers to tonic:
+//! see the [guide](crate::guide::grpc#single-layers). Without that feature, a server with
+//! a limit on concurrent calls looks like this:
 //!
 //! ```
 //! use mainstay::{bulkhead::BulkheadLayer, error, grpc::RespondLayer};
@@ -37,6 +39,7 @@
 //!
 //! | Item | Purpose | Used by |
 //! |---|---|---|
+//! | `server`, `channel` | adapt single layers to a tonic server or channel; need the feature `tonic` | |
 //! | [`ByCode`] | reads outcomes from status codes and [`pushback()`] | retry, breaker |
 //! | `AtTrailers` | decides outcomes when the trailers arrive | breaker |
 //! | [`http::UntilBodyEnd`](crate::http) | holds a permit until the trailers | bulkhead |
@@ -178,19 +181,14 @@
 //!
 //! # In a stack
 //! For a server, outermost first: [`RespondLayer`], trace, deadline, bulkhead, timeout,
-//! `error::layer()`, and the service. Wrap a single service with `tonic::service::LayerExt`, and
-//! add the health service without layers:
+//! `error::layer()`, and the service. Wrap only your own service, and add the health service
+//! without layers:
 //!
 //! ```ignore
-//! use tonic::service::LayerExt;
-//!
-//! let stack = ServiceBuilder::new()
-//!     .layer(RespondLayer::new())
-//!     .layer(BulkheadLayer::grpc("stock", BulkheadConfig::default())?)
-//!     .layer(error::layer());
+//! let layers = grpc::server(BulkheadLayer::grpc("stock", BulkheadConfig::default())?);
 //! Server::builder()
 //!     .add_service(health) // from `tonic-health`: no layers
-//!     .add_service(stack.named_layer(StockServer::new(stock)))
+//!     .add_service(layers.layer(StockServer::new(stock)))
 //! ```
 //!
 //! For a client, outermost first: `StatusLayer`, [`ReplayBodyLayer`](crate::http::ReplayBodyLayer),
@@ -229,14 +227,16 @@ mod pushback;
 mod quota;
 mod replay;
 mod respond;
+#[cfg(feature = "tonic")]
+mod server;
 #[cfg(feature = "breaker")]
 mod settle;
 
 #[cfg(all(feature = "tonic", feature = "stack"))]
-pub(crate) use channel::BoxedErrorsLayer;
+pub(crate) use channel::{BoxedErrorsLayer, replay_messages};
 #[cfg(all(feature = "tonic", feature = "deadline"))]
 pub use channel::{
-    ChannelFuture, ChannelLayer, ChannelService, StatusFuture, StatusLayer, StatusService,
+    ChannelFuture, ChannelLayer, ChannelService, StatusFuture, StatusLayer, StatusService, channel,
     rejection, status,
 };
 pub use classify::ByCode;
@@ -249,5 +249,7 @@ pub use pushback::pushback;
 pub use replay::IdempotentMethods;
 pub(crate) use replay::KeyedWrite;
 pub use respond::RespondLayer;
+#[cfg(feature = "tonic")]
+pub use server::server;
 #[cfg(feature = "breaker")]
 pub use settle::{AtTrailers, SettledBody};

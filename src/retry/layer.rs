@@ -138,7 +138,7 @@ impl RetryLayer {
 
 impl<K, R, X> RetryLayer<K, R, X> {
     /// Sets the classifier, which decides which results are failures, and of which kind. It
-    /// replaces an earlier `retry_statuses`.
+    /// replaces an earlier `retry_statuses` or `retry_codes`.
     #[must_use]
     pub fn classify<C>(mut self, classify: C) -> RetryLayer<C, R, X> {
         if self.lists.statuses().is_some() {

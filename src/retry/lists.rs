@@ -1,4 +1,4 @@
-//! The HTTP statuses and methods that the user has chosen to retry.
+//! The HTTP statuses, gRPC codes and HTTP methods that the user has chosen to retry.
 //!
 //! The lists belong to the retry layer. They are not part of its classifier or its replay rule,
 //! because a stack shares those with its hedge, throttle and fallback.
@@ -11,6 +11,9 @@ use crate::error::Executed;
 /// The status of a duplicate request while the first one is still running.
 const CONFLICT: u16 = 409;
 
+/// The gRPC code of such a request.
+const ABORTED: u16 = 10;
+
 /// Takes only one pointer, because `PerKeyLayer` has a retry layer for each key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetryLists(Option<Arc<Lists>>);
@@ -19,6 +22,8 @@ pub(crate) struct RetryLists(Option<Arc<Lists>>);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lists {
     pub(super) statuses: Option<Vec<u16>>,
+    /// True if `statuses` has the numbers of gRPC codes.
+    pub(super) is_grpc: bool,
     pub(super) methods: Option<Vec<String>>,
 }
 
@@ -26,6 +31,16 @@ impl RetryLists {
     #[inline]
     pub(crate) fn statuses(&self) -> Option<&[u16]> {
         self.0.as_ref()?.statuses.as_deref()
+    }
+
+    /// Returns the name of the method that has set the list of statuses, if there is a list.
+    pub(crate) fn status_setting(&self) -> Option<&'static str> {
+        let lists = self.0.as_ref().filter(|lists| lists.statuses.is_some())?;
+        Some(if lists.is_grpc {
+            "retry_codes"
+        } else {
+            "retry_statuses"
+        })
     }
 
     /// Returns the lists for a change that does not affect the layer's clones.
@@ -40,7 +55,7 @@ impl RetryLists {
         };
         // Only a balancer's `failover_on` gives a response this combination.
         let is_failover = failure.was_executed() == Executed::No && failure.is_counted();
-        let is_duplicate = has_key && status.get() == CONFLICT;
+        let is_duplicate = has_key && matches!(status.get(), CONFLICT | ABORTED);
         !(is_failover || is_duplicate || statuses.contains(&status.get()))
     }
 

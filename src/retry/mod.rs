@@ -79,7 +79,7 @@
 //! | the service forbade retries ([`Pushback::Never`](crate::Pushback::Never)) | `Pushback` |
 //! | this was the last attempt | `Attempts` |
 //! | there is no copy of the request to send | `NotReplayable` |
-//! | `retry_statuses` is set, and lacks the response's status | `NotTransient` |
+//! | `retry_statuses` or `retry_codes` is set, and lacks the response's status | `NotTransient` |
 //! | a retry is not safe, and the request may have run | `NotSafe` |
 //! | the service asked for a wait above `max_delay` | `Pushback` |
 //! | the wait would end at or after the caller's [`Deadline`](crate::Deadline) | `Deadline` |

@@ -36,7 +36,7 @@ pub(super) enum ReplaySafety {
     Safe,
     Unsafe,
     NotReplayable,
-    /// The user's `retry_statuses` lacks the status of the response.
+    /// The user's `retry_statuses` or `retry_codes` lacks the status of the response.
     StatusNotListed,
 }
 

@@ -1,4 +1,7 @@
-//! The constructors for HTTP and gRPC, and the options for HTTP.
+//! The constructors for HTTP and gRPC, and their options.
+
+#[cfg(feature = "tonic")]
+use std::borrow::Borrow;
 
 use http::{Method, StatusCode};
 
@@ -62,7 +65,9 @@ impl<R> RetryLayer<ByStatus, R, RequestContext> {
         statuses: impl IntoIterator<Item: AsStatus>,
     ) -> Result<Self, ConfigError> {
         let statuses = statuses.into_iter().map(|it| valid_status(it.as_status()));
-        self.lists.make_mut().statuses = Some(statuses.collect::<Result<_, _>>()?);
+        let lists = self.lists.make_mut();
+        lists.statuses = Some(statuses.collect::<Result<_, _>>()?);
+        lists.is_grpc = false;
         Ok(self)
     }
 }
@@ -87,6 +92,8 @@ impl<K, R> RetryLayer<K, R, RequestContext> {
     /// - A streamed body that is too large to replay is sent once. The caller gets its response.
     /// - For a request without an idempotency key, the list takes precedence over `is_safe` of a
     ///   custom [replay rule](Self::replay).
+    /// - With gRPC, the list therefore overrides `IdempotentMethods`, and every call is a POST. So
+    ///   `["GET"]` stops all retries of reads that may have run, and `["*"]` retries every write.
     /// - The layer reads the method through [`RequestContext`]. If you then set a
     ///   [context](Self::context) of another type, the list has no effect.
     ///
@@ -128,6 +135,49 @@ impl RetryLayer<ByCode, IdempotentMethods, RequestContext> {
     }
 }
 
+#[cfg(feature = "tonic")]
+impl<R> RetryLayer<ByCode, R, RequestContext> {
+    /// Retries these codes instead of those of [`ByCode`], which are `UNAVAILABLE` and
+    /// `RESOURCE_EXHAUSTED` by default.
+    ///
+    /// ```
+    /// use mainstay::{grpc::IdempotentMethods, retry::RetryLayer};
+    /// use tonic::Code;
+    ///
+    /// let layer = RetryLayer::grpc("stock", 3)?
+    ///     .replay(IdempotentMethods::new(["/shop.Stock/Get"])?)
+    ///     .retry_codes([Code::Unavailable, Code::Aborted])?;
+    /// # Ok::<(), mainstay::ConfigError>(())
+    /// ```
+    ///
+    /// - The list affects only retries. A circuit breaker still counts an `INTERNAL` that is not
+    ///   listed, and does not count an `ABORTED` that is.
+    /// - The call must still be safe to retry, so list its method in [`IdempotentMethods`].
+    /// - The server's [pushback](crate::grpc::pushback()) sets the wait after a listed code, and a
+    ///   negative one stops its retries. No metadata adds a code to the list.
+    /// - Timeouts and transport errors are still retried, and so are the codes of a balancer's
+    ///   `failover_on`.
+    /// - A write with an idempotency key is still retried after `ABORTED` with a pushback, which
+    ///   means that its first attempt is still running.
+    /// - A call is not retried once its response has begun, whatever code its trailers have.
+    ///
+    /// A later [`classify`](Self::classify) replaces the list.
+    ///
+    /// # Errors
+    /// If a code is `OK`.
+    #[doc(alias = "retry_statuses")]
+    pub fn retry_codes(
+        mut self,
+        codes: impl IntoIterator<Item: Borrow<tonic::Code>>,
+    ) -> Result<Self, ConfigError> {
+        let codes = codes.into_iter().map(|code| valid_code(*code.borrow()));
+        let lists = self.lists.make_mut();
+        lists.statuses = Some(codes.collect::<Result<_, _>>()?);
+        lists.is_grpc = true;
+        Ok(self)
+    }
+}
+
 /// A `u16`, a `StatusCode`, or a reference to one. With `Into<u16>`, literals would need a suffix.
 #[diagnostic::on_unimplemented(message = "a status is a `u16` or an `http::StatusCode`")]
 pub trait AsStatus {
@@ -161,6 +211,14 @@ fn valid_status(status: u16) -> Result<u16, ConfigError> {
         ));
     }
     Ok(status)
+}
+
+#[cfg(feature = "tonic")]
+fn valid_code(code: tonic::Code) -> Result<u16, ConfigError> {
+    if code == tonic::Code::Ok {
+        return Err(ConfigError::new("retry_codes", "OK", "an error code"));
+    }
+    Ok(code as u16)
 }
 
 fn valid_method(method: &str) -> Result<String, ConfigError> {

@@ -93,12 +93,25 @@ where
     pub(super) fn outcome(&mut self, result: &AttemptResult<S, Req>) -> Outcome {
         let mut outcome = self.classify.classify(result.as_ref());
         let statuses = self.guard.shared().lists.statuses();
-        if let (Some(statuses), Outcome::Success, Ok(response)) = (statuses, outcome, result) {
-            let listed = self.classify.failure_if_listed(response, statuses);
-            outcome = listed.map_or(outcome, Outcome::Failure);
+        if let (Some(statuses), Ok(response)) = (statuses, result) {
+            outcome = self.apply_list(outcome, response, statuses);
         }
         let status = || self.classify.response_status(result.as_ref().ok()?);
         self.tried.overrule(outcome, status)
+    }
+
+    /// Makes a response a transient failure if its status is in the user's list.
+    fn apply_list(&self, outcome: Outcome, response: &S::Response, statuses: &[u16]) -> Outcome {
+        match (outcome, self.classify.failure_if_listed(response, statuses)) {
+            (Outcome::Failure(failure), Some(_)) if failure.is_transient() => outcome,
+            (_, Some(listed)) => Outcome::Failure(listed),
+            // The list excludes failures by their status, which two of `ByCode`'s failures lack.
+            (Outcome::Failure(failure), None) if failure.code().is_none() => {
+                let status = self.classify.response_status(response);
+                Outcome::Failure(status.map_or(failure, |status| failure.with_code(status)))
+            }
+            (_, None) => outcome,
+        }
     }
 
     /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,

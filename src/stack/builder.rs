@@ -62,7 +62,7 @@ use super::{Part, PartConfig, Registry, StackHandle, defaults};
 /// | To | Client | Server |
 /// |---|---|---|
 /// | limit the time | [`timeout`](Self::timeout), [`deadline`](Self::deadline), [`body_timeout`](Self::body_timeout) | [`timeout`](#method.timeout-1), [`deadline`](#method.deadline-1), [`request_body`](Self::request_body) |
-/// | retry | [`retry`](Self::retry), [`retry_statuses`](Self::retry_statuses), [`retry_methods`](Self::retry_methods), [`on_retry`](Self::on_retry) | |
+/// | retry | [`retry`](Self::retry), [`retry_statuses`](Self::retry_statuses), [`retry_methods`](Self::retry_methods), `retry_codes`, [`on_retry`](Self::on_retry) | |
 /// | retry a body that is not `Clone` | [`replay_bodies`](Self::replay_bodies), [`copy_body`](Self::copy_body) | |
 /// | stop calling a service that fails | [`breaker`](Self::breaker) | |
 /// | choose which results are failures | [`classify`](Self::classify) | |

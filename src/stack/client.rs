@@ -317,6 +317,9 @@ impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeou
     /// Retries requests with these methods instead of the [default ones](SafeMethods). Takes
     /// strings or `Method`s. `"*"` stands for every method.
     ///
+    /// On `Stack::tonic_client`, the list overrides `IdempotentMethods`, and every call is a POST.
+    /// So `["GET"]` stops all retries of reads that may have run, and `["*"]` retries every write.
+    ///
     /// **A retried POST can run twice.** [`RetryLayer::retry_methods`] has the exact rules.
     pub fn retry_methods(self, methods: impl IntoIterator<Item: AsRef<str>>) -> Self {
         let retry = self.layers().retry.clone().retry_methods(methods);
@@ -324,7 +327,7 @@ impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeou
     }
 
     /// Replaces the retry layer, or keeps the error for `build`.
-    fn with_retry(
+    pub(super) fn with_retry(
         mut self,
         retry: Result<RetryLayer<Classifier, Replayer, RequestContext>, ConfigError>,
     ) -> Self {
@@ -380,9 +383,9 @@ impl<
     where
         Bulkhead: WithClassifier<New>,
     {
-        if self.layers().retry.lists.statuses().is_some() {
+        if let Some(setting) = self.layers().retry.lists.status_setting() {
             let allowed = "left out, because a custom classifier chooses the statuses itself";
-            let wrong = ConfigError::new("retry_statuses", "set", allowed);
+            let wrong = ConfigError::new(setting, "set", allowed);
             self.wrong = self.wrong.and(Err(wrong));
         }
         self.map_retry(|retry| retry.classify(classify.clone()))

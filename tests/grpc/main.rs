@@ -6,6 +6,8 @@ mod connection;
 mod kit;
 mod rejections;
 mod retry;
+mod retry_codes;
+mod single_layers;
 mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]

@@ -18,7 +18,8 @@ use super::{status, status_of_body};
 /// Converts every failure of a stack to a `tonic::Status`, so that a generated client gets at least
 /// the error details that the channel alone would give.
 ///
-/// Put it outermost in a client's stack, and [`ChannelLayer`](super::ChannelLayer) innermost:
+/// [`channel`](super::channel()) and `Stack::tonic_client` contain this layer. To compose the
+/// layers yourself, put it outermost, and [`ChannelLayer`](super::ChannelLayer) innermost:
 ///
 /// ```no_run
 /// use mainstay::breaker::{BreakerConfig, BreakerLayer};

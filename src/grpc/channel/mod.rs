@@ -13,12 +13,63 @@ use tower::BoxError;
 
 use crate::error::{Rejection, StackError, boxed_rejection};
 use crate::grpc::respond;
+use crate::http::ReplayBodyLayer;
 use crate::telemetry::without_secrets;
 
 #[cfg(feature = "stack")]
 pub(crate) use boxed::BoxedErrorsLayer;
 pub use caller::{StatusFuture, StatusLayer, StatusService};
 pub use transport::{ChannelFuture, ChannelLayer, ChannelService};
+
+/// The largest message that a tonic server accepts by default, with its prefix of 5 bytes.
+const MESSAGE_MAX: usize = (4 << 20) + 5;
+
+/// Adapts `layers` to a tonic channel, so that a generated client can use the result. Rejections
+/// become a `tonic::Status`. Pass one layer or a tuple, the outermost first.
+///
+/// **Create each layer with its `grpc` constructor.** A layer from `new` does not read statuses,
+/// and a retry layer from `new` also retries writes after a timeout.
+///
+/// ```
+/// use mainstay::grpc::{self, IdempotentMethods};
+/// use mainstay::{retry::RetryLayer, timeout::TimeoutLayer};
+/// use std::time::Duration;
+/// use tonic::transport::Endpoint;
+/// use tower::Layer;
+/// # use tonic_health::pb::health_client::HealthClient as StockClient;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), mainstay::ConfigError> {
+/// // Other methods are retried only if they did not run.
+/// let reads = IdempotentMethods::new(["/shop.Stock/Get"])?;
+/// let layers = grpc::channel((
+///     RetryLayer::grpc("stock", 3)?.replay(reads),
+///     TimeoutLayer::grpc("stock", Duration::from_secs(2))?,
+/// ));
+/// let channel = Endpoint::from_static("http://127.0.0.1:50051").connect_lazy();
+/// let client = StockClient::new(layers.layer(channel));
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Each call keeps a copy of its request for a retry, even if `layers` has no retry layer. The copy
+/// is a single message of up to 4 MiB, or a stream of up to 64 KiB. A larger request is sent once.
+///
+/// An interceptor can wrap the result, and then runs once for each call. It can also wrap the
+/// channel, and then runs once for each attempt.
+pub fn channel<L>(layers: L) -> (StatusLayer, ReplayBodyLayer, L, ChannelLayer) {
+    (
+        StatusLayer::new(),
+        replay_messages(),
+        layers,
+        ChannelLayer::new(),
+    )
+}
+
+/// Returns the layer that records the requests of a tonic client.
+pub(crate) fn replay_messages() -> ReplayBodyLayer {
+    ReplayBodyLayer::new().first_frame(MESSAGE_MAX)
+}
 
 /// Converts a stack's error to the status that a generated client would get.
 ///
