@@ -6,9 +6,13 @@ use crate::guess::type_names::clones_share_a_stream;
 ///
 /// No copy is made for the last attempt. With a maximum of one attempt, no copy is made at all.
 #[diagnostic::on_unimplemented(
-    message = "a retry cannot copy this request; add `.replay_bodies()` or `.copy_body(..)` to the stack, or make the request `Clone`",
+    message = "a retry cannot copy this request",
     label = "`{Self}` cannot copy `{Req}`",
-    note = "for a request of reqwest, use `request.send_with(&stack)`"
+    note = "with tonic, use `Stack::tonic_client(name, reads)` in place of `Stack::client`. For single layers, write `mainstay::grpc::channel(RetryLayer::grpc(..)?.replay(reads)).layer(channel)`",
+    note = "`reads` lists the gRPC methods that may run twice: `mainstay::grpc::IdempotentMethods::new([\"/package.Service/Method\"])?`",
+    note = "for a request of reqwest, use `request.send_with(&stack)`",
+    note = "for another HTTP client, add `.replay_bodies()` or `.copy_body(..)` to the stack, or put `mainstay::http::ReplayBodyLayer` outside a single `RetryLayer::http`",
+    note = "for a request type of your own, derive `Clone`"
 )]
 pub trait Replay<Req> {
     /// Returns a copy to send again, or `None` if the request cannot be copied.

@@ -14,7 +14,7 @@ use std::{env, fs};
 use serde_json::Value;
 
 /// The crates that the programs may use.
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
     "anyhow",
     "axum",
     "mainstay",
@@ -24,6 +24,7 @@ const CRATES: [&str; 9] = [
     "tonic",
     "tonic_health",
     "tower",
+    "tower_http",
 ];
 
 /// Returns the files of `tests/compile_fail` with an extension.
@@ -54,7 +55,10 @@ fn libraries() -> BTreeMap<String, PathBuf> {
         let message: Value = serde_json::from_str(line).unwrap();
         let name = message["target"]["name"].as_str()?;
         let file = message["filenames"][0].as_str()?;
-        let is_wanted = CRATES.contains(&name);
+        let features = message["features"].as_array()?;
+        // reqwest has a tower-http of its own, without this feature.
+        let is_of_reqwest = name == "tower_http" && !features.contains(&"trace".into());
+        let is_wanted = CRATES.contains(&name) && !is_of_reqwest;
         is_wanted.then(|| (name.to_owned(), file.into()))
     };
     let messages = String::from_utf8(built.stdout).unwrap();

@@ -39,8 +39,9 @@ use super::{Rejection, boxed};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot hold the rejections of mainstay's layers",
     label = "the service below fails with `{Self}`, which cannot hold a `mainstay::Rejection`",
-    note = "around axum's handlers, write `.layer(mainstay::http::route(layer))`: it turns rejections into responses",
-    note = "with tonic, a server needs `mainstay::grpc::RespondLayer` outermost and `mainstay::error::layer()` innermost; a channel needs `grpc::StatusLayer` and `grpc::ChannelLayer` in these places; see \"Single layers\" in `mainstay::guide::grpc`",
+    note = "with axum, write `.layer(mainstay::http::route(layers))`, for one layer or a tuple. Create each with `::http`, as in `BreakerLayer::http(..)`: with `::new`, a 500 counts as a success",
+    note = "with tonic, write `mainstay::grpc::server(layers).layer(service)` or `mainstay::grpc::channel(layers).layer(channel)`; both need the feature `tonic`. Create each layer with `::grpc`: `::new` ignores gRPC statuses",
+    note = "a retry for tonic must list the methods that may run twice: `RetryLayer::grpc(..)?.replay(mainstay::grpc::IdempotentMethods::new([\"/package.Service/Method\"])?)`",
     note = "elsewhere, add `.layer(mainstay::error::layer())` as the innermost layer, directly above the service: it makes the error `mainstay::Error<{Self}>`",
     note = "`tower::BoxError` can hold rejections; for your own error type, implement `From<mainstay::Rejection>` and `mainstay::StackError`"
 )]

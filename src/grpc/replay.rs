@@ -111,6 +111,7 @@ fn is_service(service: &str) -> bool {
         .is_some_and(|rest| !rest.is_empty() && rest.split('/').all(|part| !part.is_empty()))
 }
 
+#[diagnostic::do_not_recommend]
 impl<B: Clone> Replay<http::Request<B>> for IdempotentMethods {
     fn copy(&self, request: &http::Request<B>) -> Option<http::Request<B>> {
         SafeMethods::default().copy(request)

@@ -115,6 +115,7 @@ impl<S> Layer<S> for RespondLayer {
     }
 }
 
+#[diagnostic::do_not_recommend]
 impl<B: Default> Answer<B> for Code {
     /// Not needed: every gRPC call is a POST.
     type Reads = ();

@@ -171,6 +171,9 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
     /// Puts a layer of your own around the handler, such as an authentication. It is outside of the
     /// [idempotency](Self::idempotency) layer. [`part`](Self::part) lists its handle.
     ///
+    /// axum's `from_fn` does not compile here, because the service below it can fail. Add it to the
+    /// router before the stack: `router.layer(from_fn(auth)).layer(stack)`.
+    ///
     /// For several layers, pass a tuple, the outermost first. A second call replaces the layer of
     /// the first, and logs a warning.
     pub fn around_handler<New>(

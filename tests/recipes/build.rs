@@ -12,10 +12,11 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section of these pages is a program of its own. Its file has the name of its heading, after
 /// the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 3] = [
+const PAGES_BY_SECTION: [(&str, &str); 4] = [
     ("", "../../docs/recipes.md"),
     ("clients-", "../../docs/clients.md"),
     ("migrating-", "../../docs/migrating.md"),
+    ("servers-", "../../docs/servers.md"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,6 +1,7 @@
 //! `Stack::server` under slow callers, long work and overload.
 
 mod bodies;
+mod cures;
 mod handlers;
 mod lag;
 mod limits;

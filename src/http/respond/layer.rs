@@ -182,6 +182,9 @@ impl RespondLayer {
 /// Prepares `layer` for a route or a router of axum: its rejections become responses. A tuple holds
 /// several layers, the outermost first.
 ///
+/// **Create each layer with its `http` constructor.** `BreakerLayer::new` counts a 500 as a
+/// success, so its circuit never opens.
+///
 /// ```
 /// use axum::{Router, routing::get};
 /// use mainstay::{Rate, http::route, rate::RateLayer};
@@ -194,6 +197,7 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
     (RespondLayer::new(), layer, ErrorLayer::new())
 }
 
+#[diagnostic::do_not_recommend]
 impl<B: From<Bytes>> Answer<B> for StatusCode {
     type Reads = Method;
 

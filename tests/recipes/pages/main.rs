@@ -36,7 +36,9 @@ mod scatter {
     include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
 }
 
+mod handlers;
 mod migrating;
+mod servers;
 mod short;
 
 use std::time::Duration;

@@ -26,6 +26,33 @@ mod middleware {
     include!(concat!(env!("OUT_DIR"), "/migrating-reqwest-retry.rs"));
 }
 
+#[expect(dead_code, reason = "the page's `main` serves forever")]
+mod axum_layers {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/migrating-tower's-layers-in-axum.rs"
+    ));
+}
+
+#[expect(dead_code, reason = "the page's `main` serves forever")]
+mod http_timeout {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/migrating-tower-http's-timeout.rs"
+    ));
+}
+
+#[expect(dead_code, reason = "the page's `main` serves forever")]
+mod governor {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/migrating-tower_governor.rs"));
+}
+
 mod breakers {
     mod tests;
 

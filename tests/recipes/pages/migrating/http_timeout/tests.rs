@@ -1,0 +1,19 @@
+use axum::http::StatusCode;
+use tokio::time::Instant;
+use tower_http::timeout::TimeoutLayer;
+
+use super::protect;
+use crate::handlers::{request, routes, send, status_and_text};
+use crate::ms;
+
+#[tokio::test(start_paused = true)]
+async fn port_responds_as_tower_http_does() {
+    let old = TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, ms(10_000));
+    for app in [routes().layer(old), protect(routes()).unwrap()] {
+        assert_eq!(send(&app, request("/ok")).await.status(), 200);
+        let start = Instant::now();
+        let response = send(&app, request("/hang")).await;
+        assert_eq!(start.elapsed(), ms(10_000));
+        assert_eq!(status_and_text(response).await, (408, String::new()));
+    }
+}
