@@ -27,7 +27,13 @@ ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
 # The Rust blocks of the README, in their order.
-PROGRAMS = ["layers", "client", "server", "keys", "leader"]
+PROGRAMS = ["layers", "axum_route", "tonic_service", "client", "server", "keys", "leader"]
+# The bodies of `main` for the blocks that have none.
+MAINS = {
+    "axum_route": "let _ = app().unwrap();",
+    "tonic_service": "let _ = (server, client);",
+    "keys": "let _ = (client().unwrap(), server().unwrap());",
+}
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
 
@@ -78,14 +84,14 @@ def run_readme(folder: Path, readme: str, unpacked: dict[str, Path]) -> None:
     """Runs the programs that need only the README's Cargo lines, and writes the others."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    blocks = BLOCK.findall(readme.replace(":3000", f":{port}").replace("/var/lib/billing", str(folder)))
+    blocks = BLOCK.findall(readme.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")'))
     write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
     shutil.copy(ROOT / "Cargo.lock", folder)
     programs = [code for language, code in blocks if language.startswith("rust")]
     for name, code in zip(PROGRAMS, programs, strict=True):
-        main = "" if "fn main" in code else "fn main() { let _ = (client().unwrap(), server().unwrap()); }\n"
+        main = "" if "fn main" in code else f"fn main() {{ {MAINS[name]} }}\n"
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
-    cargo(folder, "build", "--bin=layers", "--bin=client", "--bin=server")
+    cargo(folder, "build", "--bin=layers", "--bin=axum_route", "--bin=client", "--bin=server")
     assert output_of("layers") == "7 is in stock\n"
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
@@ -99,7 +105,8 @@ def run_readme(folder: Path, readme: str, unpacked: dict[str, Path]) -> None:
 def run_with_features(folder: Path, readme: str) -> None:
     """Runs the other programs, with the features that the README names for them."""
     features = [f"--features=mainstay/{feature}" for feature in named_features(readme)]
-    cargo(folder, "build", "--bin=keys", "--bin=leader", *features)
+    cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
+    cargo(folder, "build", "--bin=tonic_service", "--bin=keys", "--bin=leader", *features)
     output_of("keys")
     with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:
         try:

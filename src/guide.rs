@@ -551,13 +551,9 @@ pub mod features {}
     doc = "[mainstay::grpc::ByCode]: crate::grpc::ByCode",
     cfg_attr(
         not(feature = "grpc"),
-        doc = "[mainstay::grpc::StatusLayer]: crate::guide::features"
+        doc = "[mainstay::grpc::RespondLayer]: crate::guide::features"
     ),
-    cfg_attr(
-        not(all(feature = "tonic", feature = "deadline")),
-        doc = "[mainstay::grpc::StatusLayer]: crate::guide::features"
-    ),
-    doc = "[mainstay::grpc::StatusLayer]: crate::grpc::StatusLayer",
+    doc = "[mainstay::grpc::RespondLayer]: crate::grpc::RespondLayer",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
@@ -674,17 +670,27 @@ pub mod limits {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[breaker.md#requests-with-an-idempotency-key]: crate::guide::breaker#requests-with-an-idempotency-key",
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
+    doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead#calls-of-one-key]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead#calls-of-one-key]: crate::bulkhead#calls-of-one-key",
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
+    doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[troubleshooting.md#a-builder-method-in-an-if]: crate::guide::troubleshooting#a-builder-method-in-an-if",
     doc = ""
 )]
@@ -851,6 +857,7 @@ pub mod security {}
         doc = "[mainstay::http::RespondLayer]: crate::guide::features"
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
+    doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
     doc = "[status.md]: crate::guide::status",
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -954,12 +961,17 @@ pub mod tracing {}
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
+    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
+    doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
+    doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
+    doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]

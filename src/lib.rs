@@ -49,6 +49,64 @@
 //! [Layers around any service](guide::any_service) shows how to choose which errors count, and how
 //! to use your own error type.
 //!
+//! With only these four layers, the crate
+//! [builds in about half the time](guide::features#build-time):
+//!
+//! ```toml
+//! mainstay = { path = "../mainstay", default-features = false, features = [
+//!     "timeout", "retry", "breaker", "bulkhead",
+//! ] }
+//! ```
+//!
+//! # Single layers in axum and tonic
+//!
+//! Pass one layer or a tuple, the outermost first, to `http::route` for axum, or to `grpc::server`
+//! and `grpc::channel` for tonic. **Create each layer with `::http` or `::grpc`:** a layer from
+//! `::new` counts a 500 or an `UNAVAILABLE` as a success. This **axum route** needs the feature
+//! `http`, which is on by default:
+//!
+//! ```
+//! use axum::{Router, routing::get};
+//! use mainstay::breaker::{BreakerConfig, BreakerLayer};
+//! use mainstay::{http::route, timeout::TimeoutLayer};
+//! use std::time::Duration;
+//!
+//! fn app() -> Result<Router, mainstay::ConfigError> {
+//!     let breaker = BreakerLayer::http("stock", BreakerConfig::default())?;
+//!     let timeout = TimeoutLayer::http("stock", Duration::from_secs(2))?;
+//!     let layers = route((breaker, timeout)); // rejections become a 503 or 504
+//!     Ok(Router::new().route("/stock", get(async || "in stock").layer(layers)))
+//! }
+//! ```
+//!
+//! This **tonic service and client** need the feature `tonic`. The generated code of `tonic-health`
+//! stands in for your own:
+//!
+//! ```
+//! use mainstay::grpc::{self, IdempotentMethods};
+//! use mainstay::{ConfigError, bulkhead::BulkheadLayer, retry::RetryLayer, stack::TonicChannel};
+//! use tonic::transport::{Channel, Server, server::Router};
+//! use tonic_health::pb::health_client::HealthClient;
+//! use tower::Layer;
+//!
+//! fn server() -> Result<Router, ConfigError> {
+//!     let (_, stock) = tonic_health::server::health_reporter(); // or `StockServer::new(..)`
+//!     let layers = grpc::server(BulkheadLayer::grpc("stock", 64)?);
+//!     Ok(Server::builder().add_service(layers.layer(stock)))
+//! }
+//!
+//! fn client(channel: Channel) -> Result<HealthClient<TonicChannel>, ConfigError> {
+//!     // List the methods that are safe to run twice.
+//!     let reads = IdempotentMethods::new(["/grpc.health.v1.Health/Check"])?;
+//!     let layers = grpc::channel(RetryLayer::grpc("stock", 3)?.replay(reads));
+//!     Ok(HealthClient::new(TonicChannel::new(layers.layer(channel))))
+//! }
+//! ```
+//!
+//! [Servers](guide::servers) and [gRPC](guide::grpc) show where authentication and interceptors go,
+//! and how to send your own error responses. [Migrating](guide::migrating#towers-layers-in-axum)
+//! replaces tower's layers and `HandleErrorLayer`.
+//!
 //! # An HTTP client and server
 //!
 //! [`Stack`] builds the recommended layers in the right order, and sets them up for HTTP statuses,
@@ -153,12 +211,10 @@
 //!
 //! # When to choose mainstay
 //!
-//! | Choose | If you want | Trade-off |
-//! |---|---|---|
-//! | mainstay | layers that share one deadline and one retry budget, defaults for HTTP and gRPC, idempotency keys or leader locks | It is new, has a large API, and runs only on tokio. |
-//! | [tower](https://docs.rs/tower) 0.5 alone | timeouts, concurrency limits, rate limits or load shedding, with little overhead and no extra dependency | It has no circuit breaker. You write the retry policy, with its helpers for backoff and budgets. |
-//! | [backon](https://docs.rs/backon) 1.7 | to retry an async or blocking function in one line, also on wasm or `no_std` | It only retries, and is not a tower layer. |
-//! | [seatbelt](https://docs.rs/seatbelt) 0.11 | retry, timeout, circuit breaker, hedging and fallback on any async runtime, with or without tower | It has no bulkhead or retry budget, and needs Rust 1.95. |
+//! Choose mainstay for layers that share one deadline and one retry budget, defaults for HTTP and
+//! gRPC, idempotency keys or leader locks. It is new, has a large API, and runs only on tokio.
+//! [Migrating](guide::migrating#when-to-choose-another-library) compares it with tower alone,
+//! backon and seatbelt.
 //!
 //! A mainstay stack adds a few microseconds of CPU time to a request. That is more than tower's own
 //! layers, and in a client also more than seatbelt: see the [benchmarks](guide::benchmarks).
@@ -169,8 +225,7 @@
 //!
 //! - **Retries have a budget,** so that they cannot multiply the load in an outage. By default, a
 //!   client's [retries](guide::retry) are limited to 20 % of its calls, or 2 retries a second if
-//!   that is more. All its calls also share a reserve of 100 retries, which refills by 2 a second.
-//!   They may use only 20 of these, unless the server asked them to wait, as with `Retry-After`.
+//!   that is more, plus a small reserve.
 //! - **Bursts and fan-outs can fail in a short outage.** If many calls fail at once, the budget
 //!   runs out and the circuit can open, so most of them are not retried.
 //!   [Migrating](guide::migrating#choose-what-happens-in-an-outage) shows how to wait for the
