@@ -161,8 +161,7 @@ impl ByCode {
         }
         match self.outcome(code) {
             Outcome::Failure(failure) => {
-                let is_stale = is_replay(metadata) && key_status::is_first_attempt();
-                let failure = failure.with_stale(is_stale);
+                let failure = key_status::mark_replay(failure, is_replay(metadata));
                 Outcome::Failure(failure.with_pushback(pushback(metadata)))
             }
             Outcome::Success if code == Code::Aborted && self.answers & bit(code) == 0 => {

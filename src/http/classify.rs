@@ -5,7 +5,7 @@ use crate::error::{Executed, StackError};
 use crate::transport;
 
 use super::advice::Advice;
-use super::key_status::is_first_attempt;
+use super::key_status::mark_replay;
 
 /// Classifies an HTTP call by the response's status and headers, or by the client's error.
 ///
@@ -179,7 +179,7 @@ fn of_status(status: u16, advice: Advice) -> Outcome {
         _ => return Outcome::Success,
     };
     let failure = failure.with_pushback(pushback(advice)).with_code(status);
-    let failure = failure.with_stale(advice.is_replay && is_first_attempt());
+    let failure = mark_replay(failure, advice.is_replay);
     Outcome::Failure(failure.with_declined(advice.declined))
 }
 

@@ -23,11 +23,21 @@ use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt as _, service_fn};
 
-use super::case::{Caller, Case, Fault, Protocol};
+use super::case::{Caller, Case, Fault, Keys, Layers, Protocol};
+use super::proxy::proxy;
 use crate::support::{MS, SECOND};
 use crate::tonic_kit::{Kit, KitClient, one};
 
 const PAY: &str = "/kit.Kit/Pay";
+
+/// Builds a stack around a transport, and returns it with its breaker.
+macro_rules! connect {
+    ($builder:expr, $transport:expr) => {{
+        let stack = $builder.build().unwrap();
+        let circuit = stack.handle().breaker().unwrap().clone();
+        (stack.boxed($transport), circuit)
+    }};
+}
 
 /// Pays the order with the given number.
 pub(super) type Client = BoxCloneSyncService<usize, (), Unpaid>;
@@ -80,7 +90,8 @@ impl Bank {
         }
     }
 
-    fn http_client(&self) -> (Client, BreakerHandle) {
+    /// Returns the HTTP server, behind the proxy if the case has one.
+    pub(super) fn http_server(&self) -> Router {
         let bank = self.clone();
         let handler = async move |order| match bank.charge(order).await {
             Some(Fault::Unavailable) => StatusCode::SERVICE_UNAVAILABLE,
@@ -93,18 +104,32 @@ impl Bank {
         let app = Router::new()
             .route("/", post(handler))
             .layer(server.build().unwrap());
+        if self.case.has_proxy {
+            Router::new().fallback_service(proxy(app))
+        } else {
+            app
+        }
+    }
+
+    fn http_client(&self) -> (Client, BreakerHandle) {
         let stack = Stack::client("bank")
             .retry(self.retry_config())
+            .bulkhead(self.case.bulkhead_config())
             .breaker(self.case.breaker_config())
             .map_retry(|retry| retry.rng(Rng::seeded(self.case.seed)))
-            .map_breaker(|breaker| breaker.rng(Rng::seeded(self.case.seed)))
-            .build()
-            .unwrap();
-        let transport = stack.boxed(self.network(app));
-        let has_keys = self.case.has_keys;
+            .map_breaker(|breaker| breaker.rng(Rng::seeded(self.case.seed)));
+        let network = self.network(self.http_server());
+        let (transport, circuit) = match (self.case.keys, self.case.layers) {
+            (Keys::None | Keys::Own, _) => connect!(stack, network),
+            (Keys::Generated, Layers::WithoutRetry) => {
+                connect!(stack.idempotency_keys().without_retry(), network)
+            }
+            (Keys::Generated, _) => connect!(stack.idempotency_keys(), network),
+        };
+        let has_own_keys = self.case.keys == Keys::Own;
         let client = service_fn(move |order: usize| {
             let request = Request::post("/").body(order.to_string()).unwrap();
-            let request = with_key(request, has_keys.then_some(order));
+            let request = with_key(request, has_own_keys.then_some(order));
             let call = transport.clone().oneshot(request);
             async move {
                 match call.await {
@@ -115,7 +140,6 @@ impl Bank {
                 }
             }
         });
-        let circuit = stack.handle().breaker().unwrap().clone();
         (Client::new(client), circuit)
     }
 
@@ -135,22 +159,29 @@ impl Bank {
         let service = service.map_request(|it: Request<ReadBody<Body>>| it.map(Body::new));
         let once = IdempotencyLayer::grpc("bank", IdempotencyConfig::at_most_once(), store());
         let server = Stack::grpc_server("bank").idempotency(once.unwrap().single_tenant());
-        let has_keys = self.case.has_keys;
+        let server = server.build().unwrap().service(service);
+        let network = if self.case.has_proxy {
+            self.network(proxy(server))
+        } else {
+            self.network(server)
+        };
         let stack = Stack::tonic_client("bank", IdempotentMethods::default())
-            .keyed_writes(has_keys.then_some(PAY))
+            .keyed_writes((self.case.keys != Keys::None).then_some(PAY))
             .retry(self.retry_config())
+            .bulkhead(self.case.bulkhead_config())
             .breaker(self.case.breaker_config())
             .map_retry(|retry| retry.rng(Rng::seeded(self.case.seed)))
-            .map_breaker(|breaker| breaker.rng(Rng::seeded(self.case.seed)))
-            .build()
-            .unwrap();
-        let channel = stack.boxed(self.network(server.build().unwrap().service(service)));
+            .map_breaker(|breaker| breaker.rng(Rng::seeded(self.case.seed)));
+        let (channel, circuit) = match self.case.layers {
+            Layers::WithoutRetry => connect!(stack.without_retry(), network),
+            Layers::Default | Layers::Queue => connect!(stack, network),
+        };
+        let has_own_keys = self.case.keys == Keys::Own;
         let client = service_fn(move |order: usize| {
-            let add_key = move |request| with_key(request, has_keys.then_some(order));
+            let add_key = move |request| with_key(request, has_own_keys.then_some(order));
             let channel = BoxCloneSyncService::new(channel.clone().map_request(add_key));
             grpc_call(KitClient::new(channel), order)
         });
-        let circuit = stack.handle().breaker().unwrap().clone();
         (Client::new(client), circuit)
     }
 

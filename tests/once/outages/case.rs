@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use mainstay::Rng;
 use mainstay::breaker::BreakerConfig;
+use mainstay::bulkhead::BulkheadConfig;
 
 use crate::support::{MS, SECOND};
 
 /// Any consecutive seeds of this number have each combination of the enums below, with and without
 /// idempotency keys.
 pub(super) const COMBINATIONS: u64 = 160;
+/// The same for the cases with a proxy.
+pub(super) const PROXY_COMBINATIONS: u64 = 96;
 
 /// The default timeout of both stacks.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,6 +57,26 @@ pub(super) enum Breaker {
     Textbook,
 }
 
+/// The source of a request's idempotency key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keys {
+    None,
+    /// The caller uses the number of the order.
+    Own,
+    /// The client stack generates a key for each call.
+    Generated,
+}
+
+/// The layers of the client stack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layers {
+    Default,
+    /// Only for generated keys.
+    WithoutRetry,
+    /// The bulkhead admits one call at a time, and queues the others.
+    Queue,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) seed: u64,
@@ -61,7 +84,10 @@ pub(super) struct Case {
     pub(super) caller: Caller,
     pub(super) fault: Fault,
     pub(super) breaker: Breaker,
-    pub(super) has_keys: bool,
+    pub(super) keys: Keys,
+    pub(super) layers: Layers,
+    /// True if a proxy sends each request again that got a server error.
+    pub(super) has_proxy: bool,
     /// The time of the fault, from the start of the case.
     pub(super) outage: Range<Duration>,
     /// The mean time between two new orders.
@@ -87,12 +113,44 @@ impl Case {
             seed,
             caller: pick(&mut digits, [Live, Worker, Batch, Handler]),
             fault: pick(&mut digits, faults),
-            has_keys: pick(&mut digits, [true, false]),
+            keys: pick(&mut digits, [Keys::Own, Keys::None]),
             protocol: pick(&mut digits, [Protocol::Http, Protocol::Grpc]),
             breaker: pick(&mut digits, [Breaker::Default, Breaker::Textbook]),
+            layers: Layers::Default,
+            has_proxy: false,
             outage: start..start + length,
             gap: rng.duration(150 * MS..=350 * MS),
             latency: rng.duration(2 * MS..=50 * MS),
+        }
+    }
+
+    /// Draws a case whose failures a proxy resends.
+    pub(super) fn draw_with_proxy(seed: u64) -> Self {
+        use Caller::{Batch, Handler, Live, Worker};
+
+        let clients = [
+            (Keys::Generated, Layers::Default),
+            (Keys::Generated, Layers::WithoutRetry),
+            (Keys::Own, Layers::Default),
+        ];
+        let mut digits = usize::try_from(seed * 61 % PROXY_COMBINATIONS).unwrap();
+        let (keys, layers) = pick(&mut digits, clients);
+        Self {
+            caller: pick(&mut digits, [Live, Worker, Batch, Handler]),
+            fault: pick(&mut digits, [Fault::Unavailable, Fault::Internal]),
+            protocol: pick(&mut digits, [Protocol::Http, Protocol::Grpc]),
+            breaker: pick(&mut digits, [Breaker::Default, Breaker::Textbook]),
+            keys,
+            layers,
+            has_proxy: true,
+            ..Self::draw(seed)
+        }
+    }
+
+    pub(super) fn bulkhead_config(&self) -> BulkheadConfig {
+        match self.layers {
+            Layers::Queue => BulkheadConfig::from(1).queue(100).max_wait(TIMEOUT),
+            Layers::Default | Layers::WithoutRetry => BulkheadConfig::default(),
         }
     }
 
@@ -125,8 +183,10 @@ impl Case {
         let is_long = self.outage.end >= self.outage.start + LONG_OUTAGE;
         match (self.fault, self.breaker) {
             (Fault::RateLimited, _) => false,
+            // The response to the proxy's duplicate looks like the response to an old key.
+            _ if self.has_proxy && self.keys == Keys::Own => false,
             // The retries of a hung call get a prompt 409, which is a response of a working server.
-            (Fault::Hang, _) if self.has_keys && self.caller != Caller::Handler => false,
+            (Fault::Hang, _) if self.keys != Keys::None && self.caller != Caller::Handler => false,
             // The textbook breaker does not count a call that its caller has ended.
             (Fault::Hang, Breaker::Textbook) => is_long && self.caller == Caller::Live,
             (_, Breaker::Textbook) => is_long,

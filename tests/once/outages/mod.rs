@@ -2,6 +2,7 @@
 
 mod bank;
 mod case;
+mod proxy;
 mod shop;
 
 use mainstay::breaker::State;
@@ -9,7 +10,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::{MS, SECOND, rounds, runtime, seeds};
 use bank::Bank;
-use case::{Breaker, COMBINATIONS, Caller, Case, Fault, Protocol};
+use case::{
+    Breaker, COMBINATIONS, Caller, Case, Fault, Keys, Layers, PROXY_COMBINATIONS, Protocol,
+};
 use shop::{Order, Shop};
 
 /// Runs a case, and checks the rules that hold for all cases. Returns the orders.
@@ -27,8 +30,12 @@ fn check(case: &Case) -> Vec<Order> {
         let orders = orders.unwrap_or_else(|_| panic!("the caller is stuck: {case:?}"));
 
         for (number, order) in orders.iter().enumerate() {
-            // Without a key, only the caller itself may send a payment again.
-            let most = if case.has_keys { 1 } else { order.calls };
+            // Without its own key, only the caller itself may send a payment again.
+            let most = if case.keys == Keys::Own {
+                1
+            } else {
+                order.calls
+            };
             let charges = bank.charges(number);
             let allowed = u32::from(order.is_paid)..=most;
             assert!(allowed.contains(&charges), "{charges}: {order:?} {case:?}");
@@ -54,6 +61,13 @@ fn client_charges_once_and_recovers_in_generated_outages() {
     }
 }
 
+#[test]
+fn client_sees_generated_outages_behind_a_retrying_proxy() {
+    for seed in seeds(0..rounds(3 * PROXY_COMBINATIONS)) {
+        check(&Case::draw_with_proxy(seed));
+    }
+}
+
 /// Returns an outage of one minute, for requests with idempotency keys.
 fn minute_of(fault: Fault, caller: Caller, protocol: Protocol) -> Case {
     Case {
@@ -62,7 +76,9 @@ fn minute_of(fault: Fault, caller: Caller, protocol: Protocol) -> Case {
         caller,
         fault,
         breaker: Breaker::Default,
-        has_keys: true,
+        keys: Keys::Own,
+        layers: Layers::Default,
+        has_proxy: false,
         outage: 10 * SECOND..70 * SECOND,
         gap: 100 * MS,
         latency: 20 * MS,
