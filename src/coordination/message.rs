@@ -93,6 +93,9 @@ pub enum Reply {
 }
 
 /// See [`Message::Prepare`].
+///
+/// While the lease of another owner is active, the acceptor only reports its state, and promises
+/// nothing. So a candidate cannot make it reject the leader's renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
@@ -126,6 +129,9 @@ pub struct Release {
 }
 
 /// See [`Reply::Promise`].
+///
+/// The acceptor rejects lower ballots from now on, unless `live` is the lease of another owner. In
+/// that case it has promised nothing, and the proposer must count the reply as a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
