@@ -17,7 +17,12 @@ use super::app::RunCounter;
 
 /// Streams frames of these lengths to a server that is down. Returns the number of attempts.
 async fn attempts(lengths: Vec<usize>, client: impl Fn(TonicChannel) -> TonicChannel) -> u32 {
-    let total: usize = lengths.iter().sum();
+    let frames = lengths.into_iter().map(|length| vec![7; length]);
+    attempts_with(frames.collect(), client).await
+}
+
+async fn attempts_with(frames: Vec<Vec<u8>>, client: impl Fn(TonicChannel) -> TonicChannel) -> u32 {
+    let total: usize = frames.iter().map(Vec::len).sum();
     let requests = RunCounter::default();
     let counted = requests.clone();
     let down = service_fn(move |request: Request<Body>| {
@@ -27,8 +32,8 @@ async fn attempts(lengths: Vec<usize>, client: impl Fn(TonicChannel) -> TonicCha
             Ok(Status::unavailable("down").into_http())
         }
     });
-    let frame = |length| Ok::<_, Status>(Frame::data(Bytes::from(vec![7; length])));
-    let body = StreamBody::new(stream::iter(lengths.into_iter().map(frame)));
+    let frame = |data| Ok::<_, Status>(Frame::data(Bytes::from(data)));
+    let body = StreamBody::new(stream::iter(frames.into_iter().map(frame)));
     let request = Request::post("/kit.Kit/Get").body(Body::new(body)).unwrap();
     let channel = client(TonicChannel::new(down));
     channel.oneshot(request).await.unwrap();
@@ -50,6 +55,39 @@ async fn tonic_client_keeps_one_message_or_64_kib_of_a_stream() {
     assert_eq!(attempts(vec![1 << 20], client).await, 3);
     assert_eq!(attempts(vec![1 << 20, 1], client).await, 1);
     assert_eq!(attempts(vec![1, 1 << 20], client).await, 1);
+}
+
+/// Returns gRPC messages of these lengths, in the frames that a gateway reads from HTTP/2.
+fn forwarded(lengths: &[u32]) -> Vec<Vec<u8>> {
+    let mut body = Vec::new();
+    for &length in lengths {
+        body.push(0);
+        body.extend(length.to_be_bytes());
+        body.extend(vec![7; length as usize]);
+    }
+    body.chunks(16 * 1024).map(<[u8]>::to_vec).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_message_of_up_to_4_mib_is_retried() {
+    let client = |channel| {
+        let stack = Stack::tonic_client("kit", reads());
+        stack.build().unwrap().boxed(channel)
+    };
+    let cases: [(&[u32], u32); 7] = [
+        (&[0], 3),
+        (&[100_000], 3),
+        (&[4 << 20], 3),
+        (&[(4 << 20) + 1], 1),
+        // A stream keeps its first message, or 64 KiB.
+        (&[100_000, 0], 1),
+        (&[0, 100_000], 1),
+        (&[30_000, 30_000], 3),
+    ];
+    for (lengths, expected) in cases {
+        let attempts = attempts_with(forwarded(lengths), client).await;
+        assert_eq!(attempts, expected, "{lengths:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
