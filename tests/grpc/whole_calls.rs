@@ -317,3 +317,11 @@ async fn connection_that_breaks_in_a_call_is_an_outage() {
     let result = send(&channel, OTHER, |_| {}).await;
     assert_eq!(result.outage(), Some(Executed::Unknown), "{result:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn retry_has_no_content_length() {
+    let (kit, seen) = unavailable("content-length", MS);
+    let channel = stack(READ).build().unwrap().boxed(serve(kit));
+    send(&channel, READ, |_| {}).await.unwrap_err();
+    assert_eq!(*seen.lock().unwrap(), [None, None, None]);
+}
