@@ -84,7 +84,8 @@ def run_readme(folder: Path, readme: str, unpacked: dict[str, Path]) -> None:
     """Runs the programs that need only the README's Cargo lines, and writes the others."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    blocks = BLOCK.findall(readme.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")'))
+    readme = readme.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")')
+    blocks = BLOCK.findall(readme)
     write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
     shutil.copy(ROOT / "Cargo.lock", folder)
     programs = [code for language, code in blocks if language.startswith("rust")]

@@ -198,7 +198,8 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), tower::BoxError> {
 //!     // All processes must use the same writable folder, on a local disk.
-//!     let election = LeaderElection::in_folder("invoices", "/var/lib/billing")?;
+//!     let folder = std::env::var("HOME")? + "/.billing";
+//!     let election = LeaderElection::in_folder("invoices", folder)?;
 //!     let shutdown = Shutdown::new(ShutdownConfig::default())?; // on SIGTERM or Ctrl-C
 //!     shutdown.leader(&election, send_invoices).run().await?;
 //!     Ok(())

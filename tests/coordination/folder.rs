@@ -1,8 +1,10 @@
 //! Processes that share a folder. One of them leads until it ends or the folder is replaced.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::future::pending;
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use mainstay::coordination::{
     AcquireError, FileTokenStore, FolderLease, LeaderElection, LeaseStore, RenewError, Resigned,
-    Safety, TokenStore as _,
+    Safety, StoreError, TokenStore as _,
 };
 use tokio::time::Instant;
 
@@ -134,6 +136,76 @@ fn invalid_name_or_folder_is_rejected() {
         LeaderElection::in_folder("invoices", &folder.0).is_err(),
         "there is no runtime"
     );
+}
+
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+/// Returns true if this process is root, which ignores permissions. The test `name` has then passed
+/// in a process of another user.
+fn passes_as_another_user(name: &str) -> bool {
+    const NOBODY: u32 = 65534;
+    if Folder::new().0.metadata().unwrap().uid() != 0 {
+        return false;
+    }
+    // That user may be unable to reach the build folder.
+    let program = if cfg!(target_os = "linux") {
+        PathBuf::from("/proc/self/exe")
+    } else {
+        std::env::current_exe().unwrap()
+    };
+    let mut child = Command::new(program);
+    child.args(["--exact", name]).env("TMPDIR", "/tmp");
+    let output = child.uid(NOBODY).gid(NOBODY).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("1 passed"), "{text}");
+    true
+}
+
+#[tokio::test]
+async fn missing_permission_fails_at_once() {
+    if passes_as_another_user("folder::missing_permission_fails_at_once") {
+        return;
+    }
+    let in_folder = |folder: &Path| LeaderElection::in_folder("invoices", folder).map(drop);
+    let among = |folder: &Path| {
+        let send = |_, _| pending::<std::io::Result<_>>();
+        LeaderElection::among("invoices", ["a"], "a", folder, send).map(drop)
+    };
+    let cases: [(&dyn Fn(&Path) -> _, _, _); 6] = [
+        (&in_folder, "invoices", 0o555),
+        (&in_folder, "invoices/tokens.lock", 0o444),
+        (&in_folder, "invoices/tokens", 0o200),
+        (&among, "", 0o555),
+        (&among, "invoices.tokens.lock", 0o444),
+        (&among, "invoices.tokens", 0o200),
+    ];
+    for (create, file, mode) in cases {
+        let folder = Folder::new();
+        folder.lease().acquire(None).await.unwrap();
+        FileTokenStore::create(folder.0.join("invoices.tokens"), "invoices").unwrap();
+        let path = folder.0.join(file);
+        set_mode(&path, mode);
+        let result = create(&folder.0);
+        set_mode(&path, 0o700);
+        let text = result.expect_err(file).to_string();
+        assert!(text.contains(folder.0.to_str().unwrap()), "{text}");
+        assert!(text.contains("Permission denied"), "{text}");
+        create(&folder.0).unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_process_leaves_the_leader_and_its_files_alone() {
+    let folder = Folder::new();
+    let mut leader = folder.lease();
+    leader.acquire(None).await.unwrap();
+    drop(folder.lease());
+    assert_eq!(leader.renew().await.unwrap().token, token(1));
+    assert_eq!(fs::read_dir(folder.0.join("invoices")).unwrap().count(), 2);
+    let store = FileTokenStore::open(folder.0.join("invoices/tokens"), "invoices");
+    assert!(matches!(store, Err(StoreError::Locked)), "{store:?}");
 }
 
 /// The child process of the test below. It leads until it is killed.

@@ -20,6 +20,8 @@ use crate::value::Name;
 
 use super::{AcquireError, LeaseStore, RenewError, Safety, mount};
 
+const TOKEN_FILE: &str = "tokens";
+
 /// A lease for processes on one machine that share a folder.
 ///
 /// The leader locks a folder (`flock(2)`). The operating system releases the lock when the process
@@ -87,8 +89,9 @@ impl FolderLease {
     /// do not exist.
     ///
     /// # Errors
-    /// Returns an error if `name` is not a valid file name, or if the folder cannot be used. See
-    /// [Where it holds](#where-it-holds).
+    /// Returns an error if `name` is not a valid file name, or if the process cannot write the
+    /// folder or its files, as after a run as another user. The folder must also be on a
+    /// [supported file system](#where-it-holds).
     pub fn new(name: impl Into<Name>, folder: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let name = file_name(name.into())?;
         let folder = folder.as_ref();
@@ -97,12 +100,13 @@ impl FolderLease {
             let allowed = "a folder on a local disk that the process can write to";
             ConfigError::new(
                 "folder",
-                format_args!("{} ({error})", folder.display()),
+                format_args!("{} ({error})", path.display()),
                 allowed,
             )
         };
         let open = || {
             fs::create_dir_all(&path)?;
+            FileTokenStore::check_permissions(&path.join(TOKEN_FILE))?;
             mount::network_file_system(&File::open(&path)?)
         };
         match open() {
@@ -148,7 +152,7 @@ impl Location {
             // The folder was removed meanwhile, so this lock excludes no other process.
             return Err(LockError::Taken);
         }
-        let path = self.path.join("tokens");
+        let path = self.path.join(TOKEN_FILE);
         let tokens = match FileTokenStore::open(&path, &self.name) {
             Err(StoreError::Missing) => FileTokenStore::create(&path, &self.name)?,
             opened => opened?,

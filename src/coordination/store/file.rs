@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use crate::coordination::Incarnation;
 use crate::sync::Lock;
 
 use super::journal::{self, Journal};
@@ -89,6 +90,22 @@ impl FileTokenStore {
         file.take(most.saturating_add(1)).read_to_end(&mut bytes)?;
         let Journal { last, .. } = journal::read(name, &bytes)?;
         Self::with_new_file(path, name, lock, last)
+    }
+
+    /// Returns the error that a store at `path` would get for a missing permission. It takes no
+    /// lock and changes no file of the store, because another process may be using it.
+    pub(in crate::coordination) fn check_permissions(path: &Path) -> io::Result<()> {
+        let unless_missing = |opened: io::Result<File>| match opened {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        };
+        let path = access::resolve_links(path)?;
+        unless_missing(OpenOptions::new().write(true).open(beside(&path, ".lock")))?;
+        // The store only reads this file, and then replaces it with a new one.
+        unless_missing(File::open(&path))?;
+        let probe = beside(&path, &format!(".check-{:x}", Incarnation::random().0));
+        File::create_new(&probe)?;
+        fs::remove_file(probe)
     }
 
     fn with_new_file(
