@@ -1,7 +1,8 @@
 use std::time::Duration;
 
 use axum::{BoxError, extract::State, http::StatusCode};
-use deadpool_postgres::{Manager, Pool, Runtime, tokio_postgres::NoTls};
+use deadpool_postgres::tokio_postgres::{NoTls, types::Type};
+use deadpool_postgres::{Manager, Pool, Runtime};
 use mainstay::idempotency::release_key;
 
 async fn charge(State(app_pool): State<Pool>, order: String) -> StatusCode {
@@ -11,7 +12,8 @@ async fn charge(State(app_pool): State<Pool>, order: String) -> StatusCode {
         return StatusCode::SERVICE_UNAVAILABLE;
     };
     let insert = "INSERT INTO charges (order_id) VALUES ($1)";
-    match client.execute(insert, &[&order]).await {
+    // Unlike `execute`, this needs no prepared statement, so it works behind PgBouncer.
+    match client.execute_typed(insert, &[(&order, Type::TEXT)]).await {
         Ok(_) => StatusCode::CREATED,
         // The row may have been committed, so do not release the key here.
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR,

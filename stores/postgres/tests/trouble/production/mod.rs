@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::eventually;
-use super::support::Postgres;
+use super::support::{Pooler, Postgres};
 use program::POOL;
 use shop::Shop;
 
@@ -38,6 +38,20 @@ async fn blocked_pool_charges_each_order_once() {
         )
     }))
     .await;
+}
+
+/// The pooler has fewer connections than the program, so a client's connection changes often.
+#[tokio::test]
+async fn surge_behind_pgbouncer_charges_each_order_once() {
+    let Some(postgres) = Postgres::start().await else {
+        return;
+    };
+    let Some(pooler) = Pooler::start(&postgres).await else {
+        return;
+    };
+    let shop = Shop::open_behind(&pooler, postgres.server.address()).await;
+    let clients = shop.pay(0..300, Duration::from_millis(2));
+    shop.assert_one_charge_each(clients, 300).await;
 }
 
 /// Without the separate pool, no request reaches the handler. Without `release_key`, no retry does.

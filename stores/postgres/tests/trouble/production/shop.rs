@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, NoTls};
 
 use super::program::POOL;
-use crate::support::config;
+use crate::support::{Pooler, config};
 use crate::{count, eventually};
 
 /// Each charge and each query of the batch job calls `work`, which the test can block or slow down.
@@ -55,6 +55,24 @@ impl Shop {
         let owner = connect(server, "postgres").await;
         owner.batch_execute(&create).await.unwrap();
         let admin = connect(server, &name).await;
+        Self::start(admin, server, name, driver, workers).await
+    }
+
+    /// Runs the program with deadpool. The pooler serves only the database `postgres` of `server`.
+    pub(super) async fn open_behind(pooler: &Pooler, server: SocketAddr) -> Self {
+        let name = "postgres".to_owned();
+        let admin = connect(server, &name).await;
+        Self::start(admin, pooler.server.address(), name, "deadpool", 0).await
+    }
+
+    /// Creates the tables, and starts the program with the database `name` of `server`.
+    async fn start(
+        admin: Client,
+        server: SocketAddr,
+        name: String,
+        driver: &str,
+        workers: u8,
+    ) -> Self {
         admin.batch_execute(TABLES).await.unwrap();
 
         let port = free_port();
