@@ -397,6 +397,7 @@ pub mod clients {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     cfg_attr(
         docsrs,
         doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"

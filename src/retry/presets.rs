@@ -46,7 +46,8 @@ impl<R> RetryLayer<ByStatus, R, RequestContext> {
     /// ```
     ///
     /// - The list affects only retries. A circuit breaker still counts a 500 that is not listed,
-    ///   and does not count a 423 that is.
+    ///   and does not count a 423 that is. This layer's own metric counts a listed status as an
+    ///   error.
     /// - The request must still be safe to retry; see [`retry_methods`](Self::retry_methods).
     /// - `Retry-After` sets the wait after a listed status, and `x-should-retry: false` stops its
     ///   retries. No header adds a status to the list.

@@ -113,6 +113,9 @@ impl LeaderElection {
     /// same list, in any order. The list must not change during the life of the election, so stop
     /// all nodes before you change it.
     ///
+    /// Each node's process must keep running, also while another node leads. If the losers of an
+    /// election exit, the winner cannot renew its lease, and its work is dropped.
+    ///
     /// Make sure that only the nodes can reach the acceptor. Any client that reaches it can hold
     /// the lease.
     ///

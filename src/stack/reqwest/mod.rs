@@ -68,6 +68,9 @@ pub trait SendWith {
     /// balancer's `failover_on`. This holds for `send_with`, the middleware and `ReqwestService`,
     /// also if the redirect leads to the same URL.
     ///
+    /// These rules do not apply if `retry_methods` lists POST. A POST that got a 303 is then sent
+    /// again if the request to the new address fails.
+    ///
     /// Add these kinds of middleware before the stack, and not after it:
     ///
     /// - One that changes the URL, or that yields in a call from `main`, looks like a redirect.
