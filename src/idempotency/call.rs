@@ -11,7 +11,7 @@ use crate::value::Rng;
 use super::execution::{
     CallerContext, ClaimReply, ExecutionPermit, replay, run_detached, send_claim,
 };
-use super::limit::{before, has_passed};
+use super::limit::{before, has_passed, too_late};
 use super::rejection::{CallError, RejectReason};
 use super::shared::{Parts, Shared};
 use super::wait::DuplicateWait;
@@ -45,8 +45,8 @@ where
         return Err(RejectReason::too_late().into());
     }
 
-    let read = before(deadline, parts.prepare.fingerprint(request)).await?;
-    let (request, fingerprint) = read.map_err(RejectReason::from)?;
+    let read = before(deadline, parts.prepare.fingerprint(request)).await;
+    let (request, fingerprint) = read.map_err(too_late)?.map_err(RejectReason::from)?;
 
     let shared = &parts.shared;
     let mut claim = Claim {
@@ -57,12 +57,16 @@ where
         retention: config.retention,
         on_lapse: config.on_lapse,
     };
-    let mut reply = before(deadline, claim_or_wait(shared, claim, config, &rng)).await??;
+    let mut reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+        .await
+        .map_err(too_late)??;
     if matches!(reply, ClaimReply::Mismatch) {
         let former = parts.prepare.former_fingerprint(&request);
         if let Some(fingerprint) = former {
             claim.fingerprint = fingerprint;
-            reply = before(deadline, claim_or_wait(shared, claim, config, &rng)).await??;
+            reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+                .await
+                .map_err(too_late)??;
         }
     }
 
@@ -85,7 +89,7 @@ where
     let permit = match ExecutionPermit::take(shared, config.executions) {
         Ok(permit) => permit,
         Err(kind) => {
-            guard.release().await;
+            Box::pin(guard.release()).await;
             return Err(RejectReason::temporary(kind).into());
         }
     };
@@ -96,21 +100,22 @@ where
 /// allow it.
 async fn claim_or_wait<T: Store>(
     shared: &Arc<Shared<T>>,
-    claim: Claim,
-    config: IdempotencyConfig,
+    claim: &Claim,
+    config: &IdempotencyConfig,
     rng: &Rng,
 ) -> Result<ClaimReply<T>, RejectReason> {
-    let reply = send_claim(shared, claim, config).await;
-    match (reply, config.duplicates) {
+    let waiting = match (send_claim(shared, *claim, *config).await, config.duplicates) {
         (ClaimReply::InFlight(lease_left), Duplicates::Wait { max }) => {
             let waiting = DuplicateWait {
                 shared,
-                claim,
-                config,
+                claim: *claim,
+                config: *config,
                 rng,
             };
-            waiting.wait(max, lease_left).await
+            // Boxed, because it is large and rarely needed.
+            Box::pin(waiting.wait(max, lease_left))
         }
-        (reply, _) => Ok(reply),
-    }
+        (reply, _) => return Ok(reply),
+    };
+    waiting.await
 }

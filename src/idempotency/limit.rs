@@ -17,13 +17,18 @@ pub(super) fn has_passed(deadline: Deadline) -> bool {
     deadline.instant().is_some_and(|ends| ends <= time::now())
 }
 
-/// Returns the output of `work`, which is dropped at the caller's deadline.
-pub(super) async fn before<W: Future>(
+/// Returns the output of `work`, which is dropped at the caller's deadline. It is not async, so
+/// that the caller's future holds `work` only once.
+pub(super) fn before<W: Future>(
     deadline: Deadline,
     work: W,
-) -> Result<W::Output, RejectReason> {
-    let limited = TimeLimited::new(work, || deadline.instant());
-    limited.await.map_err(|_| RejectReason::too_late())
+) -> TimeLimited<W, impl FnOnce() -> Option<Instant>> {
+    TimeLimited::new(work, move || deadline.instant())
+}
+
+/// Converts the error of [`before`].
+pub(super) fn too_late(_: TimeUp) -> RejectReason {
+    RejectReason::too_late()
 }
 
 /// A future with a time limit. `ends` is called when the future is first pending; `None` is no

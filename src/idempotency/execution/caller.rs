@@ -13,6 +13,7 @@ use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::telemetry::CallSpan;
 
 use super::Execution;
+use super::handler::ExecutionRef;
 
 /// The context of a call: attempt, trace, span and enclosing executions. The execution inherits it.
 ///
@@ -24,7 +25,7 @@ pub(in crate::idempotency) struct CallerContext {
     deadline: Deadline,
     span: CallSpan,
     /// The execution in which the call was made.
-    pub(super) enclosing: Option<Execution>,
+    pub(super) enclosing: Option<ExecutionRef>,
 }
 
 impl CallerContext {
@@ -37,7 +38,7 @@ impl CallerContext {
             carried,
             deadline,
             span: CallSpan::take(),
-            enclosing: Execution::current(),
+            enclosing: ExecutionRef::current(),
         }
     }
 

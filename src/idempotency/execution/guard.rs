@@ -73,23 +73,22 @@ pub(in crate::idempotency) struct ClaimGuard<T: Store> {
 ///
 /// # Panics
 /// Outside a tokio runtime, because the claim could not be released without one.
-pub(in crate::idempotency) async fn send_claim<T: Store>(
+pub(in crate::idempotency) fn send_claim<T: Store>(
     shared: &Arc<Shared<T>>,
     claim: Claim,
     config: IdempotencyConfig,
-) -> ClaimReply<T> {
+) -> impl Future<Output = ClaimReply<T>> {
     let sent = SentClaim {
         shared: Arc::clone(shared),
         claim,
         config,
         runtime: runtime::current("idempotency"),
     };
-    let pending = PendingClaim {
+    PendingClaim {
         shared,
         runtime: sent.runtime.clone(),
         future: Some(Box::pin(ClaimGuard::claim(sent))),
-    };
-    pending.await
+    }
 }
 
 impl<T: Store> ClaimGuard<T> {
@@ -145,7 +144,7 @@ impl<T: Store> ClaimGuard<T> {
     async fn send(&self) -> Result<Claimed, Cause> {
         let SentClaim { shared, claim, .. } = &self.sent;
         let timeout = self.sent.config.store_timeout;
-        let deadline = Deadline::within(timeout);
+        let deadline = time::after(self.sent_at, timeout).map_or(Deadline::NEVER, Deadline::at);
         let mut sent = pin!(call_store_once(timeout, || shared.store.claim(claim)));
         poll_fn(|cx| {
             // It replaces the caller's deadline, because a claim continues without its caller.

@@ -38,9 +38,12 @@ pub fn release_key() {
 /// Shared by an execution, its handler and its caller.
 #[derive(Debug)]
 struct Inner {
+    /// An `Execution` has copies of these two, for its `const` methods.
+    claim: Claim,
+    attempt: u64,
     state: Lock<State>,
     changed: Notify,
-    enclosing: Option<Execution>,
+    enclosing: Option<ExecutionRef>,
     /// True once the state has a span. Until then, a poll takes no lock for it.
     has_span: Toggle,
 }
@@ -73,9 +76,11 @@ impl Execution {
     /// Returns the execution that the current code is part of. Returns `None` in tasks that the
     /// handler has spawned.
     pub fn current() -> Option<Self> {
-        let execution = CURRENT.take();
-        CURRENT.set(execution.clone());
-        execution
+        ExecutionRef::current().map(|ExecutionRef(inner)| Self {
+            claim: inner.claim,
+            attempt: inner.attempt,
+            inner,
+        })
     }
 
     /// Returns the key under which the store keeps the request.
@@ -139,7 +144,7 @@ impl Execution {
         claim: Claim,
         attempt: u64,
         lease_ends: Option<Instant>,
-        enclosing: Option<Self>,
+        enclosing: Option<ExecutionRef>,
     ) -> Self {
         let state = State {
             lease: LeaseState::HeldUntil(lease_ends),
@@ -150,6 +155,8 @@ impl Execution {
             failure: None,
         };
         let inner = Inner {
+            claim,
+            attempt,
             state: Lock::new(state),
             changed: Notify::new(),
             enclosing,
@@ -167,8 +174,12 @@ impl Execution {
         self.inner.state.lock().is_released
     }
 
-    pub(super) fn enclosing(&self) -> Option<&Self> {
-        self.inner.enclosing.as_ref()
+    pub(super) fn enclosing(&self) -> Option<ExecutionRef> {
+        self.inner.enclosing.clone()
+    }
+
+    pub(super) fn to_ref(&self) -> ExecutionRef {
+        ExecutionRef(Arc::clone(&self.inner))
     }
 
     /// Completes at the next change. Create it before reading the state, so that no change is
@@ -292,11 +303,23 @@ impl LeaseState {
     }
 }
 
-thread_local! {
-    static CURRENT: Cell<Option<Execution>> = const { Cell::new(None) };
+/// An execution in one word, because each call reads the current one and each poll sets it.
+#[derive(Clone, Debug)]
+pub(super) struct ExecutionRef(Arc<Inner>);
+
+impl ExecutionRef {
+    pub(super) fn current() -> Option<Self> {
+        let execution = CURRENT.take();
+        CURRENT.set(execution.clone());
+        execution
+    }
 }
 
-impl CurrentValue for Execution {
+thread_local! {
+    static CURRENT: Cell<Option<ExecutionRef>> = const { Cell::new(None) };
+}
+
+impl CurrentValue for ExecutionRef {
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
         CURRENT.with(then)
     }
@@ -304,7 +327,7 @@ impl CurrentValue for Execution {
 
 /// Runs `work` as part of `execution`, and of the executions that enclose it.
 pub(super) async fn run_within<W: Future>(
-    execution: Option<Execution>,
+    execution: Option<ExecutionRef>,
     mut work: Pin<&mut W>,
 ) -> W::Output {
     poll_fn(|cx| {
@@ -316,13 +339,13 @@ pub(super) async fn run_within<W: Future>(
 
 /// Returns true if the current code is part of an execution under `key`.
 pub(in crate::idempotency) fn is_within(key: StoreKey) -> bool {
-    let innermost = Execution::current();
+    let innermost = ExecutionRef::current();
     let mut execution = innermost.as_ref();
-    while let Some(inner) = execution {
-        if inner.key() == key {
+    while let Some(ExecutionRef(inner)) = execution {
+        if inner.claim.key == key {
             return true;
         }
-        execution = inner.enclosing();
+        execution = inner.enclosing.as_ref();
     }
     false
 }

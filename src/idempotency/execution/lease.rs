@@ -146,7 +146,8 @@ impl<T: Store> Heartbeat<'_, T> {
                 Due::Renew => {
                     let sent_at = time::now();
                     let renew = || self.sent.shared.store.renew(&self.sent.claim);
-                    let mut renewing = pin!(self.sent.call_in_turn(renew));
+                    // Boxed, because few executions last until a renewal.
+                    let mut renewing = Box::pin(self.sent.call_in_turn(renew));
                     let in_time = TimeLimited::new(renewing.as_mut(), || lease.ends).await;
                     let response = if let Ok(response) = in_time {
                         response

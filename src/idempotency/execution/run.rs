@@ -6,12 +6,13 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::thread;
 
+use tokio::task::JoinHandle;
 use tower::Service;
 
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError};
 use crate::idempotency::capture::CaptureContext;
-use crate::idempotency::limit::{before, has_passed};
+use crate::idempotency::limit::{before, has_passed, too_late};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::Parts;
 use crate::idempotency::{Capture, Disposition, Prepare, Store};
@@ -31,14 +32,14 @@ use super::proof::Proof;
 ///
 /// # Panics
 /// If the handler panicked.
-pub(in crate::idempotency) async fn run_detached<S, Req, P, C, T>(
+pub(in crate::idempotency) fn run_detached<S, Req, P, C, T>(
     parts: ShardedRef<Parts<P, C, T>>,
     guard: ClaimGuard<T>,
     permit: ExecutionPermit<T>,
     inner: S,
     request: P::Inner,
     caller: CallerContext,
-) -> Result<C::Outer, CallError<S::Error>>
+) -> impl Future<Output = Result<C::Outer, CallError<S::Error>>>
 where
     Req: 'static,
     P: Prepare<Req, Inner: Send + 'static>,
@@ -67,9 +68,17 @@ where
         execution: execution.clone(),
     };
     let user_context = task.parts.user_context.as_ref().map(UserContext::take);
-    let run = task.run::<S, Req>(inner, request, caller.deadline(), lease);
+    // Boxed, because tokio copies the future of a task seven times.
+    let run = Box::pin(task.run::<S, Req>(inner, request, caller.deadline(), lease));
     let presence = CallerPresence::new(execution, &caller);
-    let ended = caller.spawn(&runtime, user_context, run).await;
+    join(presence, caller.spawn(&runtime, user_context, run))
+}
+
+async fn join<O, E>(
+    presence: CallerPresence,
+    task: JoinHandle<Result<O, CallError<E>>>,
+) -> Result<O, CallError<E>> {
+    let ended = task.await;
     presence.got_result();
     match ended {
         Ok(result) => result,
@@ -158,13 +167,13 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         };
         // Without a claim, the handler only belongs to the enclosing execution.
         let current = if is_granted {
-            Some(execution)
+            Some(execution.to_ref())
         } else {
             execution.enclosing()
         };
         let executed = heartbeat
             .run_during(pin!(run_within(
-                current.cloned(),
+                current,
                 pin!(execution.traced(pin!(catch_panic(pin!(work)))))
             )))
             .await;
@@ -173,7 +182,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
                 self.execution.fail("panic");
                 self.execution.end();
                 if is_granted && !self.guard.needs_release {
-                    self.guard.sent.end_lease().await;
+                    Box::pin(self.guard.sent.end_lease()).await;
                 }
                 resume_unwind(panic)
             }
@@ -181,7 +190,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             // Only after the heartbeat has stopped. Otherwise a renewal would find the key gone
             // and report a lost lease.
             Ok(Err(failure)) => {
-                self.guard.release().await;
+                Box::pin(self.guard.release()).await;
                 Err(failure)
             }
         }
@@ -242,5 +251,5 @@ where
             changed.set(execution.changed());
         }
     });
-    before(deadline, ready).await?
+    before(deadline, ready).await.map_err(too_late)?
 }
