@@ -104,12 +104,12 @@ async fn claim_or_wait<T: Store>(
     config: &IdempotencyConfig,
     rng: &Rng,
 ) -> Result<ClaimReply<T>, RejectReason> {
-    let waiting = match (send_claim(shared, *claim, *config).await, config.duplicates) {
+    let waiting = match (send_claim(shared, claim, config).await, config.duplicates) {
         (ClaimReply::InFlight(lease_left), Duplicates::Wait { max }) => {
             let waiting = DuplicateWait {
                 shared,
-                claim: *claim,
-                config: *config,
+                claim,
+                config,
                 rng,
             };
             // Boxed, because it is large and rarely needed.

@@ -93,8 +93,8 @@ const REST: Duration = Duration::from_millis(5);
 /// A duplicate that waits for a result.
 pub(super) struct DuplicateWait<'a, T> {
     pub(super) shared: &'a Arc<Shared<T>>,
-    pub(super) claim: Claim,
-    pub(super) config: IdempotencyConfig,
+    pub(super) claim: &'a Claim,
+    pub(super) config: &'a IdempotencyConfig,
     pub(super) rng: &'a Rng,
 }
 
@@ -112,7 +112,7 @@ impl<T: Store> DuplicateWait<'_, T> {
         mut lease_left: Duration,
     ) -> Result<ClaimReply<T>, RejectReason> {
         let key = self.claim.key;
-        let Some(_place) = WaiterPermit::take(self.shared, key, &self.config) else {
+        let Some(_place) = WaiterPermit::take(self.shared, key, self.config) else {
             return Err(RejectReason::temporary(Kind::TooManyWaiters));
         };
         let ends = time::after(time::now(), max);

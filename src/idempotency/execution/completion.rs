@@ -119,8 +119,12 @@ impl<T: Store> SentClaim<T> {
 
     /// Sends a result in the background, until the store accepts it or the ceiling has passed.
     /// `permit` is dropped then.
-    fn finish_in_background(&self, update: FinalUpdate, permit: Option<ExecutionPermit<T>>) {
-        let sent = self.clone();
+    fn finish_in_background(
+        self: &Arc<Self>,
+        update: FinalUpdate,
+        permit: Option<ExecutionPermit<T>>,
+    ) {
+        let sent = Arc::clone(self);
         self.runtime.spawn(async move {
             let _permit = permit;
             let config = &sent.config;
@@ -233,7 +237,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             claim,
             config,
             ..
-        } = &self.guard.sent;
+        } = &*self.guard.sent;
         // Reading a key requires a claim. This claim never takes over, because the request must not
         // run again.
         let lookup = Claim {
@@ -241,7 +245,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             ..*claim
         };
         let ran = |kind| RejectReason::new(kind, Executed::Yes);
-        let rejection = match send_claim(shared, lookup, *config).await {
+        let rejection = match send_claim(shared, &lookup, config).await {
             ClaimReply::Done(winner_result) => {
                 return replay(shared, &*self.parts.capture, winner_result);
             }

@@ -31,7 +31,8 @@ pub(in crate::idempotency) enum ClaimReply<T: Store> {
     Full,
 }
 
-/// A claim, and everything that is needed to update it in the store.
+/// A claim, and everything that is needed to update it in the store. The guard and the background
+/// tasks share it.
 pub(super) struct SentClaim<T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) claim: Claim,
@@ -40,22 +41,10 @@ pub(super) struct SentClaim<T> {
     pub(super) runtime: Handle,
 }
 
-/// A derived impl would require `T: Clone`.
-impl<T> Clone for SentClaim<T> {
-    fn clone(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            claim: self.claim,
-            config: self.config,
-            runtime: self.runtime.clone(),
-        }
-    }
-}
-
 /// A claim that releases itself: if it is dropped before an execution starts, the key is released
 /// in the background.
 pub(in crate::idempotency) struct ClaimGuard<T: Store> {
-    pub(super) sent: SentClaim<T>,
+    pub(super) sent: Arc<SentClaim<T>>,
     /// When the claim was sent. The lease starts no earlier.
     pub(super) sent_at: Instant,
     /// The number of the execution under the key. `None` if the store has not granted the claim.
@@ -75,24 +64,23 @@ pub(in crate::idempotency) struct ClaimGuard<T: Store> {
 /// Outside a tokio runtime, because the claim could not be released without one.
 pub(in crate::idempotency) fn send_claim<T: Store>(
     shared: &Arc<Shared<T>>,
-    claim: Claim,
-    config: IdempotencyConfig,
+    claim: &Claim,
+    config: &IdempotencyConfig,
 ) -> impl Future<Output = ClaimReply<T>> {
-    let sent = SentClaim {
+    let sent = Arc::new(SentClaim {
         shared: Arc::clone(shared),
-        claim,
-        config,
+        claim: *claim,
+        config: *config,
         runtime: runtime::current("idempotency"),
-    };
+    });
     PendingClaim {
-        shared,
-        runtime: sent.runtime.clone(),
+        sent: Arc::clone(&sent),
         future: Some(Box::pin(ClaimGuard::claim(sent))),
     }
 }
 
 impl<T: Store> ClaimGuard<T> {
-    async fn claim(sent: SentClaim<T>) -> ClaimReply<T> {
+    async fn claim(sent: Arc<SentClaim<T>>) -> ClaimReply<T> {
         let mut guard = Self {
             sent,
             sent_at: time::now(),
@@ -121,7 +109,7 @@ impl<T: Store> ClaimGuard<T> {
         let claimed = match claimed {
             Ok(claimed) => claimed,
             Err(cause) => {
-                let SentClaim { shared, claim, .. } = &guard.sent;
+                let SentClaim { shared, claim, .. } = &*guard.sent;
                 guard.needs_release = shared.store.may_have_granted(claim);
                 return ClaimReply::NoReply(guard, cause);
             }
@@ -142,7 +130,7 @@ impl<T: Store> ClaimGuard<T> {
     }
 
     async fn send(&self) -> Result<Claimed, Cause> {
-        let SentClaim { shared, claim, .. } = &self.sent;
+        let SentClaim { shared, claim, .. } = &*self.sent;
         let timeout = self.sent.config.store_timeout;
         let deadline = time::after(self.sent_at, timeout).map_or(Deadline::NEVER, Deadline::at);
         let mut sent = pin!(call_store_once(timeout, || shared.store.claim(claim)));
@@ -206,9 +194,8 @@ impl fmt::Display for Backlog {
 impl StdError for Backlog {}
 
 /// A claim that waits for the response of the store.
-struct PendingClaim<'a, T: Store> {
-    shared: &'a Arc<Shared<T>>,
-    runtime: Handle,
+struct PendingClaim<T: Store> {
+    sent: Arc<SentClaim<T>>,
     /// Boxed, so that it can continue in another task after its caller has gone. `None` after the
     /// response, and after a panic in the store.
     future: Option<BoxedClaim<T>>,
@@ -216,7 +203,7 @@ struct PendingClaim<'a, T: Store> {
 
 type BoxedClaim<T> = Pin<Box<dyn Future<Output = ClaimReply<T>> + Send>>;
 
-impl<T: Store> Future for PendingClaim<'_, T> {
+impl<T: Store> Future for PendingClaim<T> {
     type Output = ClaimReply<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<ClaimReply<T>> {
@@ -232,13 +219,13 @@ impl<T: Store> Future for PendingClaim<'_, T> {
     }
 }
 
-impl<T: Store> Drop for PendingClaim<'_, T> {
+impl<T: Store> Drop for PendingClaim<T> {
     fn drop(&mut self) {
         let Some(future) = self.future.take() else {
             return;
         };
-        if let Some(permit) = BackgroundPermit::take(self.shared) {
-            self.runtime.spawn(async move {
+        if let Some(permit) = BackgroundPermit::take(&self.sent.shared) {
+            self.sent.runtime.spawn(async move {
                 if let ClaimReply::Granted(mut guard) | ClaimReply::NoReply(mut guard, _) =
                     future.await
                 {

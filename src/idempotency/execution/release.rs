@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -70,9 +71,13 @@ impl Releases {
 impl<T: Store> SentClaim<T> {
     /// Releases the key in the background. `may_arrive_late` is true if the store did not respond
     /// to the claim, so that the claim may still arrive after a release.
-    pub(super) fn release_in_background(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
+    pub(super) fn release_in_background(
+        self: &Arc<Self>,
+        may_arrive_late: bool,
+        permit: BackgroundPermit<T>,
+    ) {
         self.shared.releases.list(&self.claim);
-        let sent = self.clone();
+        let sent = Arc::clone(self);
         self.runtime.spawn(async move {
             sent.release_for_good(may_arrive_late, permit).await;
             sent.shared.releases.unlist(&sent.claim);

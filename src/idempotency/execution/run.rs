@@ -182,7 +182,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
                 self.execution.fail("panic");
                 self.execution.end();
                 if is_granted && !self.guard.needs_release {
-                    Box::pin(self.guard.sent.end_lease()).await;
+                    self.guard.sent.end_lease().await;
                 }
                 resume_unwind(panic)
             }
@@ -190,7 +190,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             // Only after the heartbeat has stopped. Otherwise a renewal would find the key gone
             // and report a lost lease.
             Ok(Err(failure)) => {
-                Box::pin(self.guard.release()).await;
+                self.guard.release().await;
                 Err(failure)
             }
         }
