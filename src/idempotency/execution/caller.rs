@@ -12,8 +12,7 @@ use crate::error::{Executed, Kind};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::telemetry::CallSpan;
 
-use super::Execution;
-use super::handler::ExecutionRef;
+use super::handler::SharedExecution;
 
 /// The context of a call: attempt, trace, span and enclosing executions. The execution inherits it.
 ///
@@ -25,7 +24,7 @@ pub(in crate::idempotency) struct CallerContext {
     deadline: Deadline,
     span: CallSpan,
     /// The execution in which the call was made.
-    pub(super) enclosing: Option<ExecutionRef>,
+    pub(super) enclosing: Option<Arc<SharedExecution>>,
 }
 
 impl CallerContext {
@@ -38,7 +37,7 @@ impl CallerContext {
             carried,
             deadline,
             span: CallSpan::take(),
-            enclosing: ExecutionRef::current(),
+            enclosing: SharedExecution::current(),
         }
     }
 
@@ -68,13 +67,13 @@ impl CallerContext {
 
 /// Notifies an execution when its caller leaves.
 pub(super) struct CallerPresence {
-    execution: Execution,
+    execution: Arc<SharedExecution>,
     /// The span of the call, and its place in the trace. `None` once the caller has its result.
     call: Option<(CallSpan, Option<TraceContext>)>,
 }
 
 impl CallerPresence {
-    pub(super) fn new(execution: Execution, caller: &CallerContext) -> Self {
+    pub(super) fn new(execution: Arc<SharedExecution>, caller: &CallerContext) -> Self {
         Self {
             execution,
             call: Some((caller.span.clone(), TraceContext::current())),

@@ -20,7 +20,7 @@ use crate::time::{self, Instant};
 pub struct Execution {
     claim: Claim,
     attempt: u64,
-    inner: Arc<Inner>,
+    inner: Arc<SharedExecution>,
 }
 
 /// Declares that the running handler has done nothing, so that the next request with its key runs.
@@ -35,15 +35,16 @@ pub fn release_key() {
     }
 }
 
-/// Shared by an execution, its handler and its caller.
+/// Shared by an execution, its handler and its caller. The layer passes this on instead of an
+/// [`Execution`], which is too large to copy at each poll.
 #[derive(Debug)]
-struct Inner {
+pub(super) struct SharedExecution {
     /// An `Execution` has copies of these two, for its `const` methods.
     claim: Claim,
     attempt: u64,
     state: Lock<State>,
     changed: Notify,
-    enclosing: Option<ExecutionRef>,
+    enclosing: Option<Arc<Self>>,
     /// True once the state has a span. Until then, a poll takes no lock for it.
     has_span: Toggle,
 }
@@ -76,11 +77,7 @@ impl Execution {
     /// Returns the execution that the current code is part of. Returns `None` in tasks that the
     /// handler has spawned.
     pub fn current() -> Option<Self> {
-        ExecutionRef::current().map(|ExecutionRef(inner)| Self {
-            claim: inner.claim,
-            attempt: inner.attempt,
-            inner,
-        })
+        SharedExecution::current().map(Self::new)
     }
 
     /// Returns the key under which the store keeps the request.
@@ -118,8 +115,8 @@ impl Execution {
     /// It can be dropped and called again.
     pub async fn lease_lost(&mut self) {
         loop {
-            let changed = self.changed();
-            if self.is_marked_lost() {
+            let changed = self.inner.changed();
+            if self.inner.is_marked_lost() {
                 return;
             }
             changed.await;
@@ -135,37 +132,12 @@ impl Execution {
         // No task waits for this change.
         self.inner.state.lock().is_released = true;
     }
-}
 
-/// The state of an execution, for its task and its caller.
-impl Execution {
-    /// `enclosing` is the execution in which the call was made: layers may be nested.
-    pub(super) fn new(
-        claim: Claim,
-        attempt: u64,
-        lease_ends: Option<Instant>,
-        enclosing: Option<ExecutionRef>,
-    ) -> Self {
-        let state = State {
-            lease: LeaseState::HeldUntil(lease_ends),
-            has_caller_left: false,
-            is_released: false,
-            has_ended: false,
-            span: None,
-            failure: None,
-        };
-        let inner = Inner {
-            claim,
-            attempt,
-            state: Lock::new(state),
-            changed: Notify::new(),
-            enclosing,
-            has_span: Toggle::new(false),
-        };
+    pub(super) fn new(inner: Arc<SharedExecution>) -> Self {
         Self {
-            claim,
-            attempt,
-            inner: Arc::new(inner),
+            claim: inner.claim,
+            attempt: inner.attempt,
+            inner,
         }
     }
 
@@ -174,23 +146,58 @@ impl Execution {
         self.inner.state.lock().is_released
     }
 
-    pub(super) fn enclosing(&self) -> Option<ExecutionRef> {
-        self.inner.enclosing.clone()
+    /// Records that the handler has failed.
+    pub(crate) fn fail(&self, error_type: &str) {
+        self.inner.fail(error_type);
+    }
+}
+
+/// The state of an execution, for its task and its caller.
+impl SharedExecution {
+    /// `enclosing` is the execution in which the call was made: layers may be nested.
+    pub(super) fn new(
+        claim: Claim,
+        attempt: u64,
+        lease_ends: Option<Instant>,
+        enclosing: Option<Arc<Self>>,
+    ) -> Arc<Self> {
+        let state = State {
+            lease: LeaseState::HeldUntil(lease_ends),
+            has_caller_left: false,
+            is_released: false,
+            has_ended: false,
+            span: None,
+            failure: None,
+        };
+        Arc::new(Self {
+            claim,
+            attempt,
+            state: Lock::new(state),
+            changed: Notify::new(),
+            enclosing,
+            has_span: Toggle::new(false),
+        })
     }
 
-    pub(super) fn to_ref(&self) -> ExecutionRef {
-        ExecutionRef(Arc::clone(&self.inner))
+    pub(super) fn current() -> Option<Arc<Self>> {
+        let execution = CURRENT.take();
+        CURRENT.set(execution.clone());
+        execution
+    }
+
+    pub(super) fn enclosing(&self) -> Option<&Arc<Self>> {
+        self.enclosing.as_ref()
     }
 
     /// Completes at the next change. Create it before reading the state, so that no change is
     /// missed.
     pub(super) fn changed(&self) -> Notified<'_> {
-        self.inner.changed.notified()
+        self.changed.notified()
     }
 
     /// Returns true if a lost lease was recorded. It does not read the clock.
     pub(super) fn is_marked_lost(&self) -> bool {
-        self.inner.state.lock().lease == LeaseState::Lost
+        self.state.lock().lease == LeaseState::Lost
     }
 
     /// Records that another execution may have the key. Returns true if that was not recorded
@@ -201,17 +208,17 @@ impl Execution {
 
     /// Records a renewal. A lost lease stays lost.
     pub(super) fn set_lease_end(&self, ends: Option<Instant>) {
-        if let LeaseState::HeldUntil(until) = &mut self.inner.state.lock().lease {
+        if let LeaseState::HeldUntil(until) = &mut self.state.lock().lease {
             *until = ends;
         }
     }
 
     pub(super) fn has_caller_left(&self) -> bool {
-        self.inner.state.lock().has_caller_left
+        self.state.lock().has_caller_left
     }
 
     pub(super) fn caller_left(&self) {
-        self.inner.state.lock().has_caller_left = true;
+        self.state.lock().has_caller_left = true;
         self.notify();
     }
 
@@ -221,7 +228,7 @@ impl Execution {
     /// Waiting tasks are notified if the lease ended without the heartbeat noticing, for example on
     /// a blocked thread.
     pub(super) fn end(&self) -> bool {
-        let mut state = self.inner.state.lock();
+        let mut state = self.state.lock();
         state.has_ended = true;
         let (lease, is_released) = (state.lease, state.is_released);
         // The span ends after the lock is released.
@@ -237,7 +244,7 @@ impl Execution {
 
     /// Returns true if this change loses the lease. Waiting tasks are notified then.
     fn set_lease(&self, lease: LeaseState) -> bool {
-        let before = mem::replace(&mut self.inner.state.lock().lease, lease);
+        let before = mem::replace(&mut self.state.lock().lease, lease);
         let is_lost_now = lease == LeaseState::Lost && before != LeaseState::Lost;
         if is_lost_now {
             self.notify();
@@ -246,19 +253,19 @@ impl Execution {
     }
 
     fn notify(&self) {
-        sync::wake(|| self.inner.changed.notify_waiters());
+        sync::wake(|| self.changed.notify_waiters());
     }
 }
 
 /// The trace of an execution whose caller has left. The span of the call has ended by then.
-impl Execution {
+impl SharedExecution {
     /// Continues the execution in `span`, which ends with the execution.
     pub(super) fn continue_in(&self, span: CallSpan) {
-        let mut state = self.inner.state.lock();
+        let mut state = self.state.lock();
         let failure = state.failure.clone();
         if !state.has_ended {
             state.span = Some(span.clone());
-            self.inner.has_span.turn(true);
+            self.has_span.turn(true);
         }
         drop(state);
         if let Some(error_type) = failure {
@@ -267,8 +274,8 @@ impl Execution {
     }
 
     /// Records that the handler has failed. The caller may still leave before it gets the result.
-    pub(crate) fn fail(&self, error_type: &str) {
-        let mut state = self.inner.state.lock();
+    pub(super) fn fail(&self, error_type: &str) {
+        let mut state = self.state.lock();
         if state.failure.is_some() {
             return;
         }
@@ -283,8 +290,8 @@ impl Execution {
     /// Polls `work` in the span of [`continue_in`](Self::continue_in), once there is one.
     pub(super) async fn traced<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
         poll_fn(|cx| {
-            let own_span = || self.inner.state.lock().span.clone();
-            match self.inner.has_span.is_on().then(own_span).flatten() {
+            let own_span = || self.state.lock().span.clone();
+            match self.has_span.is_on().then(own_span).flatten() {
                 Some(span) => span.in_scope(|| work.as_mut().poll(cx)),
                 None => work.as_mut().poll(cx),
             }
@@ -303,23 +310,11 @@ impl LeaseState {
     }
 }
 
-/// An execution in one word, because each call reads the current one and each poll sets it.
-#[derive(Clone, Debug)]
-pub(super) struct ExecutionRef(Arc<Inner>);
-
-impl ExecutionRef {
-    pub(super) fn current() -> Option<Self> {
-        let execution = CURRENT.take();
-        CURRENT.set(execution.clone());
-        execution
-    }
-}
-
 thread_local! {
-    static CURRENT: Cell<Option<ExecutionRef>> = const { Cell::new(None) };
+    static CURRENT: Cell<Option<Arc<SharedExecution>>> = const { Cell::new(None) };
 }
 
-impl CurrentValue for ExecutionRef {
+impl CurrentValue for Arc<SharedExecution> {
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
         CURRENT.with(then)
     }
@@ -327,11 +322,11 @@ impl CurrentValue for ExecutionRef {
 
 /// Runs `work` as part of `execution`, and of the executions that enclose it.
 pub(super) async fn run_within<W: Future>(
-    execution: Option<ExecutionRef>,
+    execution: Option<&Arc<SharedExecution>>,
     mut work: Pin<&mut W>,
 ) -> W::Output {
     poll_fn(|cx| {
-        let _entered = execution.clone().map(Entered::new);
+        let _entered = execution.cloned().map(Entered::new);
         work.as_mut().poll(cx)
     })
     .await
@@ -339,13 +334,13 @@ pub(super) async fn run_within<W: Future>(
 
 /// Returns true if the current code is part of an execution under `key`.
 pub(in crate::idempotency) fn is_within(key: StoreKey) -> bool {
-    let innermost = ExecutionRef::current();
+    let innermost = SharedExecution::current();
     let mut execution = innermost.as_ref();
-    while let Some(ExecutionRef(inner)) = execution {
+    while let Some(inner) = execution {
         if inner.claim.key == key {
             return true;
         }
-        execution = inner.enclosing.as_ref();
+        execution = inner.enclosing();
     }
     false
 }

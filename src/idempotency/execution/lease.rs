@@ -16,8 +16,8 @@ use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
 use crate::time::{self, Instant, sleep_until};
 
-use super::Execution;
 use super::guard::SentClaim;
+use super::handler::SharedExecution;
 
 const TOO_LATE: &str = "it was not renewed in time";
 
@@ -100,8 +100,8 @@ impl Lease {
 /// Renews the claim of an execution.
 pub(super) struct Heartbeat<'a, T> {
     pub(super) sent: &'a SentClaim<T>,
-    pub(super) lease: Lease,
-    pub(super) execution: &'a Execution,
+    pub(super) lease: &'a Lease,
+    pub(super) execution: &'a SharedExecution,
 }
 
 impl<T: Store> Heartbeat<'_, T> {
@@ -135,7 +135,7 @@ impl<T: Store> Heartbeat<'_, T> {
     /// Renews the claim up to its ceiling, and reports when another execution may take the key
     /// over. Returns when there is nothing left to renew.
     async fn keep_renewed(&self) {
-        let mut lease = self.lease;
+        let mut lease = *self.lease;
         loop {
             let is_lease_lost = self.execution.is_marked_lost();
             match lease.due(time::now(), is_lease_lost) {

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::Poll;
 use std::thread;
 
@@ -22,7 +23,7 @@ use crate::telemetry::Counter;
 use super::Execution;
 use super::caller::{CallerContext, CallerPresence, UserContext};
 use super::guard::ClaimGuard;
-use super::handler::run_within;
+use super::handler::{SharedExecution, run_within};
 use super::lease::{Heartbeat, Lease};
 use super::permits::ExecutionPermit;
 use super::proof::Proof;
@@ -54,7 +55,7 @@ where
     } else {
         Lease::NONE
     };
-    let execution = Execution::new(
+    let execution = SharedExecution::new(
         guard.sent.claim,
         guard.attempt.unwrap_or(0),
         lease.ends(),
@@ -65,7 +66,7 @@ where
         guard,
         permit: Some(permit),
         parts,
-        execution: execution.clone(),
+        execution: Arc::clone(&execution),
     };
     let user_context = task.parts.user_context.as_ref().map(UserContext::take);
     // Boxed, because tokio copies the future of a task seven times.
@@ -97,7 +98,7 @@ pub(super) struct ExecutionTask<P, C, T: Store> {
     /// `None` after it has moved to the background, with an update that the store did not accept.
     pub(super) permit: Option<ExecutionPermit<T>>,
     pub(super) parts: ShardedRef<Parts<P, C, T>>,
-    execution: Execution,
+    execution: Arc<SharedExecution>,
 }
 
 /// An execution also ends by a panic, and with its runtime.
@@ -127,7 +128,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         let execution = &self.execution;
         let heartbeat = Heartbeat {
             sent: &self.guard.sent,
-            lease,
+            lease: &lease,
             execution,
         };
         let work = async {
@@ -143,7 +144,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             let mut counted = CountOnDrop(&shared.metrics.unknown);
 
             if is_granted {
-                self.parts.prepare.attach(&mut request, execution);
+                let execution = Execution::new(Arc::clone(execution));
+                self.parts.prepare.attach(&mut request, &execution);
             }
             let is_trusted = self.parts.trusts_rejections;
             let (result, proof) = Proof::of(inner.call(request).await, is_trusted);
@@ -167,7 +169,7 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         };
         // Without a claim, the handler only belongs to the enclosing execution.
         let current = if is_granted {
-            Some(execution.to_ref())
+            Some(execution)
         } else {
             execution.enclosing()
         };
@@ -224,7 +226,7 @@ impl Drop for CountOnDrop<'_> {
 /// key. Nothing has run then.
 async fn wait_until_ready<S, I>(
     inner: &mut S,
-    execution: &Execution,
+    execution: &SharedExecution,
     deadline: Deadline,
 ) -> Result<(), CallError<S::Error>>
 where
