@@ -32,15 +32,14 @@ use super::shared::Shared;
 pub struct ResponseFuture<S: Service<I>, I, C, T, O> {
     // Dropped before the call is counted as cancelled.
     #[pin]
-    state: State<S, I, O>,
-    capture: Arc<C>,
+    state: State<S, I, C, O>,
     tally: Tally<Shared<T>>,
 }
 
 #[pin_project(project = StateProjection)]
-pub(super) enum State<S: Service<I>, I, O> {
+pub(super) enum State<S: Service<I>, I, C, O> {
     /// Without a key. The inner service was ready.
-    Forwarded(#[pin] S::Future),
+    Forwarded(#[pin] S::Future, Arc<C>),
     /// With a key, or without one while the inner service is not ready.
     Boxed(BoxedCall<O, S::Error>),
     /// `None` after completion.
@@ -51,16 +50,8 @@ pub(super) enum State<S: Service<I>, I, O> {
 pub(super) type BoxedCall<O, E> = Pin<Box<dyn Future<Output = Result<O, CallError<E>>> + Send>>;
 
 impl<S: Service<I>, I, C, T, O> ResponseFuture<S, I, C, T, O> {
-    pub(super) const fn new(
-        state: State<S, I, O>,
-        capture: Arc<C>,
-        tally: Tally<Shared<T>>,
-    ) -> Self {
-        Self {
-            state,
-            capture,
-            tally,
-        }
+    pub(super) const fn new(state: State<S, I, C, O>, tally: Tally<Shared<T>>) -> Self {
+        Self { state, tally }
     }
 }
 
@@ -75,9 +66,9 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
         let result = match this.state.as_mut().project() {
-            StateProjection::Forwarded(inner) => {
+            StateProjection::Forwarded(inner, capture) => {
                 let response = ready!(inner.poll(cx)).map_err(CallError::Inner);
-                response.map(|response| this.capture.pass(response))
+                response.map(|response| capture.pass(response))
             }
             StateProjection::Boxed(call) => ready!(call.as_mut().poll(cx)),
             StateProjection::Ended(failure) => match failure.take() {
@@ -103,7 +94,7 @@ where
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match &self.state {
-            State::Forwarded(_) => "Forwarded",
+            State::Forwarded(..) => "Forwarded",
             State::Boxed(_) => "Boxed",
             State::Ended(_) => "Ended",
         };

@@ -65,7 +65,7 @@ impl CallerContext {
     }
 }
 
-/// Notifies an execution when its caller leaves.
+/// Notifies an execution when its caller leaves without the result.
 pub(super) struct CallerPresence {
     execution: Arc<SharedExecution>,
     /// The span of the call, and its place in the trace. `None` once the caller has its result.
@@ -90,8 +90,8 @@ impl Drop for CallerPresence {
         if let Some((span, trace)) = self.call.take() {
             let span = span.for_keyed_handler(trace.as_ref());
             self.execution.continue_in(span);
+            self.execution.caller_left();
         }
-        self.execution.caller_left();
     }
 }
 

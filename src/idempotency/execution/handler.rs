@@ -229,8 +229,10 @@ impl SharedExecution {
     /// a blocked thread.
     pub(super) fn end(&self) -> bool {
         let mut state = self.state.lock();
-        state.has_ended = true;
         let (lease, is_released) = (state.lease, state.is_released);
+        if mem::replace(&mut state.has_ended, true) {
+            return is_released;
+        }
         // The span ends after the lock is released.
         let _span = state.span.take();
         drop(state);
