@@ -241,17 +241,14 @@ impl Operation<'_> {
         has_room
     }
 
-    /// Returns the current shortage for the usage that was rejected last.
-    pub(super) fn shortage(&self) -> Option<Shortage> {
-        self.capacity
-            .taken()
-            .shortage(self.rejected, self.capacity.limits)
-    }
-
-    /// Returns how many bytes are missing for the usage that was rejected last.
-    pub(super) fn missing(&self) -> usize {
-        let all = self.capacity.taken().plus(self.rejected);
-        all.bytes.saturating_sub(self.capacity.limits.bytes)
+    /// Returns the current shortage for the usage that was rejected last, and how many bytes are
+    /// missing.
+    pub(super) fn shortage(&self) -> Option<(Shortage, usize)> {
+        let taken = self.capacity.taken();
+        let limits = self.capacity.limits;
+        let shortage = taken.shortage(self.rejected, limits)?;
+        let missing = taken.plus(self.rejected).minus(limits);
+        Some((shortage, missing.bytes))
     }
 
     /// Frees room, because data was forgotten.

@@ -239,8 +239,8 @@ impl Shared {
             if let Some(result) = self.act(key, now, &mut operation, &mut act) {
                 return Some(result);
             }
-            while let Some(shortage) = operation.shortage() {
-                let has_freed = budget.allows_step(operation.missing())
+            while let Some((shortage, missing)) = operation.shortage() {
+                let has_freed = budget.allows_step(missing)
                     && (self.make_room(from, now, &mut operation, shortage)
                         || (may_evict && self.evict(from, now, &mut operation)));
                 if !has_freed {
