@@ -23,7 +23,9 @@ use super::{
 /// read.
 ///
 /// If this future is dropped, a claim is released, but a running execution continues.
-pub(super) async fn call_with_key<S, Req, P, C, T>(
+///
+/// It is not an `async fn`, whose future would hold the arguments twice.
+pub(super) fn call_with_key<S, Req, P, C, T>(
     parts: ShardedRef<Parts<P, C, T>>,
     inner: S,
     request: Req,
@@ -31,7 +33,7 @@ pub(super) async fn call_with_key<S, Req, P, C, T>(
     config: IdempotencyConfig,
     caller: CallerContext,
     rng: Rng,
-) -> Result<C::Outer, CallError<S::Error>>
+) -> impl Future<Output = Result<C::Outer, CallError<S::Error>>>
 where
     Req: Send + 'static,
     P: Prepare<Req, Inner: Send + 'static>,
@@ -41,59 +43,61 @@ where
     T: Store,
 {
     let deadline = caller.deadline();
-    if has_passed(deadline) {
-        return Err(RejectReason::too_late().into());
+    async move {
+        if has_passed(deadline) {
+            return Err(RejectReason::too_late().into());
+        }
+
+        let read = before(deadline, parts.prepare.fingerprint(request)).await;
+        let (request, fingerprint) = read.map_err(too_late)?.map_err(RejectReason::from)?;
+
+        let shared = &parts.shared;
+        let mut claim = Claim {
+            key,
+            fingerprint,
+            owner: Owner::random(&rng),
+            lease: config.lease,
+            retention: config.retention,
+            on_lapse: config.on_lapse,
+        };
+        let mut reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+            .await
+            .map_err(too_late)??;
+        if matches!(reply, ClaimReply::Mismatch) {
+            let former = parts.prepare.former_fingerprint(&request);
+            if let Some(fingerprint) = former {
+                claim.fingerprint = fingerprint;
+                reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+                    .await
+                    .map_err(too_late)??;
+            }
+        }
+
+        let granted = match reply {
+            ClaimReply::Granted(guard) => Ok(guard),
+            ClaimReply::NoReply(guard, _) if config.store_down == StoreDown::Run => Ok(guard),
+            ClaimReply::NoReply(_, cause) => {
+                Err(RejectReason::temporary(Kind::StoreUnavailable).because(cause))
+            }
+            ClaimReply::Done(stored) => return replay(shared, &*parts.capture, stored),
+            ClaimReply::InFlight(_) => Err(RejectReason::in_flight()),
+            ClaimReply::Lapsed => Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown)),
+            ClaimReply::Mismatch => Err(RejectReason::new(Kind::KeyReused, Executed::No)),
+            // The store has room again when a key expires. That time is unknown, so there is no
+            // retry hint.
+            ClaimReply::Full => Err(RejectReason::new(Kind::StoreFull, Executed::No)),
+        };
+        let mut guard = granted?;
+
+        let permit = match ExecutionPermit::take(shared, config.executions) {
+            Ok(permit) => permit,
+            Err(kind) => {
+                Box::pin(guard.release()).await;
+                return Err(RejectReason::temporary(kind).into());
+            }
+        };
+        run_detached::<S, Req, P, C, T>(parts, guard, permit, inner, request, caller).await
     }
-
-    let read = before(deadline, parts.prepare.fingerprint(request)).await;
-    let (request, fingerprint) = read.map_err(too_late)?.map_err(RejectReason::from)?;
-
-    let shared = &parts.shared;
-    let mut claim = Claim {
-        key,
-        fingerprint,
-        owner: Owner::random(&rng),
-        lease: config.lease,
-        retention: config.retention,
-        on_lapse: config.on_lapse,
-    };
-    let mut reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
-        .await
-        .map_err(too_late)??;
-    if matches!(reply, ClaimReply::Mismatch) {
-        let former = parts.prepare.former_fingerprint(&request);
-        if let Some(fingerprint) = former {
-            claim.fingerprint = fingerprint;
-            reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
-                .await
-                .map_err(too_late)??;
-        }
-    }
-
-    let granted = match reply {
-        ClaimReply::Granted(guard) => Ok(guard),
-        ClaimReply::NoReply(guard, _) if config.store_down == StoreDown::Run => Ok(guard),
-        ClaimReply::NoReply(_, cause) => {
-            Err(RejectReason::temporary(Kind::StoreUnavailable).because(cause))
-        }
-        ClaimReply::Done(stored) => return replay(shared, &*parts.capture, stored),
-        ClaimReply::InFlight(_) => Err(RejectReason::in_flight()),
-        ClaimReply::Lapsed => Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown)),
-        ClaimReply::Mismatch => Err(RejectReason::new(Kind::KeyReused, Executed::No)),
-        // The store has room again when a key expires. That time is unknown, so there is no retry
-        // hint.
-        ClaimReply::Full => Err(RejectReason::new(Kind::StoreFull, Executed::No)),
-    };
-    let mut guard = granted?;
-
-    let permit = match ExecutionPermit::take(shared, config.executions) {
-        Ok(permit) => permit,
-        Err(kind) => {
-            Box::pin(guard.release()).await;
-            return Err(RejectReason::temporary(kind).into());
-        }
-    };
-    run_detached::<S, Req, P, C, T>(parts, guard, permit, inner, request, caller).await
 }
 
 /// Claims the key. If another request with the key is running, waits for its end if the settings

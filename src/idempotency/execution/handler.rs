@@ -290,15 +290,17 @@ impl SharedExecution {
     }
 
     /// Polls `work` in the span of [`continue_in`](Self::continue_in), once there is one.
-    pub(super) async fn traced<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
-        poll_fn(|cx| {
+    pub(super) fn traced<W: Future>(
+        &self,
+        mut work: Pin<&mut W>,
+    ) -> impl Future<Output = W::Output> {
+        poll_fn(move |cx| {
             let own_span = || self.state.lock().span.clone();
             match self.has_span.is_on().then(own_span).flatten() {
                 Some(span) => span.in_scope(|| work.as_mut().poll(cx)),
                 None => work.as_mut().poll(cx),
             }
         })
-        .await
     }
 }
 
@@ -323,15 +325,14 @@ impl CurrentValue for Arc<SharedExecution> {
 }
 
 /// Runs `work` as part of `execution`, and of the executions that enclose it.
-pub(super) async fn run_within<W: Future>(
+pub(super) fn run_within<W: Future>(
     execution: Option<&Arc<SharedExecution>>,
     mut work: Pin<&mut W>,
-) -> W::Output {
-    poll_fn(|cx| {
+) -> impl Future<Output = W::Output> {
+    poll_fn(move |cx| {
         let _entered = execution.cloned().map(Entered::new);
         work.as_mut().poll(cx)
     })
-    .await
 }
 
 /// Returns true if the current code is part of an execution under `key`.

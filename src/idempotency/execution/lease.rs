@@ -109,7 +109,7 @@ impl<T: Store> Heartbeat<'_, T> {
     ///
     /// Both run in one task, so the heartbeat cannot outlive the work. Work that blocks its thread
     /// also stops the heartbeat.
-    pub(super) async fn run_during<W: Future>(self, mut work: Pin<&mut W>) -> W::Output {
+    pub(super) async fn run_during<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
         // Work that completes at once needs no renewal, and so no timer. But the lease may have
         // ended between the grant and this poll.
         let mut is_renewing = !matches!(self.lease.due(time::now(), false), Due::Wait(_));

@@ -69,7 +69,7 @@ where
         execution: Arc::clone(&execution),
     };
     let user_context = task.parts.user_context.as_ref().map(UserContext::take);
-    // Boxed, because tokio copies the future of a task seven times.
+    // Boxed, because tokio copies the future of a task several times.
     let run = Box::pin(task.run::<S, Req>(inner, request, caller.deadline(), lease));
     let presence = CallerPresence::new(execution, &caller);
     join(presence, caller.spawn(&runtime, user_context, run))
@@ -200,14 +200,15 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
 }
 
 /// Returns the output of `work`, or its panic.
-async fn catch_panic<W: Future>(mut work: Pin<&mut W>) -> thread::Result<W::Output> {
+fn catch_panic<W: Future>(
+    mut work: Pin<&mut W>,
+) -> impl Future<Output = thread::Result<W::Output>> {
     poll_fn(
-        |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
+        move |cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
             Ok(polled) => polled.map(Ok),
             Err(panic) => Poll::Ready(Err(panic)),
         },
     )
-    .await
 }
 
 /// Increments a counter when it is dropped.
