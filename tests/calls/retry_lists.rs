@@ -20,7 +20,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::mock::{Act, Mock, client, stack};
-use crate::support::{MS, SECOND};
+use crate::support::{MS, Metrics, SECOND};
 
 type Transport = BoxCloneSyncService<Request<String>, Response<String>, io::Error>;
 
@@ -252,4 +252,27 @@ async fn body_above_the_cap_is_sent_once_and_gets_its_response() {
         assert_eq!(post.send_with(&stack).await.unwrap().status(), status);
         assert_eq!(server.bodies(), vec!["x".repeat(length); sent]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn listed_status_is_an_error_in_the_metric_of_the_retry() {
+    for (listed, outcome) in [(404, "error"), (503, "ok")] {
+        let metrics = Metrics::of("retry", "api");
+        let retry = metrics.record(|| RetryLayer::http("api", 2).unwrap());
+        let layers = (retry.retry_statuses([listed]).unwrap(), error::layer());
+        let client = layers.layer(Echo::default().transport());
+        client.oneshot(request("GET /404")).await.unwrap();
+        let calls = metrics.value("mainstay_calls_total", Some(("outcome", outcome)));
+        assert!((calls - 1.0).abs() < f64::EPSILON, "{listed}: {calls}");
+    }
+}
+
+#[tokio::test]
+async fn listed_post_is_sent_again_after_a_redirect() {
+    let stack = stack().retry_methods(["POST"]).build().unwrap();
+    let mock = Mock::start([Act::Redirect(303, "/7".into()), Act::Status(502)]).await;
+    let post = client().post(&mock.url).body("order");
+    assert_eq!(post.send_with(&stack).await.unwrap().status(), 200);
+    let bodies = mock.bodies();
+    assert_eq!(bodies.iter().filter(|body| *body == "order").count(), 2);
 }
