@@ -1,14 +1,14 @@
-//! The calls that an overloaded endpoint has room for.
+//! Estimates the number of concurrent calls that an overloaded endpoint can handle.
 
 use std::time::Duration;
 
 use crate::time::{self, Instant};
 
-/// A limit is forgotten after this multiple of the duration of the call that has shown it.
+/// A limit expires after this multiple of the latency of the call that produced it.
 const MEMORY: u32 = 50;
 
-/// Exists only for a while after many calls of an endpoint were given up or rejected. Rare timeouts
-/// are no sign of overload, because some calls always take longer than others.
+/// A temporary limit, set after many calls to an endpoint hung or were rejected. Rare timeouts are
+/// not a sign of overload, because some calls always take longer than others.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
     /// With this many calls in flight, the next one would be late or rejected.
@@ -19,7 +19,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// Returns the limit after a call was given up. `ahead` calls were in flight before it.
+    /// Returns the limit after a call has hung. `ahead` calls were in flight when it started.
     pub(super) fn after_hang(ahead: u32, elapsed: Duration, now: Instant) -> Self {
         Self {
             late_after: elapsed.div_f64(2.0),
@@ -27,7 +27,8 @@ impl Capacity {
         }
     }
 
-    /// The same for a call that the endpoint has rejected. Its successes take about `latency`.
+    /// Returns the limit after the endpoint has rejected a call as overloaded. `latency` is the
+    /// usual duration of a success.
     pub(super) fn after_rejection(ahead: u32, latency: Duration, now: Instant) -> Self {
         Self {
             calls: ahead.max(1),

@@ -43,17 +43,17 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | the endpoint is not ready | it gets no calls and no probes; its calls in flight run to their end |
+/// | the endpoint is not ready | it gets no calls and no probes; its calls in flight can finish |
 /// | the ready endpoints keep failing, are full, or take three times as long for ten consecutive calls | those that are not ready get calls for 25 s, or until one fails there |
 /// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | it gets no calls, except one at a time as a test, if the chosen endpoint is busy or has just failed |
 /// | a call that began after the first of those errors succeeds | the errors are ignored, with a warning, until the checks pass again |
-/// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is in trouble |
-/// | no call has succeeded since the balancer was idle, or over half of the endpoints are out | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
+/// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is failing or overloaded |
+/// | no call has succeeded since the balancer was idle, or over half of the endpoints are excluded by their checks | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
 /// | `threshold` consecutive passes | it returns with a slow start |
-/// | no result yet | it gets calls, and is no evidence for the check. Its first result counts at once |
+/// | no result yet | it gets calls, and does not count when the balancer decides whether all checks fail. Its first result counts at once |
 /// | its calls fail and eject it | each probe waits until a check has passed |
 /// | all endpoints fail their checks | the checks are ignored, with a warning |
-/// | the runtime of the checks ends | their verdicts end; the next call starts them again |
+/// | the runtime of the checks ends | their results are discarded; the next call restarts the checks |
 #[must_use]
 pub struct ActiveCheck<S> {
     ask: Ask<S>,
@@ -90,8 +90,9 @@ impl<S> ActiveCheck<S> {
         /// The longest wait for one check. Default: 2 s. Range: 10 ms to 1 h.
         pub const fn timeout(timeout: Duration);
 
-        /// The consecutive errors that take an endpoint out, and the consecutive passes that bring
-        /// it back. Its first result and "not ready" count at once. Default: 2. Range: at least 1.
+        /// The number of consecutive errors that exclude an endpoint, and of consecutive passes
+        /// that bring it back. The first result and "not ready" take effect at once. Default: 2.
+        /// Range: at least 1.
         pub const fn threshold(results: u32);
     }
 
@@ -109,7 +110,7 @@ impl<S> ActiveCheck<S> {
 }
 
 impl<S: Clone + Send + 'static> ActiveCheck<S> {
-    /// Makes this the check of a pool, and starts it.
+    /// Installs this check in a pool, and starts it.
     pub(super) fn start(self, pool: &Arc<Pool<S>>) -> Result<(), ConfigError> {
         self.validate()?;
         if pool.checks.is_defined() {
@@ -126,7 +127,7 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
 
     async fn run(self: Arc<Self>, pool: Weak<Pool<S>>, shared: Arc<Shared>) {
         let _running = Running::new(&shared);
-        // A task for each check, so that one that hangs or panics delays no other.
+        // Each check has its own task, so that a hang or a panic does not delay the other checks.
         let (mut tasks, mut places) = (JoinSet::new(), HashMap::new());
         while let Some(endpoints) = pool.upgrade().map(|pool| pool.endpoints()) {
             while let Some(ended) = tasks.try_join_next_with_id() {
@@ -194,7 +195,7 @@ impl<S> fmt::Debug for ActiveCheck<S> {
     }
 }
 
-/// Ends the verdicts of the checks with their task, because nothing could correct them.
+/// Discards the check results when the check task ends, because nothing would update them.
 struct Running<'a>(&'a Shared);
 
 impl<'a> Running<'a> {

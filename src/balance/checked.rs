@@ -1,7 +1,8 @@
 //! Decides what the results of active checks mean for an endpoint.
 //!
-//! "Not ready" is the endpoint's own word, and drains it. Any other failed check is only a guess
-//! about its calls, so the result of a call overrules it. `doubt` decides when a call is risked.
+//! "Not ready" comes from the endpoint itself, and drains it. Any other failed check only suggests
+//! that calls would fail, so the result of a real call overrides it. The module `recheck` decides
+//! when to risk such a call.
 
 use std::sync::Arc;
 
@@ -19,25 +20,27 @@ pub(super) enum Finding {
     Error(Arc<str>),
 }
 
-/// The verdict of the checks on one endpoint.
+/// The health state of one endpoint, according to its active checks.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
     /// The reason, while the endpoint fails its checks.
     pub(super) failure: Option<Arc<str>>,
-    /// True from an ejection until a check passes.
+    /// True from an ejection until a check passes. The next probe waits for that check.
     pub(super) is_awaited: bool,
-    /// True if its checks keep it from getting calls.
+    /// True if the checks exclude the endpoint from the balancing.
     pub(super) is_out: bool,
-    /// True from "not ready" until the checks pass again. A stopped server sends only errors.
+    /// True from "not ready" until the checks pass again. Errors do not reset it, because the
+    /// checks of a server that has drained and stopped can only fail.
     is_draining: bool,
     standing: Standing,
-    /// The consecutive results that contradict the verdict. `None` before the first result.
+    /// The number of consecutive results that contradict the current state. `None` before the first
+    /// result.
     contrary: Option<u32>,
-    /// The first failed check since the last one that passed.
+    /// The time of the first failed check since the last one that passed.
     failing_since: Option<Instant>,
 }
 
-/// A summary of the endpoints that the checks have taken out, so that a call need not read them.
+/// A summary of the endpoints that the checks exclude, so that a call need not scan the list.
 #[derive(Debug, Default)]
 pub(super) struct Out {
     pub(super) has_any: bool,
@@ -45,12 +48,13 @@ pub(super) struct Out {
     pub(super) has_untested: bool,
 }
 
-/// The evidence of calls about an endpoint that fails its checks.
+/// Whether real calls have confirmed the failed checks of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Standing {
     #[default]
     Untested,
-    /// It is needed, and has had calls since this instant.
+    /// The endpoint has had calls since this instant despite its checks, because the balancer needs
+    /// it.
     Needed(Instant),
     /// Its calls fail too.
     Confirmed,
@@ -78,7 +82,8 @@ impl Checked {
         }
         let was_draining = self.is_draining;
         self.is_draining = self.failure.is_some() && (was_draining || is_not_ready);
-        // After errors, the calls in flight are test enough. They may all hang.
+        // A draining endpoint stays in use for a fixed time. An endpoint with check errors stays
+        // only until it has calls in flight: those are enough of a test, and may all hang.
         let is_relieved = |since| {
             if was_draining {
                 now.saturating_duration_since(since) >= QUIET
@@ -103,14 +108,14 @@ impl Checked {
         refutes
     }
 
-    /// Gives calls to an untested endpoint, because the same check was wrong for another one.
+    /// Lets an untested endpoint have calls, because the same check was wrong for another endpoint.
     pub(super) fn distrust(&mut self, now: Instant) {
         if self.is_untested() {
             self.standing = Standing::Needed(now);
         }
     }
 
-    /// Records that calls have ejected the endpoint.
+    /// Records that the endpoint was ejected because its calls failed.
     pub(super) fn record_ejection(&mut self) {
         self.is_awaited = true;
         if self.suspects() {
@@ -186,7 +191,7 @@ impl Policy {
         Some(())
     }
 
-    /// Starts or ends the checks. Their verdicts end with them.
+    /// Records that the check task has started or stopped. Discards all check results.
     pub(super) fn set_checked(&mut self, is_checked: bool, now: Instant) {
         self.is_checked = is_checked;
         self.ignores_checks = false;
@@ -212,7 +217,8 @@ impl Policy {
         }
     }
 
-    /// Takes out the endpoints that fail their checks. If all do, the check is probably wrong.
+    /// Excludes the endpoints that fail their checks. If all fail, the check is probably wrong, and
+    /// is ignored.
     pub(super) fn apply_checks(&mut self) {
         let is_weighted = |member: &&Member| member.weight > 0;
         let all = || {
@@ -221,7 +227,7 @@ impl Policy {
                 .filter(is_weighted)
                 .map(|it| &it.checked)
         };
-        // An endpoint without a result is no evidence for or against the check.
+        // An endpoint without a result does not show whether the check itself is broken.
         if all().any(Checked::passes) {
             self.ignores_checks = false;
         } else if all().all(Checked::has_result) {

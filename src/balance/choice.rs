@@ -1,26 +1,30 @@
-//! Chooses an endpoint within a tier: the better of two, or the first in the order of a key.
+//! Chooses an endpoint within a tier: the better of two random ones, or by rendezvous hashing.
 
 use super::member::{Member, Moment};
 use crate::value::hash::{fraction, mix};
 
-/// An endpoint is in trouble if its penalty is this multiple of a healthy one's, or its rival's.
+/// An endpoint is unhealthy if its penalty exceeds this multiple of a healthy endpoint's penalty,
+/// or of its rival's.
 const TROUBLE: f64 = 2.0;
 
-/// An endpoint is worse if its penalty is this multiple of another's. One failure causes that.
+/// An endpoint is worse than another if its penalty exceeds this multiple of the other's. A single
+/// failure is enough.
 const WORSE: f64 = 1.2;
 
 /// A smaller difference in the shares of error responses may be chance.
 const TOLERATED_ERRORS: f64 = 0.15;
 
-/// The most rivals of the first draw. More than one are drawn only while all are in trouble.
+/// The maximum number of endpoints that the first pick is compared with. The comparisons go on only
+/// while the best endpoint so far is unhealthy.
 const RIVALS: usize = 4;
 
-/// For keys, an endpoint has room for this multiple of its share of the calls in flight, and for
-/// at least `LEAST_ROOM` calls. Without the minimum, a few calls would already displace keys.
+/// With sticky keys, an endpoint's capacity is this multiple of its share of the calls in flight,
+/// and at least `LEAST_ROOM` calls. Without the minimum, a few concurrent calls would already move
+/// keys to other endpoints.
 const ROOM: f64 = 1.25;
 const LEAST_ROOM: f64 = 8.0;
 
-/// Expands one random number into the draws of a call.
+/// Derives all random values of one call from a single seed.
 #[derive(Debug)]
 pub(super) struct Dice {
     seed: u64,
@@ -44,7 +48,8 @@ impl Dice {
     }
 }
 
-/// The endpoints that a call may go to. Their weights lie side by side on a line.
+/// The endpoints that a call may go to. For a weighted random choice, each endpoint owns a span of
+/// `0..total` that is as long as its weight.
 #[derive(Debug, Default)]
 pub(super) struct Candidates {
     spans: Vec<Span>,
@@ -59,22 +64,23 @@ struct Span {
     weight: f64,
 }
 
-/// An endpoint that was drawn.
+/// A randomly picked endpoint, with the values that the comparison needs.
 struct Drawn<'a> {
     span: Span,
     member: &'a Member,
     penalty: f64,
     unserved: f64,
     streams: u32,
-    /// False if its slow start turns this call away.
+    /// False if the endpoint is in its slow start, and this call is outside its share.
     is_willing: bool,
 }
 
 impl Drawn<'_> {
-    /// Returns true if this endpoint takes the call from the one that has it.
+    /// Returns true if this endpoint should get the call instead of the best one so far.
     fn beats(&self, holder: &Self) -> bool {
-        // A lighter endpoint is mostly idle, and would win too often. With the square, loads are
-        // left alone from equal ones to as far beyond the ratio of the weights.
+        // An endpoint with a lower weight is mostly idle, and would win too often. It wins only if
+        // the costs differ by more than the square of the ratio of the weights. So the loads can
+        // range from equal to that square, with the ratio itself in the middle.
         let weight = |it: &Self| it.span.weight * it.member.ramp;
         let mut handicap = (weight(holder) / weight(self)).max(1.0).powi(2);
         if holder.penalty > TROUBLE * self.penalty {
@@ -83,15 +89,19 @@ impl Drawn<'_> {
         self.cost(holder) * handicap < holder.cost(self)
     }
 
-    /// Quick error responses keep an endpoint idle. If it has more of them than the other one, it
-    /// also bears that one's load: all of it, once half of its responses are such errors.
+    /// Returns the cost of a call here, compared with `other`.
+    ///
+    /// Quick error responses keep an endpoint idle, which would attract calls. So an endpoint with
+    /// more of them is also charged for the other's load. It is charged all of that load once half
+    /// of its responses are such errors.
     fn cost(&self, other: &Self) -> f64 {
         let excess = Some(self.unserved - other.unserved).filter(|it| *it >= TOLERATED_ERRORS);
         let borne = 2.0 * excess.unwrap_or(0.0) * other.load(self);
         (self.load(other) + 1.0 + borne) * self.penalty
     }
 
-    /// An endpoint in trouble loses its streams, so streams never speak for the worse endpoint.
+    /// Returns the calls in flight plus the open streams. An unhealthy endpoint loses its streams
+    /// and looks idle. So if `other` is worse, this counts no more streams than `other` has.
     fn load(&self, other: &Self) -> f64 {
         let streams = if other.penalty > WORSE * self.penalty {
             self.streams.min(other.streams)
@@ -124,7 +134,7 @@ impl Candidates {
         self.spans.is_empty()
     }
 
-    /// Draws two endpoints by weight, and returns the position of the better one.
+    /// Picks two random endpoints by weight, and returns the position of the better one.
     pub(super) fn better_of_two(
         &self,
         members: &[Member],
@@ -162,7 +172,7 @@ impl Candidates {
         Some(best.span.index)
     }
 
-    /// Draws one endpoint by weight, whatever its state.
+    /// Picks one random endpoint by weight, regardless of its load and health.
     pub(super) fn any(&self, dice: &mut Dice) -> Option<usize> {
         self.draw(None, dice.roll()).map(|span| span.index)
     }
@@ -176,7 +186,7 @@ impl Candidates {
         span.filter(|_| self.total > gap)
     }
 
-    /// Returns the position of the first endpoint in the order of the key that works and has room.
+    /// Returns the position of the first working endpoint with free capacity, in the key's order.
     ///
     /// This is rendezvous hashing with weights: each endpoint's score depends only on itself.
     pub(super) fn first_with_room(
@@ -192,7 +202,7 @@ impl Candidates {
         let most_streams = streams.max().unwrap_or(0);
         let scored = self.spans.iter().filter_map(|span| {
             let member = members.get(span.index)?;
-            // The streams of the others must not send their keys to an endpoint in trouble.
+            // Streams on healthy endpoints must not push their keys to an unhealthy endpoint.
             let streams = match member.streams.load(now.at) {
                 own if own < most_streams && member.means(now).penalty() > WORSE => most_streams,
                 own => own,
@@ -201,7 +211,7 @@ impl Candidates {
             let has_room = own_load < room(span.weight / self.total, load);
             let hash = mix(member.hash, key);
             let score = span.weight * member.ramp / -fraction(hash).ln();
-            // The bits of positive numbers have the order of the numbers.
+            // Positive floats sort in the same order as their bits.
             Some((
                 !member.is_skipped(now),
                 has_room,
@@ -214,7 +224,7 @@ impl Candidates {
     }
 }
 
-/// Returns the calls in flight that an endpoint with this share of the weights has room for.
+/// Returns the maximum calls in flight for an endpoint with this share of the total weight.
 fn room(share: f64, in_flight: u32) -> f64 {
     (ROOM * share * (f64::from(in_flight) + 1.0)).max(LEAST_ROOM)
 }

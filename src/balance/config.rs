@@ -42,34 +42,36 @@ impl Default for BalanceConfig {
 
 impl BalanceConfig {
     crate::settings::setters! {
-        /// The fewest consecutive failures that [eject](super#ejection) an endpoint. Default: 5.
-        /// Range: at least 1.
+        /// The minimum number of consecutive failures that [eject](super#ejection) an endpoint.
+        /// Default: 5. Range: at least 1.
         pub const fn eject_after(failures: u32);
 
         /// The longest time between two probes of an ejected endpoint. The time starts at 1 s and
         /// doubles. Default: 30 s. Range: 1 s to 1 h.
         pub const fn max_ejection(max_ejection: Duration);
 
-        /// The time in which a new or returned endpoint grows from a tenth to all of its calls.
-        /// Default: 10 s. Range: up to 1 h.
+        /// The time in which a new or recovered endpoint ramps up from a tenth of its share of the
+        /// calls to its full share. Default: 10 s. Range: up to 1 h.
         pub const fn slow_start(slow_start: Duration);
     }
 
     /// Overrides the [weight](super::Endpoint::weight) of the endpoint with this name. Range: up to
     /// 1,000,000.
     ///
-    /// An unknown name is an error, unless the list comes from DNS or has been replaced. The
-    /// weight then applies when the endpoint appears. The name may also be in lower case, with `_`
-    /// for the signs between its words, as the environment spells it.
+    /// An unknown name is an error, unless the list comes from DNS or has been replaced. The weight
+    /// then applies when the endpoint appears. The name may also be in lower case, with `_` for
+    /// each separator, as in the name of an environment variable.
     pub fn weight(mut self, endpoint: impl Into<String>, weight: u32) -> Self {
         self.weights.insert(endpoint.into(), weight);
         self
     }
 
-    /// Sets the statuses that [move a call](super#failover) to another provider, such as 402 or
+    /// Sets the statuses that make a call [fail over](super#failover) to another provider, such as
+    /// 402 or
     /// 503. Default: none. Range: HTTP statuses from 400 to 599, and gRPC codes from 1 to 16.
     ///
-    /// **A POST moves too.** List only statuses with which the endpoints have not run the request.
+    /// **A POST fails over too.** List only statuses that prove that the endpoint has not run the
+    /// request.
     pub fn failover_on(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
         self.failover_on = statuses.into_iter().collect();
         self
@@ -116,7 +118,8 @@ impl BalanceConfig {
         *weight.unwrap_or(&listing.weight)
     }
 
-    /// Returns the weights whose name is none of these, as it is or as the environment spells it.
+    /// Returns the weights that match none of `names`, either literally or as spelled in an
+    /// environment variable.
     pub(super) fn unknown_weights<'a>(
         &'a self,
         names: impl Iterator<Item = &'a str>,
@@ -129,7 +132,8 @@ impl BalanceConfig {
     }
 }
 
-/// Reads the weights. An error for a plain `u32` would name the range of that type.
+/// Deserializes the weights. With a plain `u32`, the error would name the range of that type
+/// instead of the allowed range.
 #[cfg(feature = "serde")]
 fn read_weights<'de, D: serde::Deserializer<'de>>(
     deserializer: D,

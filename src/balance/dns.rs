@@ -63,7 +63,7 @@ type Connect<S> = Box<dyn FnMut(SocketAddr) -> Result<Endpoint<S>, BoxError> + S
 /// |---|---|
 /// | no list yet | calls wait, until the timeout of the stack |
 /// | a lookup fails, is empty or takes 30 s | the old list stays; a warning; the next lookup after 1 s |
-/// | `endpoint` fails for an address | the list lacks that address; the same warning and lookup |
+/// | `endpoint` fails for an address | the list lacks that address; a warning; the next lookup after 1 s |
 /// | an endpoint keeps failing | an early lookup, at most once a second |
 /// | the runtime of the task ends | the next call that fails, or finds no list, starts a new task |
 #[must_use]
@@ -141,7 +141,8 @@ impl<S: Clone + Send + 'static> Dns<S> {
                     .map(|it| it.set_list(known.values().cloned()));
                 connected.and(listed.unwrap_or(Ok(())).map_err(Into::into))
             });
-            // The status page shows it, and a resolver may call a registry with a token.
+            // Removes secrets, because the status page shows the error, and a custom resolver may
+            // use a URL with a token.
             let problem = updated.err().map(without_secrets);
             let problem = problem.map(|error| format!("{}: {error}", self.name));
             let problem = problem.map(|text| text.replace(char::is_control, " "));
@@ -155,7 +156,8 @@ impl<S: Clone + Send + 'static> Dns<S> {
         }
     }
 
-    /// Makes `known` hold the endpoints of these addresses. Returns an error if one is missing.
+    /// Updates `known` to exactly these addresses. Returns an error if an endpoint cannot be
+    /// created.
     fn connect_all(
         &self,
         addresses: Vec<SocketAddr>,

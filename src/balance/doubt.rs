@@ -1,12 +1,13 @@
-//! Tests a doubtful verdict as soon as it could cost calls.
+//! Tests an avoided endpoint with a real call, as soon as avoiding it could cost calls.
 //!
-//! A verdict is doubtful if its failures have expired, or if only a check supports it. It holds
-//! while the other endpoints serve all calls, because each test of a dead endpoint fails a call.
+//! An ejection is unconfirmed if its failures have expired, or if it rests only on a failed check.
+//! It stays in force while the other endpoints can serve all calls, because each test of a dead
+//! endpoint fails a call.
 //!
-//! | Sign | Effect |
+//! | Condition | Effect |
 //! |---|---|
-//! | the chosen endpoint is busy | the call tests an endpoint that only a check has taken out |
-//! | the chosen endpoint has just failed | the call tests any doubtful verdict |
+//! | the chosen endpoint is busy | the call tests an endpoint that only a check has excluded |
+//! | the chosen endpoint has just failed | the call tests any unconfirmed ejection |
 //! | the chosen endpoint cannot serve its calls | endpoints that are not ready get calls too |
 
 use crate::context::Tried;
@@ -16,7 +17,7 @@ use super::member::{Member, Moment};
 use super::policy::Policy;
 
 impl Policy {
-    /// Returns the endpoint whose doubtful verdict a call tests, instead of going to `chosen`.
+    /// Returns an avoided endpoint that the call should test instead of going to `chosen`.
     pub(super) fn choose_test(
         &mut self,
         chosen: usize,
@@ -24,7 +25,7 @@ impl Policy {
         now: Instant,
     ) -> Option<usize> {
         let moment = self.moment(now);
-        // An ejected endpoint is chosen for its probe, which is a test already.
+        // If `chosen` is ejected, the call is a probe, which is already a test.
         let member = self.members.get(chosen).filter(|it| !it.is_ejected())?;
         let has_failed = self.has_new_failure && member.consecutive_failures > 0;
         if !has_failed && !self.out.has_any {
@@ -59,7 +60,7 @@ impl Policy {
         Some(index)
     }
 
-    /// Returns true if only expired results keep calls away from `member`, and on `chosen`.
+    /// Returns true if calls prefer `chosen` to `member` only because of expired results.
     fn is_held_back(&self, member: &Member, chosen: &Member, now: Moment) -> bool {
         let is_worse = || member.means(now).penalty() > chosen.means(now).penalty();
         let is_avoided = if member.listing.tier > chosen.listing.tier {

@@ -16,7 +16,7 @@ const CLEARLY_LATE: u32 = 3;
 /// One call can raise an endpoint's mean latency by at most a tenth of this multiple.
 const SLOWEST_SAMPLE: f64 = 20.0;
 
-/// The end of an attempt.
+/// The outcome of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     Success,
@@ -24,11 +24,11 @@ pub(super) enum Ending {
     ErrorResponse,
     /// Contains the wait that the endpoint has requested, or zero.
     Failure(Duration),
-    /// The same for a call that the endpoint did not run.
+    /// A failure of a request that the endpoint did not run. Contains the requested wait.
     Refused(Duration),
-    /// The same for a call that the endpoint had no room for.
+    /// The endpoint was overloaded. Contains the requested wait.
     Overload(Duration),
-    /// The same for a call beyond a quota, which may be that of one caller.
+    /// The call exceeded a quota, which may apply to only one caller. Contains the requested wait.
     Limited(Duration),
     /// A failure that may be the caller's fault. It diverts calls, but never ejects.
     Doubtful,
@@ -51,7 +51,7 @@ impl Ending {
     }
 }
 
-/// The meaning of an attempt for the ejection of its endpoint.
+/// The meaning of an attempt's outcome for the ejection of its endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     Works,
@@ -60,22 +60,22 @@ enum Evidence {
     Quick,
     /// A failure. The calls in flight in its tier may have hung too.
     Hung,
-    /// A failure that counts whatever the calls in flight do, and not against the tier.
+    /// A failure that counts regardless of the calls in flight. It does not count against the tier.
     Own,
 }
 
-/// One row of the table.
+/// The effects of one outcome: a row of the table in `effects`.
 #[derive(Clone, Copy, Debug)]
 struct Effects {
     sample: Sample,
     evidence: Evidence,
-    /// True if the call shows how many calls the endpoint has room for.
+    /// True if the call shows how many concurrent calls the endpoint can handle.
     shows_room: bool,
     /// True if one caller may have caused the failure.
     is_of_caller: bool,
 }
 
-/// Returns the effects of an ending in this tier.
+/// Returns the effects of an attempt's outcome in this tier.
 #[rustfmt::skip]
 fn effects(ending: Ending, tier: &Tier, elapsed: Duration) -> Effects {
     use {Ending as E, Evidence::{Hung, Nothing, Own, Quick, Works}, Sample as S};
@@ -117,7 +117,7 @@ impl Policy {
         Some((member, tier))
     }
 
-    /// Carries out the row of an ending.
+    /// Applies the effects of an attempt's outcome to its endpoint and tier.
     fn apply(&mut self, index: usize, ticket: Ticket, ending: Ending, now: Instant) -> Option<()> {
         let (moment, elapsed) = (self.moment(now), ticket.elapsed(now));
         let last = self.last;
@@ -159,7 +159,7 @@ impl Policy {
                 self.has_new_failure |= !was_ejected && !ticket.is_test;
                 self.fail(index, wait, effects.evidence, ticket.began, now);
             }
-            // The probe has shown nothing, so another one is due.
+            // The probe was inconclusive, so the next one is due at once.
             _ if was_ejected => {
                 member.state = State::Ejected(now);
                 self.update(now);
@@ -195,7 +195,7 @@ impl Policy {
         if was_ejected {
             tier.calls_until_probe = 0;
         }
-        // One verdict was out of date, so the next one is worth a test too.
+        // This endpoint was avoided needlessly, so the next avoided one is worth a test too.
         self.has_new_failure |= ticket.is_test;
         if was_ejected || was_down || refutes_checks {
             self.update(now);
@@ -203,7 +203,8 @@ impl Policy {
         Some(())
     }
 
-    /// Takes one failure of an endpoint back, because the request has failed in the last tier too.
+    /// Retracts one failure of an endpoint, because the same request has failed in the last tier
+    /// too.
     #[cold]
     fn excuse(&mut self, id: u32, now: Instant) -> Option<()> {
         let eject_after = self.config.eject_after;
@@ -220,8 +221,9 @@ impl Policy {
         Some(())
     }
 
-    /// Corrects a success whose body has failed, or else has ended with an error status. Returns
-    /// the position of the endpoint, unless that is removed.
+    /// Corrects a recorded success after its body has ended. `failed` is true if the body failed,
+    /// and false if it ended with an error status. Returns the position of the endpoint, unless the
+    /// endpoint has been removed.
     #[cold]
     pub(super) fn correct(
         &mut self,
@@ -237,7 +239,8 @@ impl Policy {
                 member.expiry.record(now, now);
             }
             member.correct(failed, moment);
-            // Each head ends a run of failures, so only their share can show one.
+            // The headers of each response reset the failure streak. So only the share of failures
+            // can show that the bodies keep failing.
             if failed && member.fails_as_after(eject_after, moment) {
                 member.consecutive_failures = member.consecutive_failures.max(eject_after);
                 member.may_be_innocent = false;
@@ -247,7 +250,7 @@ impl Policy {
         Some(index)
     }
 
-    /// Counts a failure, and ejects the endpoint or its tier if there is enough evidence.
+    /// Counts a failure, and ejects the endpoint or its tier if there are enough failures.
     #[cold]
     fn fail(
         &mut self,
@@ -285,7 +288,8 @@ impl Policy {
             tier.space_probes(member.ejections);
         }
         let is_down = tier.is_down(config.eject_after);
-        // One by one, a large tier would fail so many calls that the stack's circuit opens.
+        // Ejects the whole tier at once. Ejecting a large tier one endpoint at a time would fail so
+        // many calls that the stack's circuit would open.
         let leaves = has_next && is_down && outweighs(tier.consecutive_failures, tier.in_flight);
         if leaves {
             let is_in = |it: &&mut Member| it.listing.tier == number && !it.is_ejected();
@@ -302,14 +306,15 @@ impl Policy {
     }
 }
 
-/// Returns false for a failure that does not follow the others of its endpoint, or that repeats one
-/// of the same caller.
+/// Returns true if a failure adds to the endpoint's failure streak. It does not if a later call has
+/// succeeded, or if the same caller may have caused the previous failure.
 fn extends_run(member: &Member, tier: &mut Tier, ticket: Ticket, ending: Ending, last: u8) -> bool {
     match (ending, ticket.key) {
         // Timeouts end late, and would look consecutive although successes began between them.
         _ if member.last_served > Some(ticket.began) => false,
         (Ending::Limited(_), Some(key)) => tier.limited_key.replace(key) != Some(key),
-        // Calls without a key avoid the endpoint anyway, unless they must leave its tier.
+        // Calls without a key already avoid this endpoint. An ejection matters only if it can move
+        // them to the next tier.
         (Ending::Limited(_), None) => member.listing.tier < last,
         // One caller may have cancelled all calls that overlap.
         (Ending::Cancelled, _) => member.cancelled_at <= Some(ticket.began) || member.is_ejected(),

@@ -1,4 +1,4 @@
-//! Endpoints as the user lists them.
+//! The public `Endpoint` type, and the validation of a list of endpoints.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -41,15 +41,15 @@ impl<S> Endpoint<S> {
         self
     }
 
-    /// Sets the [tier](super#tiers). A tier gets calls while the lower ones are in trouble.
-    /// Default: 0. Range: up to 7.
+    /// Sets the [tier](super#tiers). A tier gets calls while too few endpoints of the lower tiers
+    /// are available. Default: 0. Range: up to 7.
     pub const fn tier(mut self, tier: u8) -> Self {
         self.listing.tier = tier;
         self
     }
 
-    /// Sets the endpoint's part of the calls of its tier. With 0 it gets no new calls, unless all
-    /// endpoints have that weight. Default: 100. Range: up to 1,000,000.
+    /// Sets the endpoint's relative share of the calls to its tier. With 0 it gets no new calls,
+    /// unless all endpoints have that weight. Default: 100. Range: up to 1,000,000.
     pub const fn weight(mut self, weight: u32) -> Self {
         self.listing.weight = weight;
         self
@@ -69,7 +69,7 @@ impl<S, I: IntoIterator<Item = Endpoint<S>>> Endpoints<S> for I {
     }
 }
 
-/// Checks a list, and separates the services from the rest.
+/// Validates a list, and splits it into the listings and the services.
 pub(super) fn split<S>(
     endpoints: impl IntoIterator<Item = Endpoint<S>>,
 ) -> Result<(Vec<Listing>, Vec<S>), ConfigError> {

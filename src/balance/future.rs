@@ -23,7 +23,8 @@ use super::pool::{Picked, Pool, Unpicked};
 type ResponseOf<S, Req> = <S as Service<Req>>::Response;
 type ResultOf<S, Req> = Result<ResponseOf<S, Req>, <S as Service<Req>>::Error>;
 
-/// The way from an endpoint `E` to its service. The transport and the layer differ only in this.
+/// Turns an endpoint `E` into the service to call. `Balance` and `BalanceLayer` differ only in
+/// this.
 pub trait Route<E, Req, K> {
     type Service: Service<Req>;
 
@@ -34,15 +35,16 @@ pub trait Route<E, Req, K> {
         result: ResultOf<Self::Service, Req>,
     ) -> (ResultOf<Self::Service, Req>, Outcome);
 
-    /// Attaches the notes to a response, and reads its head.
+    /// Attaches the notes to a response, and returns its status and whether it is an error
+    /// response.
     fn inspect(classify: &K, response: &mut ResponseOf<Self::Service, Req>, notes: Notes) -> Head;
 }
 
-/// The extensions of a response. Only a success gets the report.
+/// The extensions to attach to a response. Only a successful response gets the body report.
 #[derive(Debug)]
 pub struct Notes(EndpointName, Option<BodyReport>);
 
-/// The facts about a response that its outcome lacks.
+/// The properties of a response that its [`Outcome`] does not include.
 #[derive(Debug)]
 pub struct Head {
     is_error: bool,
@@ -81,7 +83,7 @@ pub struct ResponseFuture<E, Req, K, R: Route<E, Req, K>> {
     call: Call<E>,
 }
 
-/// Ends when an endpoint can be chosen.
+/// Completes when the call can try again to choose an endpoint.
 type Waiting = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 #[pin_project(project = Projection)]
@@ -136,7 +138,8 @@ impl<E: Clone, Req, K, R: Route<E, Req, K>> Future for ResponseFuture<E, Req, K,
                     if let Err(error) = ready!(service.poll_ready(cx)) {
                         break Err(error);
                     }
-                    // This future may be polled outside the caller's scope.
+                    // Restores the caller's deadline, because this future may be polled outside its
+                    // scope.
                     let _deadline = enter_deadline(*this.deadline);
                     let sent = service.call(request.take().expect(AFTER_READY));
                     this.stage.set(Stage::Called(sent));
@@ -184,7 +187,7 @@ fn ending(outcome: Outcome, is_response: bool) -> Ending {
     let failure = match outcome {
         Outcome::Success => return Ending::Success,
         Outcome::Ignored if is_response => return Ending::Neutral,
-        // Quick errors would attract calls, such as those of a client that lacks TLS.
+        // Quick errors would otherwise attract calls. An example is a client built without TLS.
         Outcome::Ignored => return Ending::Doubtful,
         Outcome::Failure(failure) => failure,
     };
@@ -250,12 +253,13 @@ impl<E> Call<E> {
         Poll::Ready(endpoint)
     }
 
-    /// `listed` is the status of the response, if the settings list it.
+    /// Records the end of the attempt. `listed` is the response's status, if `failover_on` lists
+    /// it.
     fn end(&mut self, ending: Ending, end: End, listed: Option<u16>) {
         if let Some(Picked { ticket, name, .. }) = self.picked.take() {
             let shared = &self.tally.shared().shared;
             let next_tier = shared.finish(ticket, ending, end, listed.is_some());
-            // A call may be cancelled while another one is current.
+            // A cancelled call may be dropped inside another call, and must not update that call.
             if matches!(end, End::Ok | End::Error) {
                 Tried::change(|tried| tried.record(ticket.id, next_tier, listed));
                 name.record();
@@ -276,7 +280,7 @@ impl<E> Drop for Call<E> {
         // A timeout further out, such as that of a server, may have given this call little time.
         let is_own = |limit: Duration| ticket.elapsed(time::now()).saturating_mul(2) >= limit;
         if End::dropped() == End::Panicked {
-            // An endpoint that panics has no load, and would attract calls.
+            // An endpoint that panics has no load, and would otherwise attract calls.
             self.end(Ending::Doubtful, End::Panicked, None);
         } else if is_superseded() {
             self.end(Ending::Neutral, End::Cancelled, None);

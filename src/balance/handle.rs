@@ -158,7 +158,8 @@ impl EndpointSnapshot {
         self.calls
     }
 
-    /// Returns the number of attempts that have failed or timed out, also after their head.
+    /// Returns the number of attempts that have failed or timed out, also after the response
+    /// headers.
     pub const fn failures(&self) -> u64 {
         self.failures
     }

@@ -1,7 +1,7 @@
 //! Lets a burst wait for the few calls that test failed checks.
 //!
-//! Without the wait, the burst would have to guess. It would then either crowd the endpoints that
-//! pass their checks, or send its full share to those that are down.
+//! Without the wait, the burst would either overload the endpoints that pass their checks, or send
+//! a full share of calls to those that are down.
 
 use std::time::Duration;
 
@@ -13,25 +13,26 @@ use super::policy::Policy;
 
 /// Each wait is this much longer than the calls are expected to take.
 const SLACK: Duration = Duration::from_millis(10);
-/// The longest wait, and the wait before any call has shown a latency.
+/// The longest wait. It also applies until the first latency has been measured.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-/// Calls that are spread over a longer time are no burst, and need no wait.
+/// Calls that are spread over a longer time are not a burst, and need not wait.
 const BURST: Duration = Duration::from_secs(1);
-/// A waiting call looks at the tests again after this time.
+/// A waiting call checks for test results at this interval.
 const STEP: Duration = Duration::from_millis(5);
 
-/// One call to each of some endpoints. Once they are sent, all other calls wait.
+/// A round of tests, with one call to each suspect endpoint. Once those are sent, all other calls
+/// wait.
 #[derive(Debug)]
 pub(super) struct Hold {
     ids: Vec<u32>,
     began: Instant,
     calls_left: usize,
-    /// The start of the last of these calls.
+    /// The start of the latest test call.
     sent: Instant,
 }
 
 impl Policy {
-    /// Starts a hold for the endpoints that only their checks have taken out, up to this tier.
+    /// Starts a round of tests for the untested endpoints with failed checks, up to this tier.
     pub(super) fn begin_hold(&mut self, tier: u8, now: Instant) {
         if self.hold.is_some() || self.next_hold > Some(now) {
             return;
@@ -53,7 +54,7 @@ impl Policy {
         });
     }
 
-    /// Counts a call to the endpoint with this id.
+    /// Counts a call to this endpoint, if the current round of tests includes the endpoint.
     pub(super) fn count_for_hold(&mut self, id: u32, now: Instant) {
         let is_tested = |hold: &&mut Hold| hold.calls_left > 0 && hold.ids.contains(&id);
         if let Some(hold) = self.hold.as_mut().filter(is_tested) {
@@ -62,7 +63,8 @@ impl Policy {
         }
     }
 
-    /// Returns the instant at which a new call asks again, or `None` if it need not wait.
+    /// Returns the instant at which a waiting call should check again, or `None` if it need not
+    /// wait.
     pub(super) fn held_until(&mut self, now: Instant) -> Option<Instant> {
         let hold = self.hold.as_ref()?;
         if hold.calls_left > 0 {
@@ -92,7 +94,7 @@ impl Policy {
         None
     }
 
-    /// Returns the time in which one of several healthy calls has its response.
+    /// Returns the time to wait for the first response to the test calls.
     fn usual_wait(&self) -> Duration {
         let latencies = self.tiers.iter().map(|tier| tier.latency);
         let latency = latencies.fold(0.0, f64::max);

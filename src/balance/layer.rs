@@ -20,8 +20,8 @@ use crate::value::hash::hash;
 type KeyRule = dyn Fn(&Parts) -> Option<u64> + Send + Sync;
 
 /// Sends each HTTP request to one of several URLs, by changing its URL. Pass it to `balance` of a
-/// stack. It works with every client that follows the URL, also with `send_with` and as a
-/// middleware of reqwest.
+/// stack. It works with every client that sends a request to its URL, also with `send_with` and as
+/// a middleware of reqwest.
 ///
 /// The services of one layer and of its clones share all state.
 #[derive(Clone)]
@@ -53,8 +53,8 @@ impl<K> BalanceLayer<K> {
         }
     }
 
-    /// Sends the requests with one [key](super#sticky-keys) to one endpoint. The closure gets the
-    /// head of the request. A request without a key is balanced as usual.
+    /// Sends requests with the same [key](super#sticky-keys) to the same endpoint. The closure gets
+    /// the request without its body. A request without a key is balanced as usual.
     #[must_use]
     pub fn by_key<T: AsRef<[u8]>>(
         mut self,
@@ -73,7 +73,7 @@ impl<K> BalanceLayer<K> {
         Ok(self)
     }
 
-    /// Sets the random source that draws the endpoints.
+    /// Sets the random source for the choice of endpoints.
     #[must_use]
     pub fn rng(mut self, rng: Rng) -> Self {
         self.rng = rng;
@@ -83,7 +83,7 @@ impl<K> BalanceLayer<K> {
     /// Replaces the endpoints, as [`Balance::replace`](super::Balance::replace) does.
     ///
     /// # Errors
-    /// If the list is empty or wrong. The old list then stays.
+    /// If the list is empty or invalid. The old list then stays.
     pub fn replace(
         &self,
         endpoints: impl IntoIterator<Item = Endpoint<BaseUrl>>,

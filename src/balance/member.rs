@@ -12,11 +12,12 @@ use super::checked::Checked;
 use super::policy::Ticket;
 use super::streams::Streams;
 
-/// The weight of one result in the moving means of an endpoint.
+/// The weight of one result in the moving averages of an endpoint.
 const SAMPLE_WEIGHT: f64 = 0.1;
 
-/// Without results, the means return to those of a healthy endpoint. That takes both this time and
-/// as many calls for each endpoint as the means span, so that a client with few calls has a memory.
+/// Without new results, the averages decay to those of a healthy endpoint, with this time constant.
+/// The decay also needs as many calls for each endpoint as the averages span, so that a client with
+/// few calls still remembers failures.
 const MEMORY_SECONDS: f64 = 10.0;
 
 /// An endpoint is not penalised for a latency up to this multiple of its tier's latency.
@@ -26,10 +27,10 @@ const TOLERATED_LATENCY: f64 = 1.5;
 /// endpoints the smallest penalty would decide every call.
 const TOLERATED_FAILURES: f64 = 0.05;
 
-/// The share of its calls with which a slow start begins.
+/// The fraction of its share of the calls that an endpoint gets when its slow start begins.
 const FIRST_RAMP: f64 = 0.1;
 
-/// Up to this share of failures, they are no sign of trouble: some requests fail everywhere.
+/// Failures up to this share do not indicate a broken endpoint: some requests fail everywhere.
 pub(super) const SPORADIC: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ const QUEUED_CALLS: u32 = 4;
 /// The longest ejection that an endpoint can request with `Retry-After`.
 const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
 
-/// An endpoint as the user lists it, without its service.
+/// The name, tier and weight of an endpoint, as the user has set them.
 #[derive(Clone, Debug)]
 pub(super) struct Listing {
     pub(super) name: Arc<str>,
@@ -50,17 +51,17 @@ pub(super) struct Listing {
     pub(super) weight: u32,
 }
 
-/// The present, on the clock and in calls.
+/// A point in time, measured by the clock and by the number of calls.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) at: Instant,
-    /// The calls of the balancer so far, for each endpoint.
+    /// The balancer's attempts so far, divided by the number of endpoints.
     pub(super) rounds: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// In the first list, or past its slow start.
+    /// The endpoint was in the first list, or has finished its slow start.
     Serving,
     /// Added at this instant.
     Added(Instant),
@@ -70,7 +71,7 @@ pub(super) enum State {
     Ejected(Instant),
 }
 
-/// The moving means of an endpoint.
+/// The moving averages of an endpoint.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Means {
     /// The latency as a multiple of the tier's latency.
@@ -93,7 +94,7 @@ impl Means {
     }
 }
 
-/// The result that one call adds to the [`Means`].
+/// The sample that one call adds to the [`Means`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sample {
     Served,
@@ -105,6 +106,7 @@ pub(super) enum Sample {
     Unfinished,
 }
 
+/// The balancer's state for one endpoint.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: u32,
@@ -116,10 +118,10 @@ pub(super) struct Member {
     pub(super) state: State,
     /// The progress of the slow start, up to 1.
     pub(super) ramp: f64,
-    /// The calls that wait for the head of their response.
+    /// The calls that wait for their response headers.
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
-    /// The age of its failed and slow calls.
+    /// The time at which the endpoint's failed and slow calls expire.
     pub(super) expiry: Expiry,
     pub(super) checked: Checked,
     pub(super) capacity: Option<Capacity>,
@@ -129,10 +131,10 @@ pub(super) struct Member {
     pub(super) epoch: u32,
     pub(super) consecutive_failures: u32,
     late_responses: u32,
-    /// The ejections without a long healthy time between them.
+    /// The number of ejections since the endpoint was last healthy for a long time.
     pub(super) ejections: u32,
     last_return: Option<Instant>,
-    /// True if its failures suffice for an ejection, even if its tier cannot spare it.
+    /// True if the endpoint has failed enough to be ejected, even if its tier cannot spare it.
     pub(super) is_failing: bool,
     /// True if one caller may have caused its last failure.
     pub(super) may_be_innocent: bool,
@@ -140,7 +142,7 @@ pub(super) struct Member {
     pub(super) cancelled_at: Option<Instant>,
     /// The latest start of a call that has succeeded.
     pub(super) last_served: Option<Instant>,
-    /// At the moment `updated`.
+    /// The averages as of `updated`.
     means: Means,
     updated: Moment,
 }
@@ -190,7 +192,7 @@ impl Member {
         };
     }
 
-    /// Returns true if it keeps failing, is overloaded, or lets its calls wait in a queue.
+    /// Returns true if the endpoint keeps failing, is overloaded, or queues its calls.
     pub(super) fn is_strained(&self, now: Instant) -> bool {
         let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
         let fails = self.is_failing || self.is_full(now);
@@ -202,7 +204,8 @@ impl Member {
         if !is_late {
             self.late_responses = 0;
         } else if self.last_served < Some(began) {
-            // A queue delays the later calls too. A call that they overtake is only long.
+            // A queue also delays later calls. If a later call finished first, this call was just a
+            // long one.
             self.late_responses = self.late_responses.saturating_add(1);
         }
     }
@@ -211,7 +214,7 @@ impl Member {
         self.weight > 0 && !self.checked.is_out
     }
 
-    /// Returns the calls that have not ended, with their bodies.
+    /// Returns the number of calls in flight, including those whose body is still being read.
     pub(super) fn open_calls(&self) -> u32 {
         self.in_flight.saturating_add(self.streams.open())
     }
@@ -233,14 +236,14 @@ impl Member {
         self.probe_at().is_some()
     }
 
-    /// Returns the time since the last result, as a multiple of the memory.
+    /// Returns the age of the last result, in time constants of the decay.
     fn staleness(&self, now: Moment) -> f64 {
         let seconds = now.at.saturating_duration_since(self.updated.at);
         let rounds = now.rounds - self.updated.rounds;
         (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds * SAMPLE_WEIGHT)
     }
 
-    /// Returns the means. Reading them does not change them.
+    /// Returns the averages, decayed to `now`. The stored values do not change.
     pub(super) fn means(&self, now: Moment) -> Means {
         let kept = (-self.staleness(now).max(0.0)).exp();
         Means {
@@ -250,7 +253,7 @@ impl Member {
         }
     }
 
-    /// Adds the samples of one call to the means.
+    /// Adds the result of one call to the averages.
     pub(super) fn sample(&mut self, sample: Sample, slowness: Option<f64>, now: Moment) {
         let (failed, unserved) = match sample {
             Sample::Served => (Some(0.0), Some(0.0)),
@@ -273,13 +276,14 @@ impl Member {
         self.updated = now;
     }
 
-    /// Returns true if a sample, which was just added, speaks against the endpoint.
+    /// Returns true if the sample that was just added is a failed or slow call.
     pub(super) fn is_bad(&self, sample: Sample, slowness: Option<f64>) -> bool {
         let is_slow = slowness.is_some_and(|it| it.min(self.means.slowness) > TOLERATED_LATENCY);
         sample == Sample::Failed || is_slow
     }
 
-    /// Turns the sample of a success into that of a failure, or else of an unserved call.
+    /// Changes a recorded success into a failure if `failed` is true, and otherwise into an
+    /// unserved call.
     pub(super) fn correct(&mut self, failed: bool, now: Moment) {
         (self.means, self.updated) = (self.means(now), now);
         let share = if failed {
@@ -290,18 +294,19 @@ impl Member {
         *share = (*share + SAMPLE_WEIGHT).min(1.0);
     }
 
-    /// Returns true if the share of failures is as high as after this many consecutive ones.
+    /// Returns true if the share of failures is at least what this many consecutive failures
+    /// produce.
     pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
         self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
     }
 
-    /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of
-    /// its last failure has passed, one call tries it.
+    /// Returns true if calls with a key skip the endpoint although it is not ejected. One call
+    /// tries it again whenever its last result is one time constant old.
     pub(super) fn is_skipped(&self, now: Moment) -> bool {
         self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.staleness(now) < 1.0)
     }
 
-    /// Ends a run of failures, and an ejection.
+    /// Resets the failure streak, and ends an ejection.
     pub(super) fn record_success(&mut self, ticket: Ticket, now: Instant) {
         self.last_served = self.last_served.max(Some(ticket.began));
         self.consecutive_failures = 0;
@@ -311,7 +316,7 @@ impl Member {
         }
         if self.is_ejected() {
             self.restore(now);
-            // It has worked all the time, so it needs no slow start.
+            // If a caller caused the failures, the endpoint was healthy and needs no slow start.
             if self.may_be_innocent {
                 self.state = State::Serving;
                 self.ejections = 0;

@@ -9,11 +9,11 @@ use crate::time::Instant;
 use super::member::Member;
 use super::policy::Policy;
 
-/// The names that get a label of their own. A recorder keeps the series of a removed endpoint, so
-/// this counts all names that the balancer has ever had.
+/// The maximum number of endpoint names that get their own label. A recorder keeps the series of a
+/// removed endpoint, so this counts all names that the balancer has ever had.
 const MOST_LABELS: usize = 256;
 
-/// The meters of all endpoints, in the order of the list.
+/// The counters of all endpoints, in the order of the list.
 #[derive(Debug, Default)]
 pub(super) struct MeterList {
     pub(super) each: Vec<Meter>,
@@ -39,7 +39,7 @@ pub(super) struct Meter {
 struct Ejection {
     since: Instant,
     is_by_check: bool,
-    /// The failures of the endpoint before those that have ejected it.
+    /// The endpoint's failure count before the streak that ejected it.
     failures_before: u64,
 }
 
@@ -47,7 +47,7 @@ struct Ejection {
 pub(super) enum Change {
     Ejected(String),
     Returned(String),
-    /// The ejection has ended without a sign of health.
+    /// The ejection has ended without a successful call or check.
     Untested(String),
     WrongCheck(String),
 }
@@ -76,7 +76,7 @@ impl Change {
 }
 
 impl MeterList {
-    /// Follows a new list.
+    /// Updates the entries for a new list. Known endpoints keep their counters.
     pub(super) fn replace(&mut self, members: &[Member], scope: &Scope) {
         let mut known: HashMap<_, _> = self.each.drain(..).map(|it| (it.id, it)).collect();
         for member in members {
@@ -90,12 +90,12 @@ impl MeterList {
         }
     }
 
-    /// Follows the ejections and the checks. Returns the events to log.
+    /// Updates the metrics after ejections or check results. Returns the events to log.
     pub(super) fn follow(&mut self, policy: &Policy, now: Instant) -> Vec<Change> {
         let mut changes = Vec::new();
         for (meter, member) in self.each.iter_mut().zip(&policy.members) {
             changes.extend(meter.follow_ejection(member, now));
-            // One warning covers checks that fail everywhere.
+            // If the checks fail everywhere, a single warning reports that.
             changes.extend(
                 meter
                     .follow_check(member)

@@ -35,26 +35,28 @@
 //! ```
 //!
 //! # Choice
-//! A call draws two endpoints by weight, and takes the one with the lower cost:
+//! The balancer picks two random endpoints by weight, and takes the one with the lower cost:
 //!
 //! ```text
 //! (in_flight + 1) * max(1, latency / (1.5 * latency of the tier)) / (1 - failure_share)^4
 //! ```
 //!
-//! - Latency and failures are moving means of about ten calls. Without calls they fade to a third
-//!   in 10 s, or in ten calls for each endpoint if that takes longer. Under 5 % of failures count
-//!   as none. A call is in flight until its body ends, if the stack follows the body.
+//! - Latency and failures are moving averages over about ten calls. Without calls they decay to a
+//!   third in 10 s, or in ten calls for each endpoint if that takes longer. Under 5 % of failures
+//!   count as none. A call is in flight until its body ends, if the stack tracks the body.
 //! - All streams of an endpoint that are older than 55 s count as at most two calls. If one
-//!   endpoint is slower or fails more, the other one counts no more streams than it has.
-//! - An error response that is no failure, such as a 404, a redirect or `UNIMPLEMENTED`, does not
-//!   count as quick work. An endpoint with many of them gets at most about its share.
-//! - If both endpoints are in trouble, the call draws up to three more.
-//! - A lighter endpoint takes a call only if its cost is lower by the square of the ratio of the
-//!   weights, or if the other one is twice as bad. It never keeps a call at a higher cost.
+//!   endpoint is slower or fails more, the better endpoint is charged for no more streams than the
+//!   worse one has.
+//! - An error response that is not a failure, such as a 404, a redirect or `UNIMPLEMENTED`, does
+//!   not count as a quick success. An endpoint with many of them gets at most about its share.
+//! - If both endpoints are failing or slow, the balancer picks up to three more.
+//! - An endpoint with a lower weight takes a call only if its cost is lower by the square of the
+//!   ratio of the weights, or if the other one is twice as bad. It never keeps a call at a higher
+//!   cost.
 //! - If over a third of an endpoint's calls fail, its timeouts and overload responses show how many
-//!   calls it has room for. If the best endpoint of the last tier is full, the call goes to any
-//!   untried one, even an ejected one. Failing that call is better than a queue that makes all
-//!   calls late.
+//!   concurrent calls it can handle. If the best endpoint of the last tier is full, the call goes
+//!   to any untried one, even an ejected one. Failing that call is better than a queue that makes
+//!   all calls late.
 //!
 //! The balancer sends each request once. A `retry` or a `hedge` above it sends it again, from the
 //! stack's budget. That attempt avoids the last four endpoints of its call while others are left.
@@ -66,14 +68,15 @@
 //!
 //! - Failures include a timeout and an error of `poll_ready`. The loser of a hedge is only slow.
 //! - A body that breaks or stalls is a failure too, and so is a failure in gRPC trailers. The
-//!   stack's `body_timeout` follows the body, or the breaker of `tonic_client`, unless that is off.
-//! - The failure of a retry or a hedge is no evidence, unless the request did not run. If it is in
-//!   the last tier, the first failure of that call in an earlier tier is taken back too.
+//!   stack's `body_timeout` tracks the body. So does the breaker of `tonic_client`, unless it is
+//!   off.
+//! - The failure of a retry or a hedge does not count, unless the request did not run. If that
+//!   failure is in the last tier, the call's first failure in an earlier tier is retracted too.
 //! - A failure does not count if a call that began later has succeeded.
-//! - A call that is cancelled after 100 ms and three times the usual latency is a failure. Such
-//!   calls count once while they overlap.
-//! - A 429 may be the quota of one caller. Consecutive ones with the same key count once. Without a
-//!   key they eject only if there is a next tier.
+//! - A call that is cancelled after 100 ms and three times the usual latency is a failure.
+//!   Overlapping calls of this kind count as one failure.
+//! - A 429 may concern the quota of only one caller. Consecutive 429s with the same key count once.
+//!   Without a key they eject only if there is a next tier.
 //! - Quick failures must outnumber the endpoint's calls in flight, because those may succeed.
 //! - At most half of the last tier is ejected, so a single endpoint never is.
 //! - If the whole tier fails often, an ejection needs more failures. That does not apply if over
@@ -94,17 +97,19 @@
 //! - Ten consecutive failures eject a whole tier, if there is a next one. So does one timeout
 //!   after three times the usual latency, if ten calls are in flight and none has succeeded since.
 //! - A call moves to the next tier after it has tried two endpoints of one, or all of them.
-//! - It also moves after a `Retry-After`. The retry then waits only for its own back-off.
+//! - It also moves after a `Retry-After`. The retry then waits only for its own backoff.
 //! - While the last tier is down, only retries go there.
-//! - A tier that gets no first attempts gets no probes either. So it is as new once the calls have
-//!   passed it by for `max_ejection` and 32 calls.
+//! - A tier that gets no first attempts gets no probes either. So its state is reset once it has
+//!   been unused for `max_ejection` and 32 calls.
 //!
 //! # Failover
 //! A status in [`failover_on`](BalanceConfig::failover_on) is a failure of its endpoint. The retry
 //! sends the call to the next tier, or else to an untried endpoint of the same tier.
 //!
-//! - **The request counts as not run, so a POST moves too.** That does not apply after a redirect.
-//! - The call needs an attempt and the budget, but obeys no `Retry-After` of that response.
+//! - **The request counts as not run, so a POST fails over too.** That does not apply after a
+//!   redirect.
+//! - The failover uses up an attempt and needs retry budget. It ignores the response's
+//!   `Retry-After`.
 //! - If no endpoint is left, the stack treats the response as it would without the setting.
 //! - Balancer and stack need classifiers that read the status, such as their defaults. A closure
 //!   does not, and must return the failure itself.
@@ -117,20 +122,22 @@
 //! - With `ReqwestService`, a refused connection does not prove that nothing ran, because reqwest
 //!   follows redirects.
 //! - A check passes through the endpoint's own client, so it counts against a quota there.
-//! - Each weight is a setting of its own: a source changes only the names that it has. In the
-//!   environment it is `STACKS__STOCK__BALANCE__WEIGHTS__CANARY_EU_EXAMPLE=10`.
+//! - Each weight is a separate setting: a settings source changes only the names that it contains.
+//!   An example of an environment variable is
+//!   `STACKS__STOCK__BALANCE__WEIGHTS__CANARY_EU_EXAMPLE=10`.
 //!
 //! # Active checks
-//! With an [`ActiveCheck`], an endpoint that drains leaves before a call fails, and a dead one gets
-//! no probes. There are ready checks for an HTTP path and for `grpc.health.v1`.
+//! With an [`ActiveCheck`], a draining endpoint is removed before a call fails, and a dead one gets
+//! no probes. There are built-in checks for an HTTP path and for `grpc.health.v1`.
 //!
 //! # Sticky keys
 //! With `by_key`, each key has its own order of the endpoints (rendezvous hashing). A call takes
-//! the first one with room: for 1.25 times its share of the calls in flight, and at least for 8. A
-//! new endpoint takes its share of the keys during its slow start, and no other key moves.
+//! the first one with free capacity. The capacity is 1.25 times the endpoint's share of the calls
+//! in flight, and at least 8. A new endpoint takes its share of the keys during its slow start, and
+//! no other key moves.
 //!
-//! Keys also skip a failing endpoint that its tier cannot spare. One call tries it every 10 s, or
-//! after ten calls for each endpoint if that takes longer.
+//! Keys also skip a failing endpoint that cannot be ejected because half of its tier already is.
+//! One call tries it every 10 s, or after ten calls for each endpoint if that takes longer.
 //!
 //! The order depends only on the key, the names and the weights, and is the same in all releases.
 //! With equal weights the highest `xxh3(le(xxh3(name)) ++ le(xxh3(key)))` comes first, where `le`
@@ -151,7 +158,7 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total` | as for every layer, with `layer="balance"` |
-//! | `mainstay_endpoint_calls_total` | attempts, by `endpoint` and `outcome`: `ok`, `error`, `cancelled`; by their head |
+//! | `mainstay_endpoint_calls_total` | attempts, by `endpoint` and `outcome`: `ok`, `error`, `cancelled`; counted at the response headers |
 //! | `mainstay_endpoint_ejections_total` | times that a serving `endpoint` was ejected |
 //! | `mainstay_endpoint_ejected` | 1 while the `endpoint` is ejected, by its calls or its checks |
 //!
@@ -165,9 +172,9 @@
 //! It is innermost, and must run in the task of the retry and the timeout. Put a `Buffer` inside
 //! the endpoints, and not above the balancer. The stack's `classify` does not reach the balancer.
 //!
-//! A closure as the balancer's classifier sees only heads, and should return `Outcome::Ignored` for
-//! an error response that is no failure. A type of your own can implement the other methods of
-//! [`Classify`](crate::Classify) instead.
+//! A closure as the balancer's classifier sees only the response headers, and should return
+//! `Outcome::Ignored` for an error response that is not a failure. A type of your own can implement
+//! the other methods of [`Classify`](crate::Classify) instead.
 
 mod capacity;
 mod check;

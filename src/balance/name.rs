@@ -17,7 +17,8 @@ thread_local! {
 struct Latest(Option<EndpointName>);
 
 /// The name of the endpoint that a result came from. It is an extension of each HTTP or gRPC
-/// response. An error stays that of the client, so [`track`](Self::track) returns its endpoint.
+/// response. Errors pass through unchanged, so use [`track`](Self::track) to get the endpoint of an
+/// error.
 ///
 /// ```
 /// use mainstay::balance::{Balance, BalanceConfig, Endpoint, EndpointName};
@@ -51,7 +52,7 @@ impl EndpointName {
 
     /// Makes this the endpoint of the tracked call, if there is one.
     pub(super) fn record(&self) {
-        // The value is gone while its thread ends.
+        // `try_with` fails while the thread is shutting down.
         let _ = TRACKED.try_with(|tracked| {
             if let Some(latest) = &mut *tracked.borrow_mut() {
                 latest.0 = Some(self.clone());
@@ -86,7 +87,8 @@ impl<F: Future> Future for Tracked<F> {
     }
 }
 
-/// Takes the endpoint of one poll, and restores an outer tracked call, also after a panic.
+/// When dropped, saves the endpoint that this poll has recorded, and restores the outer tracked
+/// call. This also happens after a panic.
 struct Lent<'a>(&'a mut Latest, Option<Latest>);
 
 impl Drop for Lent<'_> {

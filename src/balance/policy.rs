@@ -1,4 +1,4 @@
-//! Decides where a call goes. The module `ending` decides which endpoints are ejected.
+//! Decides where a call goes. The module `ejection` decides which endpoints are ejected.
 //!
 //! # Invariants
 //! - I1: if there is an endpoint, every call gets one.
@@ -7,12 +7,13 @@
 //! - I4: a call avoids the endpoints that it has tried while another one is serving.
 //! - I5: the result of a call from before an ejection changes only the load.
 //! - I6: a first attempt without a key reads a fixed number of endpoints while none changes state.
-//! - I7: every ejection ends while calls succeed: by a probe, or because calls pass its tier by.
+//! - I7: every ejection ends while calls succeed: by a probe, or because its tier is unused.
 //! - I8: an endpoint that is not ready gets no call while the ready ones can serve all calls.
 //!
-//! I3 and I6 yield to the call that tests a verdict; see the module `doubt`.
+//! I3 and I6 do not apply to a call that tests an avoided endpoint; see the module `recheck`.
 //!
-//! They also yield in overload: if the best endpoint of the last tier is full, any one is drawn.
+//! They also do not apply in overload: if the best endpoint of the last tier is full, the call goes
+//! to a random one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,16 +50,16 @@ pub(super) struct Ticket {
     pub(super) id: u32,
     pub(super) epoch: u32,
     pub(super) key: Option<u64>,
-    /// The calls that were in flight there before this one.
+    /// The calls that were in flight on this endpoint when the attempt began.
     pub(super) ahead: u32,
     pub(super) began: Instant,
     /// True for a retry or a hedge.
     pub(super) is_retry: bool,
-    /// True if the call tests a doubtful verdict.
+    /// True if the call tests an avoided endpoint.
     pub(super) is_test: bool,
-    /// The first endpoint of a call that now reaches the last tier.
+    /// The id of the call's first endpoint, if this is the call's first retry in the last tier.
     pub(super) suspect: Option<u32>,
-    /// True if the settings list statuses that move a call.
+    /// True if `failover_on` lists any status.
     pub(super) may_move: bool,
 }
 
@@ -73,28 +74,29 @@ impl Ticket {
 pub(super) struct Policy {
     pub(super) config: BalanceConfig,
     pub(super) members: Vec<Member>,
-    /// By number. A tier may be empty.
+    /// Indexed by tier number. A tier may be empty.
     pub(super) tiers: Vec<Tier>,
     /// The tier that takes all calls that reach it: the last one that is not down.
     pub(super) last: u8,
-    /// The first attempts so far, and all attempts for each endpoint.
+    /// The number of first attempts so far.
     pub(super) calls: u64,
+    /// All attempts so far, divided by the number of endpoints.
     rounds: f64,
     latest_id: u32,
-    /// The next step of a slow start.
+    /// The time of the next step of a slow start.
     step_at: Option<Instant>,
     /// `Some` if an endpoint may have been ejected or restored. The reader resets it.
     pub(super) changed_at: Option<Instant>,
-    /// True from a call that finds no other in flight until the next success.
+    /// Set when a call finds no other call in flight. The next success clears it.
     pub(super) may_be_burst: bool,
     pub(super) hold: Option<Hold>,
     /// Calls do not wait for another test of the checks before this instant.
     pub(super) next_hold: Option<Instant>,
-    /// True if a serving endpoint has failed, and no verdict was tested since.
+    /// True if a serving endpoint has failed, and no avoided endpoint was tested since.
     pub(super) has_new_failure: bool,
     /// True while active checks run.
     pub(super) is_checked: bool,
-    /// True while all endpoints fail them.
+    /// True while all endpoints fail their checks.
     pub(super) ignores_checks: bool,
     pub(super) out: Out,
 }
@@ -182,7 +184,8 @@ impl Policy {
         }
     }
 
-    /// Keeps I7: a tier that the calls pass by gets no probes, so it becomes as new.
+    /// Resets the tiers that are unused. They get no probes, so nothing else would end their
+    /// ejections (I7).
     pub(super) fn expire(&mut self, now: Instant) {
         let (moment, mut has_expired) = (self.moment(now), false);
         for (number, tier) in (0..).zip(&mut self.tiers) {
@@ -221,7 +224,8 @@ impl Policy {
         self.restore_excess(now);
     }
 
-    /// Keeps I2 after the list or the last tier has changed.
+    /// Ends ejections that exceed half of the last tier (I2), after the list or the last tier has
+    /// changed.
     fn restore_excess(&mut self, now: Instant) {
         let mut has_restored = false;
         for (number, tier) in (0..).zip(&self.tiers).skip(self.last.into()) {
@@ -256,14 +260,14 @@ impl Policy {
         } else {
             self.pick_first(wanted, &mut dice, now)?
         };
-        // The result of a test is evidence, also if the attempt is a retry.
+        // The result of a test counts, even if the attempt is a retry.
         let tested = self.choose_test(index, wanted.tried, now);
         let is_retry = is_retry && tested.is_none();
         let index = tested.unwrap_or(index);
         let number = self.members.get(index)?.listing.tier;
         let is_near = |member: &Member| member.listing.tier == number && is_tried(member);
         let arrives = is_retry && number >= self.last && !self.members.iter().any(is_near);
-        // The retries of one burst must not look like calls that have passed its tier by.
+        // Retries do not count. Otherwise those of one burst could make a tier look unused.
         self.calls = self.calls.saturating_add((!is_retry).into());
         self.rounds += 1.0 / f64::from(u32::try_from(self.members.len()).ok()?);
         let member = self.members.get_mut(index)?;
@@ -312,11 +316,13 @@ impl Policy {
         None
     }
 
-    /// Returns the ejected endpoint that this call probes. The first probe of the tier is `due`.
+    /// Returns the ejected endpoint that this call probes. `due` is the time of the tier's next
+    /// probe.
     fn probe(&self, tier: u8, key: Option<u64>, due: Instant, now: Instant) -> Option<usize> {
         let overdue = now.checked_duration_since(due)?;
         let is_own = |member: &Member| member.listing.tier == tier && member.is_in_use();
-        // A key probes only its own endpoint, unless no such key comes.
+        // A call with a key probes only that key's endpoint, unless the probe is overdue by
+        // `max_ejection`.
         let Some(key) = key.filter(|_| overdue < self.config.max_ejection) else {
             let is_first = |member| is_own(member) && member.next_probe() == Some(due);
             return self.members.iter().position(is_first);
@@ -340,7 +346,7 @@ impl Policy {
                 is_own(member) && !member.is_ejected() && !is_tried(member)
             });
             if !tier.serving.is_empty() {
-                // Each reason against a tier outweighs the ones after it.
+                // The reasons to avoid a tier, with the most important one first.
                 let against = (number < wanted.tried.first_tier(), fresh.is_empty(), !stays);
                 options.push((against, number, tier, fresh));
             }
@@ -385,7 +391,7 @@ impl Policy {
         })
     }
 
-    /// Returns the next tier after that of an endpoint that has a serving endpoint.
+    /// Returns the first tier after this endpoint's tier that has a serving endpoint.
     pub(super) fn tier_after(&self, index: usize) -> Option<u8> {
         let own = self.members.get(index)?.listing.tier;
         let mut tiers = (0..).zip(&self.tiers);
@@ -393,8 +399,8 @@ impl Policy {
         next.map(|(number, _)| number)
     }
 
-    /// Returns the tier to which a call moves from an endpoint: the next one with a serving
-    /// endpoint that the call has not tried, or else its own if that has one.
+    /// Returns the tier that a call fails over to from this endpoint. That is the next tier with a
+    /// serving, untried endpoint, or else the endpoint's own tier if it has one.
     pub(super) fn failover(&self, index: usize, tried: Tried) -> Option<u8> {
         let own = self.members.get(index)?;
         let is_fresh = |it: &&Member| {

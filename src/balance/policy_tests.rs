@@ -1,4 +1,4 @@
-//! Checks the invariants of the policy in random histories.
+//! Checks the invariants of the policy in random sequences of events.
 
 use super::*;
 use crate::balance::checked::Finding;
@@ -30,7 +30,7 @@ impl History {
         history
     }
 
-    /// Sends calls at once, which all succeed after 10 ms.
+    /// Sends concurrent calls, which all succeed after 10 ms.
     fn serve(&mut self, calls: u32) -> Vec<Ticket> {
         let pick = |_| {
             let wanted = Wanted {

@@ -39,16 +39,17 @@ pub(super) struct Picked {
 /// The reason why an attempt has no endpoint yet.
 pub(super) enum Unpicked {
     NoList,
-    /// It waits until this instant for the results of other attempts.
+    /// The attempt waits until this instant for the results of test calls.
     Held(Instant),
 }
 
-/// The part that a handle has too. It keeps no connection open.
+/// The state that the pool shares with its handles. It holds no services, so a handle keeps no
+/// connection open.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) state: Lock<State>,
     pub(super) calls: Calls,
-    /// Has no permits, and is closed with the first list.
+    /// Calls wait here until the first endpoint list arrives. Closing the semaphore wakes them.
     pub(super) unlisted: Semaphore,
     /// Notified when an endpoint keeps failing, because its address may have changed.
     pub(super) doubts: Notify,
@@ -58,7 +59,8 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub(super) policy: Policy,
     pub(super) meters: MeterList,
-    /// True once the list is known to change. A weight may then be for a later endpoint.
+    /// True if the list comes from DNS or has been replaced. A weight may then name an endpoint
+    /// that is not listed yet.
     pub(super) is_dynamic: bool,
     /// The error of the last lookup.
     pub(super) problem: Option<String>,
@@ -128,7 +130,7 @@ impl<E> Pool<E> {
 
     /// Chooses an endpoint, and returns a clone of it.
     ///
-    /// The ticket is stored first, so that it is returned even if `clone` panics.
+    /// Stores the ticket in `picked` first, so that the attempt is finished even if `clone` panics.
     pub(super) fn pick(
         &self,
         key: Option<u64>,
@@ -178,7 +180,8 @@ impl<E> Pool<E> {
 }
 
 impl Shared {
-    /// Returns true if a response with this status moves its call. `None` is an unknown status.
+    /// Returns true if `failover_on` lists this status. `None` means that the classifier reads no
+    /// status.
     pub(super) fn is_listed(&self, status: Option<u16>) -> bool {
         let mut state = self.state.lock();
         if let Some(status) = status {
@@ -196,7 +199,7 @@ impl Shared {
     }
 
     /// Records the end of an attempt. Returns the tier to which the call can move, if the endpoint
-    /// has requested a wait or has sent a listed status.
+    /// has requested a wait or has sent a status in `failover_on`.
     pub(super) fn finish(
         &self,
         ticket: Ticket,
@@ -226,8 +229,8 @@ impl Shared {
         next_tier
     }
 
-    /// Checks the weights against the endpoints. Only weights that change can be wrong, so that an
-    /// endpoint that has left never blocks other settings.
+    /// Checks the weights against the endpoints. Unchanged weights always pass, so that the weight
+    /// of a removed endpoint never blocks a change to other settings.
     pub(super) fn check(&self, config: &BalanceConfig) -> Result<(), ConfigError> {
         let state = self.state.lock();
         if config.weights == state.policy.config.weights {

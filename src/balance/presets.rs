@@ -19,7 +19,7 @@ impl BalanceLayer<ByStatus> {
     /// Creates a layer that reads the status of responses; see [`ByStatus`].
     ///
     /// # Errors
-    /// If the list is empty or has a name twice, or if a setting is out of range.
+    /// If the list is empty or has a duplicate name, or if a setting is out of range.
     pub fn http(
         name: impl Into<Name>,
         endpoints: impl Endpoints<BaseUrl>,

@@ -30,7 +30,7 @@ impl<S> Balance<S> {
     /// Creates a balancer for the service called `name`. Each error is a failure of its endpoint.
     ///
     /// # Errors
-    /// If the list is empty or has a name twice, or if a setting is out of range.
+    /// If the list is empty or has a duplicate name, or if a setting is out of range.
     pub fn new(
         name: impl Into<Name>,
         endpoints: impl Endpoints<S>,
@@ -58,8 +58,8 @@ impl<S, K, F> Balance<S, K, F> {
         }
     }
 
-    /// Sends the requests with one [key](super#sticky-keys) to one endpoint. A request without a
-    /// key is balanced as usual.
+    /// Sends requests with the same [key](super#sticky-keys) to the same endpoint. A request
+    /// without a key is balanced as usual.
     #[must_use]
     pub fn by_key<Req, T, N>(self, key: N) -> Balance<S, K, N>
     where
@@ -86,7 +86,7 @@ impl<S, K, F> Balance<S, K, F> {
         Ok(self)
     }
 
-    /// Sets the random source that draws the endpoints.
+    /// Sets the random source for the choice of endpoints.
     #[must_use]
     pub fn rng(mut self, rng: Rng) -> Self {
         self.rng = rng;
@@ -94,10 +94,10 @@ impl<S, K, F> Balance<S, K, F> {
     }
 
     /// Replaces the endpoints of all clones. An endpoint with a known name keeps its state, and
-    /// takes the new service, tier and weight. Calls to a removed endpoint run to their end.
+    /// takes the new service, tier and weight. Calls to a removed endpoint can finish.
     ///
     /// # Errors
-    /// If the list is empty or wrong. The old list then stays.
+    /// If the list is empty or invalid. The old list then stays.
     pub fn replace(
         &self,
         endpoints: impl IntoIterator<Item = Endpoint<S>>,

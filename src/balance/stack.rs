@@ -1,4 +1,4 @@
-//! The place of the balancer's layer in a client's stack.
+//! Adds the balancer to a client stack.
 
 use tower::layer::util::Identity;
 
@@ -21,8 +21,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
 {
     /// Sends each attempt to one of several URLs; see [`balance`](crate::balance).
     ///
-    /// The layer takes the place of [`around_attempt`](Self::around_attempt). Add a layer that signs
-    /// requests after it, so that it sees the final URL.
+    /// The layer takes the position of [`around_attempt`](Self::around_attempt). Add a layer that
+    /// signs requests after it, so that it sees the final URL.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn balance<Classifier>(
         self,

@@ -1,4 +1,4 @@
-//! The bodies of one endpoint that are being read.
+//! Counts the response bodies of one endpoint that are still being read.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use crate::time::Instant;
 use crate::verdict::{QUIET, REMEMBERED};
 
-/// All older streams together count as at most this many calls. Most of them are idle watches,
-/// which pile up on the endpoints that have not failed. A few may still be long work.
+/// All old streams together count as at most this many calls. Most are idle subscriptions, which
+/// pile up on the endpoints that have not failed. A few may still be long-running work.
 const OLD_STREAMS: u32 = 2;
 
 /// The streams, in groups by the time of their request. The newest group is the first.
@@ -40,7 +40,7 @@ impl Streams {
         self.0.iter().map(Group::open).fold(0, u32::saturating_add)
     }
 
-    /// Returns the number of calls that the streams count as.
+    /// Returns the load of the streams, as an equivalent number of calls.
     pub(super) fn load(&self, now: Instant) -> u32 {
         let (mut young, mut old) = (0_u32, 0_u32);
         for group in &self.0 {

@@ -10,7 +10,7 @@ use crate::sync::Lock;
 
 pub(super) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The task of the lookups or of the checks, if there is one. Dropping this ends it.
+/// The background task for DNS lookups or for active checks, if any. Dropping this aborts the task.
 #[derive(Default)]
 pub(super) struct Task {
     work: OnceLock<Box<dyn Fn() -> BoxFuture<()> + Send + Sync>>,
@@ -18,7 +18,7 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Sets the work of the task, unless it has some.
+    /// Sets the work of the task, unless it is already set.
     pub(super) fn define(&self, work: impl Fn() -> BoxFuture<()> + Send + Sync + 'static) {
         self.work.get_or_init(|| Box::new(work));
     }
@@ -27,7 +27,8 @@ impl Task {
         self.work.get().is_some()
     }
 
-    /// Starts the task unless it runs. A balancer can be made outside a runtime, or outlive one.
+    /// Starts the task unless it is running. Calls retry this, because a balancer can be created
+    /// outside a runtime, or outlive one.
     pub(super) fn start(&self) {
         if let (Some(work), Ok(runtime)) = (self.work.get(), Handle::try_current()) {
             let mut running = self.running.lock();

@@ -8,20 +8,21 @@ use crate::time::Instant;
 use super::choice::Candidates;
 use super::member::{Member, SPORADIC, State};
 
-/// The weight of one result in the moving means of a tier.
+/// The weight of one result in the moving averages of a tier.
 const SAMPLE_WEIGHT: f64 = 0.01;
 
-/// The mean latency of fewer calls is chance.
+/// The minimum number of successes for a reliable mean latency.
 const FEW_CALLS: f64 = 10.0;
 
 /// A tier keeps all its calls while this multiple of its available share is at least 1. It is the
 /// overprovisioning factor of Envoy.
 const HEADROOM: f64 = 1.4;
 
-/// Consecutive failures are bad luck if they are more probable than this.
+/// A failure streak is put down to chance if it is more probable than this.
 const BAD_LUCK: f64 = 0.0001;
 
-/// A tier has one probe in this number of calls. Each failed probe doubles it, up to the second.
+/// The number of calls between two probes in a tier. It begins at the start of the range, and
+/// doubles with each failed probe, up to the end.
 const CALLS_PER_PROBE: RangeInclusive<u32> = 4..=32;
 
 #[derive(Debug, Default)]
@@ -40,16 +41,17 @@ pub(super) struct Tier {
     pub(super) consecutive_failures: u32,
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
-    /// The lowest such mean since the checks have taken an endpoint out. A queue raises the mean.
+    /// The lowest mean latency since the checks excluded an endpoint. A queue raises the current
+    /// mean, so that cannot be the baseline.
     unqueued_latency: Option<f64>,
-    /// The key of the last call that was beyond a quota.
+    /// The key of the last call that exceeded a quota.
     pub(super) limited_key: Option<u64>,
-    /// The time and the number of the last call that could change the verdicts on this tier.
+    /// The time and the number of the last call that could change this tier's health state.
     reached: Option<(Instant, u64)>,
     successes: f64,
     last_success: Option<Instant>,
     failure_share: f64,
-    /// The part of that share whose requests have failed in the last tier too.
+    /// The part of `failure_share` that comes from requests that also failed in the last tier.
     excused_share: f64,
 }
 
@@ -70,7 +72,7 @@ impl Tier {
             _ if member.checked.is_out => 0.0,
             State::Ejected(_) => 0.0,
             State::Returned(_) => member.ramp,
-            // More endpoints are no reason to leave the tier.
+            // The slow start of a newly added endpoint must not move calls to the next tier.
             State::Serving | State::Added(_) => 1.0,
         };
         let sum = |part: &dyn Fn(&Member) -> f64| -> f64 {
@@ -89,14 +91,15 @@ impl Tier {
         self.ejected < self.size / 2
     }
 
-    /// Returns true if the failures of the whole tier do not explain those of one endpoint. A tier
-    /// is left anyway if it fails many calls that a next tier may serve.
+    /// Returns true if an endpoint's failure streak is too long to be explained by the tier's
+    /// failure rate. Also returns true if the tier fails many calls that a next tier may serve.
     pub(super) fn is_outlier(&self, consecutive_failures: u32, has_next: bool) -> bool {
         self.failure_share.powf(consecutive_failures.into()) < BAD_LUCK
             || (has_next && self.failure_share - self.excused_share > SPORADIC)
     }
 
-    /// Spaces the probes. If calls are rare, each would otherwise probe a dead endpoint.
+    /// Sets the number of calls until the next probe. If calls are rare, each one would otherwise
+    /// probe a dead endpoint.
     pub(super) fn space_probes(&mut self, ejections: u32) {
         let (fewest, most) = CALLS_PER_PROBE.into_inner();
         let doubled = fewest.saturating_mul(2_u32.saturating_pow(ejections.saturating_sub(1)));
@@ -107,7 +110,8 @@ impl Tier {
         self.reached = Some((now, call));
     }
 
-    /// Returns true if the calls have passed the tier by for as long as two probes can be apart.
+    /// Returns true if the tier has been unused for the longest gap between two probes, both in
+    /// time and in calls.
     pub(super) fn is_stale(&mut self, max_ejection: Duration, call: u64, now: Instant) -> bool {
         let (at, number) = *self.reached.get_or_insert((now, call));
         let idle = now.saturating_duration_since(at);
@@ -120,8 +124,8 @@ impl Tier {
         (self.latency > 0.0).then(|| elapsed.as_secs_f64() / self.latency)
     }
 
-    /// Returns true if a response took this multiple of the latency without a queue. `is_reduced`
-    /// is true while the checks have taken an endpoint out.
+    /// Returns true if a response took over `factor` times the latency without a queue.
+    /// `is_reduced` is true while the checks exclude an endpoint.
     pub(super) fn is_late(&mut self, elapsed: Duration, factor: u32, is_reduced: bool) -> bool {
         let lowest = self.unqueued_latency.unwrap_or(f64::MAX).min(self.latency);
         self.unqueued_latency = (is_reduced && self.successes >= FEW_CALLS).then_some(lowest);
@@ -129,7 +133,8 @@ impl Tier {
         limit.is_some_and(|limit| elapsed.as_secs_f64() > limit)
     }
 
-    /// An error response has no latency, because it would make the endpoints that work look slow.
+    /// Records a success. `latency` is `None` for an error response, because quick errors would
+    /// make the working endpoints look slow.
     pub(super) fn record_success(&mut self, latency: Option<Duration>, now: Instant) {
         self.last_success = Some(now);
         if let Some(elapsed) = latency {
@@ -151,7 +156,7 @@ impl Tier {
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
     }
 
-    /// Takes one failure back.
+    /// Retracts one failure.
     pub(super) fn excuse(&mut self) {
         self.excused_share = (self.excused_share + SAMPLE_WEIGHT).min(self.failure_share);
         self.consecutive_failures = self.consecutive_failures.saturating_sub(1);
