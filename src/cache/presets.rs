@@ -4,7 +4,7 @@ use http::Uri;
 use http::request::Parts;
 
 use crate::error::ConfigError;
-use crate::http::{ByUrl, ServerErrors, cache_key, spellings};
+use crate::http::{ByUrl, ServerErrors, cache_key, equivalent_keys};
 use crate::value::Name;
 
 use super::{CacheConfig, CacheLayer};
@@ -65,7 +65,7 @@ impl<K> CacheLayer<ByUrl, K> {
     /// If the requests have only a path and a `Host`, pass `http://` with that host and the path.
     /// In a nested router of axum, pass the whole path.
     pub fn invalidate(&self, url: &Uri) {
-        for key in spellings(cache_key(url, None)) {
+        for key in equivalent_keys(cache_key(url, None)) {
             self.remove(&key);
         }
     }

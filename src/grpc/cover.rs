@@ -11,7 +11,7 @@ use pin_project::pin_project;
 use crate::classify::Outcome;
 use crate::context::Deadline;
 use crate::deadline::Cover;
-use crate::http::{Bodies, BodyLimits, Cut, Watched};
+use crate::http::{BodyError, BodyLimits, BodyMetrics, LimitedBody};
 use crate::telemetry::Tally;
 use crate::value::Name;
 
@@ -29,14 +29,14 @@ use super::ByCode;
 /// [`http::CoverBody`](crate::http::CoverBody).
 #[derive(Clone, Debug)]
 pub struct CoverStream {
-    bodies: Arc<Bodies>,
+    metrics: Arc<BodyMetrics>,
 }
 
 impl CoverStream {
     /// Creates a cover. Its metrics have the label `name`: use the name of the deadline layer.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
-            bodies: Arc::new(Bodies::new("body_deadline", name.into())),
+            metrics: Arc::new(BodyMetrics::new("body_deadline", name.into())),
         }
     }
 }
@@ -47,9 +47,9 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let tally = Tally::new(&self.bodies);
+        let call_guard = Tally::new(&self.metrics);
         response.map(|body| CoveredStream {
-            watched: Watched::counted(body, limits, tally),
+            limited: LimitedBody::counted(body, limits, call_guard),
         })
     }
 
@@ -68,14 +68,14 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
 #[derive(Debug)]
 pub struct CoveredStream<B> {
     #[pin]
-    watched: Watched<B>,
+    limited: LimitedBody<B>,
 }
 
 /// A body without a deadline, for responses that are made from rejections.
 impl<B: Default> Default for CoveredStream<B> {
     fn default() -> Self {
         Self {
-            watched: Watched::unwatched(B::default()),
+            limited: LimitedBody::unlimited(B::default()),
         }
     }
 }
@@ -88,21 +88,21 @@ impl<B: Body> Body for CoveredStream<B> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        self.project().watched.poll_frame(cx).map(|item| {
+        self.project().limited.poll_frame(cx).map(|item| {
             item.map(|frame| match frame {
                 Ok(frame) => Ok(frame),
-                Err(Cut::Inner(error)) => Err(error),
-                Err(Cut::Expired(_)) => Ok(Frame::trailers(deadline_exceeded())),
+                Err(BodyError::Inner(error)) => Err(error),
+                Err(BodyError::Expired(_)) => Ok(Frame::trailers(deadline_exceeded())),
             })
         })
     }
 
     fn is_end_stream(&self) -> bool {
-        self.watched.is_end_stream()
+        self.limited.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.watched.size_hint()
+        self.limited.size_hint()
     }
 }
 

@@ -9,7 +9,7 @@ use http::{HeaderMap, Response};
 use tower::Layer;
 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::http::{Answer, Answers, Respond, hint, key_status};
+use crate::http::{ErrorStatus, Respond, RespondSettings, coordination_header, key_status};
 
 use super::Code;
 use super::code::GRPC_STATUS;
@@ -57,13 +57,13 @@ const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 /// `Status`.
 #[derive(Clone, Debug)]
 pub struct RespondLayer {
-    answers: Arc<Answers<Code>>,
+    settings: Arc<RespondSettings<Code>>,
 }
 
 impl Default for RespondLayer {
     fn default() -> Self {
         Self {
-            answers: Arc::new(Answers::new("grpc")),
+            settings: Arc::new(RespondSettings::new("grpc")),
         }
     }
 }
@@ -82,7 +82,7 @@ impl RespondLayer {
         if code == Code::Ok {
             return Err(ConfigError::new("code", code.number(), "1 to 16"));
         }
-        Arc::make_mut(&mut self.answers).set(kind, code);
+        Arc::make_mut(&mut self.settings).set(kind, code);
         Ok(self)
     }
 
@@ -90,7 +90,7 @@ impl RespondLayer {
     /// callers may know their internal structure.
     #[must_use]
     pub fn name_layers(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).name_layers();
+        Arc::make_mut(&mut self.settings).name_layers();
         self
     }
 
@@ -102,7 +102,7 @@ impl RespondLayer {
     /// For the stack of one service, write `.map_respond(RespondLayer::frees_key)`.
     #[must_use]
     pub fn frees_key(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).free_key();
+        Arc::make_mut(&mut self.settings).free_key();
         self
     }
 }
@@ -111,22 +111,25 @@ impl<S> Layer<S> for RespondLayer {
     type Service = Respond<S, Code>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Respond::new(inner, Arc::clone(&self.answers))
+        Respond::new(inner, Arc::clone(&self.settings))
     }
 }
 
-impl<B: Default> Answer<B> for Code {
+impl<B: Default> ErrorStatus<B> for Code {
     /// Not needed: every gRPC call is a POST.
     type Reads = ();
 
-    fn answer(rejection: Option<&Rejection>, answers: &Answers<Self>) -> Response<B> {
+    fn error_response(
+        rejection: Option<&Rejection>,
+        settings: &RespondSettings<Self>,
+    ) -> Response<B> {
         let mut response = Response::new(B::default());
         *response.headers_mut() = match rejection {
             None => head(Self::Unknown),
             Some(rejection) => {
-                let code = answers.code(rejection.kind());
+                let code = settings.code(rejection.kind());
                 let code = code.unwrap_or_else(|| default_code(rejection));
-                let name = answers.names_layers().then(|| rejection.layer());
+                let name = settings.names_layers().then(|| rejection.layer());
                 metadata(rejection, code, name)
             }
         };
@@ -158,7 +161,7 @@ pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) ->
         headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(-1));
     }
     key_status::write(rejection.kind(), &mut headers);
-    if let Some((name, value)) = hint(rejection) {
+    if let Some((name, value)) = coordination_header(rejection) {
         headers.insert(name, value);
     }
     headers
@@ -244,8 +247,8 @@ mod tests {
         Rejection::new(kind, executed, "ledger-primary".into())
     }
 
-    fn answer(rejection: Option<&Rejection>, layer: &RespondLayer) -> Response<()> {
-        let response = Code::answer(rejection, &layer.answers);
+    fn error_response(rejection: Option<&Rejection>, layer: &RespondLayer) -> Response<()> {
+        let response = Code::error_response(rejection, &layer.settings);
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()[CONTENT_TYPE], "application/grpc");
         response
@@ -259,7 +262,7 @@ mod tests {
     fn rejection_has_code_and_message_without_layer_name() {
         for (kind, code) in KINDS {
             let rejection = rejection(kind, Executed::No).with_source(Arc::new(std::fmt::Error));
-            let response = answer(Some(&rejection), &RespondLayer::new());
+            let response = error_response(Some(&rejection), &RespondLayer::new());
             assert_eq!(header(&response, "grpc-status"), Some(code), "{kind:?}");
             assert_eq!(header(&response, "grpc-message"), Some(kind.entry().detail));
             let encoded = message("", Some(kind.entry().detail));
@@ -276,13 +279,13 @@ mod tests {
     #[test]
     fn broken_upstream_response_is_unavailable() {
         let rejection = rejection(Kind::BodyFailed, Executed::Unknown).of_response();
-        let response = answer(Some(&rejection), &RespondLayer::new());
+        let response = error_response(Some(&rejection), &RespondLayer::new());
         assert_eq!(header(&response, "grpc-status"), Some("14"));
     }
 
     #[test]
     fn other_error_is_unknown_without_message() {
-        let response = answer(None, &RespondLayer::new());
+        let response = error_response(None, &RespondLayer::new());
         assert_eq!(header(&response, "grpc-status"), Some("2"));
         assert_eq!(response.headers().len(), 2);
     }
@@ -292,11 +295,11 @@ mod tests {
         let layer = RespondLayer::new();
         let layer = layer.code(Kind::Timeout, Code::Internal).unwrap();
         let layer = layer.code(Kind::Timeout, Code::Unavailable).unwrap();
-        let timeout = answer(Some(&rejection(Kind::Timeout, Executed::Unknown)), &layer);
+        let timeout = error_response(Some(&rejection(Kind::Timeout, Executed::Unknown)), &layer);
         assert_eq!(header(&timeout, "grpc-status"), Some("14"));
         let passed = rejection(Kind::DeadlineExceeded, Executed::No);
         assert_eq!(
-            header(&answer(Some(&passed), &layer), "grpc-status"),
+            header(&error_response(Some(&passed), &layer), "grpc-status"),
             Some("4")
         );
         assert!(RespondLayer::new().code(Kind::Timeout, Code::Ok).is_err());
@@ -306,7 +309,7 @@ mod tests {
     fn pushback_is_rounded_up_to_milliseconds() {
         let pushback = |wait| {
             let rejection = rejection(Kind::CircuitOpen, Executed::No).with_retry_after(wait);
-            let response = answer(Some(&rejection), &RespondLayer::new());
+            let response = error_response(Some(&rejection), &RespondLayer::new());
             header(&response, "grpc-retry-pushback-ms").map(str::to_owned)
         };
         let millis = Duration::from_millis;
@@ -323,7 +326,7 @@ mod tests {
     #[test]
     fn message_that_is_too_large_forbids_a_retry() {
         let too_large = rejection(Kind::BodyTooLarge, Executed::No);
-        let response = answer(Some(&too_large), &RespondLayer::new());
+        let response = error_response(Some(&too_large), &RespondLayer::new());
         assert_eq!(header(&response, "grpc-retry-pushback-ms"), Some("-1"));
     }
 
@@ -332,7 +335,7 @@ mod tests {
         for executed in [Executed::Unknown, Executed::Yes] {
             let rejection =
                 rejection(Kind::CircuitOpen, executed).with_retry_after(Duration::from_secs(1));
-            let response = answer(Some(&rejection), &RespondLayer::new());
+            let response = error_response(Some(&rejection), &RespondLayer::new());
             assert_eq!(header(&response, "grpc-retry-pushback-ms"), None);
         }
     }
@@ -341,7 +344,7 @@ mod tests {
     fn layer_name_is_percent_encoded() {
         let name = " a%b~\u{7f}\n\u{0}é😀";
         let rejection = Rejection::new(Kind::Timeout, Executed::Unknown, name.into());
-        let response = answer(Some(&rejection), &RespondLayer::new().name_layers());
+        let response = error_response(Some(&rejection), &RespondLayer::new().name_layers());
         let expected = "The request took too long. ( a%25b~%7F%0A%00%C3%A9%F0%9F%98%80)";
         assert_eq!(header(&response, "grpc-message"), Some(expected));
     }

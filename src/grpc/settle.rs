@@ -5,7 +5,7 @@ use http_body::Body;
 
 use crate::breaker::{Settle, Unsettled};
 use crate::classify::Outcome;
-use crate::http::{self, JudgeEnd};
+use crate::http::{self, ClassifyEnd};
 
 use super::{ByCode, Code};
 
@@ -62,11 +62,11 @@ impl<B: Body> Settle<Response<B>> for AtTrailers {
 /// A body that reports the outcome of its call to the breaker; made by [`AtTrailers`].
 pub type SettledBody<B> = http::SettledBody<B, ByCode>;
 
-impl JudgeEnd for ByCode {
+impl ClassifyEnd for ByCode {
     /// The head of a stream does not contain its outcome.
-    const HEAD_SUFFICES: bool = false;
+    const UNREAD_IS_SUCCESS: bool = false;
 
-    fn judge(&self, trailers: Option<&HeaderMap>) -> Outcome {
+    fn classify_end(&self, trailers: Option<&HeaderMap>) -> Outcome {
         match trailers {
             Some(trailers) => self.of_trailers(trailers),
             None => self.outcome(Code::Unknown),

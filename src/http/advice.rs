@@ -90,12 +90,12 @@ fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
 fn should_retry(headers: &HeaderMap) -> Option<bool> {
     let names = ["x-should-retry", "stripe-should-retry"].into_iter();
     let values = names.flat_map(|name| headers.get_all(name));
-    let answers = values.filter_map(|value| match value.as_bytes().trim_ascii() {
+    let flags = values.filter_map(|value| match value.as_bytes().trim_ascii() {
         word if word.eq_ignore_ascii_case(b"true") => Some(true),
         word if word.eq_ignore_ascii_case(b"false") => Some(false),
         _ => None,
     });
-    answers.min()
+    flags.min()
 }
 
 /// Returns the value of a header, without the space around it.

@@ -44,14 +44,14 @@ impl BodyBuffer {
     pub(super) fn poll_read<B: Body>(
         &mut self,
         mut body: Pin<&mut B>,
-        room: usize,
+        max_bytes: usize,
         cx: &mut Context<'_>,
     ) -> Poll<ReadEnd<B::Error>> {
         loop {
             // A body with an endless supply of empty frames must not block the thread.
-            let turn = ready!(coop::poll_proceed(cx));
+            let coop_budget = ready!(coop::poll_proceed(cx));
             let frame = ready!(body.as_mut().poll_frame(cx));
-            turn.made_progress();
+            coop_budget.made_progress();
             match frame {
                 None => return Poll::Ready(ReadEnd::Complete),
                 Some(Err(error)) => return Poll::Ready(ReadEnd::Failed(error)),
@@ -59,7 +59,7 @@ impl BodyBuffer {
                     Ok(mut data) => {
                         // This does not copy `Bytes`.
                         self.data.push(data.copy_to_bytes(data.remaining()));
-                        if self.data.len() > room {
+                        if self.data.len() > max_bytes {
                             return Poll::Ready(ReadEnd::LimitExceeded);
                         }
                     }

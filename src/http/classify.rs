@@ -84,11 +84,14 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
     }
 
     fn response_status(&self, response: &http::Response<B>) -> Option<u16> {
-        Some(own_status(response.status(), response.extensions()))
+        Some(status_before_redirect(
+            response.status(),
+            response.extensions(),
+        ))
     }
 
     fn failure_if_listed(&self, response: &http::Response<B>, statuses: &[u16]) -> Option<Failure> {
-        of_listed(response.status().as_u16(), response.headers(), statuses)
+        failure_if_listed_status(response.status().as_u16(), response.headers(), statuses)
     }
 
     fn is_error_response(&self, response: &http::Response<B>) -> bool {
@@ -120,11 +123,14 @@ impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
     }
 
     fn response_status(&self, response: &reqwest::Response) -> Option<u16> {
-        Some(own_status(response.status(), response.extensions()))
+        Some(status_before_redirect(
+            response.status(),
+            response.extensions(),
+        ))
     }
 
     fn failure_if_listed(&self, response: &reqwest::Response, statuses: &[u16]) -> Option<Failure> {
-        of_listed(response.status().as_u16(), response.headers(), statuses)
+        failure_if_listed_status(response.status().as_u16(), response.headers(), statuses)
     }
 
     fn is_error_response(&self, response: &reqwest::Response) -> bool {
@@ -154,7 +160,7 @@ fn of_response<B>(response: &http::Response<B>) -> Outcome {
 pub(crate) struct Redirected;
 
 /// Returns the status of the caller's own request. After a redirect, that request may have run.
-fn own_status(status: http::StatusCode, extensions: &http::Extensions) -> u16 {
+fn status_before_redirect(status: http::StatusCode, extensions: &http::Extensions) -> u16 {
     let redirect = extensions
         .get::<Redirected>()
         .map(|_| http::StatusCode::SEE_OTHER);
@@ -183,7 +189,11 @@ fn of_status(status: u16, advice: Advice) -> Outcome {
     Outcome::Failure(failure.with_declined(advice.declined))
 }
 
-fn of_listed(status: u16, headers: &http::HeaderMap, statuses: &[u16]) -> Option<Failure> {
+fn failure_if_listed_status(
+    status: u16,
+    headers: &http::HeaderMap,
+    statuses: &[u16],
+) -> Option<Failure> {
     statuses.contains(&status).then(|| {
         Failure::transient()
             .with_counted(false)

@@ -20,19 +20,19 @@ pub struct FallbackBody<B>(#[pin] Source<B>);
 
 #[pin_project(project = SourceProjection)]
 enum Source<B> {
-    Own(#[pin] B),
-    Made {
+    Primary(#[pin] B),
+    InMemory {
         data: Bytes,
         /// True until the trailers of a successful gRPC call are returned.
         has_trailers: bool,
     },
     /// The lock makes any body `Sync`.
-    Second(Lock<Pin<Box<dyn Body<Data = Bytes, Error = BoxError> + Send>>>),
+    Secondary(Lock<Pin<Box<dyn Body<Data = Bytes, Error = BoxError> + Send>>>),
 }
 
 impl<B> FallbackBody<B> {
     pub(crate) const fn own(body: B) -> Self {
-        Self(Source::Own(body))
+        Self(Source::Primary(body))
     }
 
     /// Returns the body for a response with these headers. A gRPC call without a status gets `OK`.
@@ -40,14 +40,16 @@ impl<B> FallbackBody<B> {
         let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         let is_grpc = matches!(kind, Some(b"application/grpc" | b"application/grpc+proto"));
         let has_trailers = is_grpc && !headers.contains_key(GRPC_STATUS);
-        Self(Source::Made { data, has_trailers })
+        Self(Source::InMemory { data, has_trailers })
     }
 
     pub(crate) fn second<T>(body: T) -> Self
     where
         T: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        Self(Source::Second(Lock::new(Box::pin(FallbackBody::own(body)))))
+        Self(Source::Secondary(Lock::new(Box::pin(FallbackBody::own(
+            body,
+        )))))
     }
 }
 
@@ -73,12 +75,12 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for FallbackBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         match self.project().0.project() {
-            SourceProjection::Own(body) => body.poll_frame(cx).map_err(Into::into),
-            SourceProjection::Second(body) => body.lock().as_mut().poll_frame(cx),
-            SourceProjection::Made { data, .. } if !data.is_empty() => {
+            SourceProjection::Primary(body) => body.poll_frame(cx).map_err(Into::into),
+            SourceProjection::Secondary(body) => body.lock().as_mut().poll_frame(cx),
+            SourceProjection::InMemory { data, .. } if !data.is_empty() => {
                 Poll::Ready(Some(Ok(Frame::data(std::mem::take(data)))))
             }
-            SourceProjection::Made { has_trailers, .. } => {
+            SourceProjection::InMemory { has_trailers, .. } => {
                 let ok = || HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from_static("0"))]);
                 Poll::Ready(std::mem::take(has_trailers).then(|| Ok(Frame::trailers(ok()))))
             }
@@ -87,17 +89,17 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for FallbackBody<B> {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Source::Own(body) => body.is_end_stream(),
-            Source::Made { data, has_trailers } => data.is_empty() && !has_trailers,
-            Source::Second(body) => body.lock().is_end_stream(),
+            Source::Primary(body) => body.is_end_stream(),
+            Source::InMemory { data, has_trailers } => data.is_empty() && !has_trailers,
+            Source::Secondary(body) => body.lock().is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Source::Own(body) => body.size_hint(),
-            Source::Made { data, .. } => SizeHint::with_exact(data.len() as u64),
-            Source::Second(body) => body.lock().size_hint(),
+            Source::Primary(body) => body.size_hint(),
+            Source::InMemory { data, .. } => SizeHint::with_exact(data.len() as u64),
+            Source::Secondary(body) => body.lock().size_hint(),
         }
     }
 }

@@ -35,10 +35,12 @@ impl<B: Body> Hold<http::Response<B>> for UntilBodyEnd {
 
     fn hold(&self, mut response: http::Response<B>, mut permit: Permit) -> Self::Response {
         if !response.body().is_end_stream() {
-            let held = response.extensions_mut().get_or_insert_default::<Held>();
+            let held = response
+                .extensions_mut()
+                .get_or_insert_default::<HeldPermits>();
             let permit = permit.of_body();
-            if let Some(ends) = held.ends {
-                permit.release_at(ends);
+            if let Some(expires_at) = held.expires_at {
+                permit.release_at(expires_at);
             }
             held.permits.push(permit);
         }
@@ -49,9 +51,9 @@ impl<B: Body> Hold<http::Response<B>> for UntilBodyEnd {
 /// The permits of a response body and its time limit, in the extensions of the response. The layers
 /// that set them can be in either order.
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct HeldPermits {
     permits: Vec<BodyPermit>,
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
 /// Releases the permits of a response body at these limits. Call it when the head has just arrived.
@@ -60,16 +62,16 @@ pub(crate) fn limit_permits<B>(
     limits: &BodyLimits,
 ) -> http::Response<B> {
     let (deadline, total) = limits.ends();
-    let Some(ends) = time::sooner(deadline, total) else {
+    let Some(expires_at) = time::sooner(deadline, total) else {
         return response;
     };
     let extensions = response.extensions_mut();
     // Deadlines are common and their layer is outside of the bulkhead, so they allocate nothing.
-    if total.is_some() || extensions.get::<Held>().is_some() {
-        let held = extensions.get_or_insert_default::<Held>();
-        held.ends = time::sooner(held.ends, Some(ends));
+    if total.is_some() || extensions.get::<HeldPermits>().is_some() {
+        let held = extensions.get_or_insert_default::<HeldPermits>();
+        held.expires_at = time::sooner(held.expires_at, Some(expires_at));
         for permit in &held.permits {
-            permit.release_at(ends);
+            permit.release_at(expires_at);
         }
     }
     response
@@ -163,8 +165,8 @@ mod tests {
     /// Returns a body that holds a permit, and a weak reference to the permit.
     fn held<B: Body>(body: B) -> (HeldBody<B, Arc<()>>, Weak<()>) {
         let permit = Arc::new(());
-        let watch = Arc::downgrade(&permit);
-        (HeldBody::new(body, permit), watch)
+        let weak = Arc::downgrade(&permit);
+        (HeldBody::new(body, permit), weak)
     }
 
     fn stream(items: Vec<Item>) -> impl Body<Data = Bytes, Error = &'static str> + Unpin {
@@ -183,13 +185,13 @@ mod tests {
 
     #[test]
     fn permit_is_held_until_the_body_ends() {
-        let (mut body, watch) = held(stream(vec![data(), data()]));
+        let (mut body, weak) = held(stream(vec![data(), data()]));
         for _ in 0..2 {
             assert!(poll(&mut body).unwrap().is_ok());
-            assert!(body.holds() && watch.strong_count() == 1);
+            assert!(body.holds() && weak.strong_count() == 1);
         }
         assert!(poll(&mut body).is_none());
-        assert!(!body.holds() && watch.strong_count() == 0);
+        assert!(!body.holds() && weak.strong_count() == 0);
         assert!(poll(&mut body).is_none());
     }
 
@@ -197,46 +199,46 @@ mod tests {
     fn trailers_and_errors_release_the_permit() {
         let trailers = Ok(Frame::trailers(HeaderMap::new()));
         for end in [trailers, Err("broken")] {
-            let (mut body, watch) = held(stream(vec![data(), end]));
+            let (mut body, weak) = held(stream(vec![data(), end]));
             assert!(poll(&mut body).unwrap().is_ok());
-            assert_eq!(watch.strong_count(), 1);
+            assert_eq!(weak.strong_count(), 1);
             let _ = poll(&mut body).unwrap();
-            assert_eq!(watch.strong_count(), 0);
+            assert_eq!(weak.strong_count(), 0);
         }
     }
 
     #[test]
     fn last_frame_of_a_sized_body_releases_the_permit() {
-        let (mut body, watch) = held(Full::new(Bytes::from_static(b"abc")));
+        let (mut body, weak) = held(Full::new(Bytes::from_static(b"abc")));
         assert_eq!(body.size_hint().exact(), Some(3));
-        assert!(!body.is_end_stream() && watch.strong_count() == 1);
+        assert!(!body.is_end_stream() && weak.strong_count() == 1);
         assert!(poll(&mut body).unwrap().is_ok());
-        assert!(body.is_end_stream() && watch.strong_count() == 0);
+        assert!(body.is_end_stream() && weak.strong_count() == 0);
         assert_eq!(body.size_hint().exact(), Some(0));
     }
 
     #[test]
     fn response_without_a_body_holds_no_permit() {
-        let (body, watch) = held(Full::new(Bytes::new()));
-        assert!(!body.holds() && watch.strong_count() == 0);
+        let (body, weak) = held(Full::new(Bytes::new()));
+        assert!(!body.holds() && weak.strong_count() == 0);
     }
 
     #[test]
     fn body_is_dropped_before_its_permit() {
-        struct Last(Weak<()>);
-        impl Drop for Last {
+        struct CheckOnDrop(Weak<()>);
+        impl Drop for CheckOnDrop {
             fn drop(&mut self) {
                 assert_eq!(self.0.strong_count(), 1, "the permit was released first");
             }
         }
         let permit = Arc::new(());
-        let watch = Arc::downgrade(&permit);
-        let last = Last(Weak::clone(&watch));
+        let weak = Arc::downgrade(&permit);
+        let last = CheckOnDrop(Weak::clone(&weak));
         let items = futures::stream::iter([data()]);
         let items = futures::StreamExt::inspect(items, move |_| {
             let _ = last.0.strong_count();
         });
         drop(HeldBody::new(StreamBody::new(items), permit));
-        assert_eq!(watch.strong_count(), 0);
+        assert_eq!(weak.strong_count(), 0);
     }
 }

@@ -316,7 +316,7 @@ pub(crate) use buffer::BodyEnd;
 #[cfg(feature = "cache")]
 pub use cache::{ByUrl, ServerErrors};
 #[cfg(feature = "cache")]
-pub(crate) use cache::{Detached, Sender, cache_key, spellings};
+pub(crate) use cache::{ClientIdentity, Detached, cache_key, equivalent_keys};
 pub use classify::ByStatus;
 pub(crate) use classify::Redirected;
 pub use collect::{CollectBody, CollectBodyFuture, CollectBodyLayer, CollectedBody};
@@ -344,18 +344,18 @@ pub use request_body::{
 pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
 #[cfg(feature = "reqwest")]
-pub(crate) use reqwest::{Fetch, Spare, at_url, with_url};
+pub(crate) use reqwest::{CacheFetch, UnconditionalCopy, at_url, with_url};
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ReqwestFuture, ReqwestService};
-#[cfg(feature = "shutdown")]
-pub(crate) use respond::Notice;
 #[cfg(feature = "stack")]
 pub(crate) use respond::Registries;
-pub(crate) use respond::{Answer, Answers, hint};
+#[cfg(feature = "shutdown")]
+pub(crate) use respond::ShutdownNotice;
+pub(crate) use respond::{ErrorStatus, RespondSettings, coordination_header};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
 #[cfg(all(feature = "breaker", feature = "grpc"))]
-pub(crate) use settle::JudgeEnd;
+pub(crate) use settle::ClassifyEnd;
 #[cfg(feature = "breaker")]
 pub use settle::{AtBodyEnd, SettledBody};
 pub use timed::{
@@ -368,7 +368,7 @@ pub use timed::{CoverBody, CoverSameBody};
 pub use upload::{UploadBody, UploadTimeout, UploadTimeoutLayer};
 
 #[cfg(all(feature = "deadline", feature = "grpc"))]
-pub(crate) use timed::{Bodies, Cut, Watched};
+pub(crate) use timed::{BodyError, BodyMetrics, LimitedBody};
 
 /// Without bulkheads, a response holds no permit.
 #[cfg(not(feature = "bulkhead"))]

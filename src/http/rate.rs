@@ -139,7 +139,7 @@ impl<B> Report<Response<B>> for RateLimitFields {
 
     fn report(&self, remaining: &[Remaining], response: &mut Response<B>) {
         if !response.status().is_redirection() {
-            write(remaining, response.headers_mut(), pace);
+            write(remaining, response.headers_mut(), available_per_window);
         }
     }
 }
@@ -150,7 +150,7 @@ pub(super) fn write_exceeded(rejection: &Rejection, headers: &mut HeaderMap) {
 
     let source = rejection.source();
     if let Some(exceeded) = source.and_then(|source| source.downcast_ref::<RateExceeded>()) {
-        write(exceeded.limits(), headers, until_more);
+        write(exceeded.limits(), headers, available_until_refill);
     }
 }
 
@@ -177,21 +177,21 @@ fn write(limits: &[Remaining], headers: &mut HeaderMap, state: fn(&Remaining) ->
 }
 
 /// Returns the available units, and the time in which as many come back.
-fn pace(limit: &Remaining) -> String {
+fn available_per_window(limit: &Remaining) -> String {
     let (rate, units) = (limit.rate(), limit.units());
     let (interval, per_second) = (Duration::from_nanos(rate.interval()), rate.units_in(1));
     if per_second > rate.units().into() && limit.more_after() <= interval {
         // No window is shorter than a second, and in that time more than a burst can pass.
         format!("a={per_second};w=1;mainstay-now={units}")
     } else if units == 0 || limit.more_after().is_zero() {
-        until_more(limit)
+        available_until_refill(limit)
     } else {
         format!("a={units};w={}", rate.seconds_for(units))
     }
 }
 
 /// Returns the units that are left, and the time until there is one more.
-fn until_more(limit: &Remaining) -> String {
+fn available_until_refill(limit: &Remaining) -> String {
     match limit.more_after().as_nanos().div_ceil(1_000_000_000) {
         0 => format!("a={}", limit.units()),
         seconds => format!("a={};w={seconds}", limit.units()),
@@ -216,16 +216,16 @@ mod tests {
     }
 
     #[test]
-    fn claims_of_the_client_do_not_change_its_key() {
-        for claims in [
+    fn addresses_sent_by_the_client_do_not_change_its_key() {
+        for forged in [
             &b"10.0.0.1"[..],
             b"10.0.0.2, 10.0.0.3",
             b"\xff",
             b",,",
             b"x\"",
         ] {
-            assert_eq!(key(1, &[claims, b"192.0.2.1"]), of("192.0.2.1"));
-            let line = [claims, b", 192.0.2.1"].concat();
+            assert_eq!(key(1, &[forged, b"192.0.2.1"]), of("192.0.2.1"));
+            let line = [forged, b", 192.0.2.1"].concat();
             assert_eq!(key(1, &[&line]), of("192.0.2.1"));
             assert_eq!(key(2, &[&line, b"192.0.2.9"]), of("192.0.2.1"));
         }

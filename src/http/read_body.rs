@@ -34,11 +34,11 @@ impl<B: Body> ReadBody<B> {
     /// Wraps a body that has not been read. The result converts from `Bytes`, which a fallback
     /// needs and hyper's `Incoming` lacks.
     pub const fn new(body: B) -> Self {
-        Self::begun(Bytes::new(), body)
+        Self::partly_read(Bytes::new(), body)
     }
 
     /// Wraps a partly read body: first `data`, then the rest in `body`.
-    pub(super) const fn begun(data: Bytes, body: B) -> Self {
+    pub(super) const fn partly_read(data: Bytes, body: B) -> Self {
         Self {
             data,
             rest: Rest::More(body),

@@ -82,7 +82,7 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 
     fn call(&mut self, request: Request<B>) -> ReqwestFuture {
-        let fetch = Fetch::of(request.extensions());
+        let fetch = CacheFetch::of(request.extensions());
         let mut request = ::reqwest::Request::try_from(request);
         let not_safe = request.as_mut().ok().filter(|it| !it.method().is_safe());
         let write = not_safe.map(|request| (request.url().clone(), mark_body(request)));
@@ -90,10 +90,12 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
         ReqwestFuture {
             redirects: write.is_some().then(RedirectWatch::default),
             write,
-            fetch: fetch.map(|(request, fetch)| (self.client.clone(), Spare::of(request, fetch))),
+            fetch: fetch.map(|(request, fetch)| {
+                (self.client.clone(), UnconditionalCopy::of(request, fetch))
+            }),
             state: match request {
                 Ok(request) => State::Called(self.client.call(request)),
-                Err(wrong) => State::Wrong(Some(wrong)),
+                Err(error) => State::InvalidUrl(Some(error)),
             },
         }
     }
@@ -110,7 +112,7 @@ pub struct ReqwestFuture {
     /// Only for such a request.
     redirects: Option<RedirectWatch>,
     /// Only for the fetch of a cache.
-    fetch: Option<(Client, Spare)>,
+    fetch: Option<(Client, UnconditionalCopy)>,
 }
 
 #[pin_project(project = StateProjection)]
@@ -118,7 +120,7 @@ pub struct ReqwestFuture {
 enum State {
     Called(#[pin] <Client as Service<::reqwest::Request>>::Future),
     /// The request has no valid URL.
-    Wrong(Option<Error>),
+    InvalidUrl(Option<Error>),
 }
 
 impl Future for ReqwestFuture {
@@ -138,12 +140,14 @@ impl Future for ReqwestFuture {
                     Some(redirects) => redirects.poll(call, cx),
                     None => call.poll(cx),
                 }),
-                StateProjection::Wrong(wrong) => Err(wrong.take().expect("polled after ready")),
+                StateProjection::InvalidUrl(error) => {
+                    Err(error.take().expect("polled after ready"))
+                }
             }?;
-            let Some((mut client, spare)) = this.fetch.take() else {
+            let Some((mut client, copy)) = this.fetch.take() else {
                 break response;
             };
-            match spare.needed_after(&mut response) {
+            match copy.needed_after(&mut response) {
                 Some(request) => this.state.set(State::Called(client.call(request))),
                 None => break response,
             }
@@ -180,11 +184,11 @@ pub(crate) fn at_url(response: ::reqwest::Response, url: ::reqwest::Url) -> Resp
 
 /// The request of a cache's fetch, which belongs to no caller.
 #[derive(Clone, Copy)]
-pub(crate) struct Fetch {
+pub(crate) struct CacheFetch {
     has_callers_conditions: bool,
 }
 
-impl Fetch {
+impl CacheFetch {
     #[cfg(feature = "cache")]
     pub(crate) fn of(extensions: &Extensions) -> Option<Self> {
         let detached = extensions.get::<super::Detached>()?;
@@ -201,20 +205,20 @@ impl Fetch {
 
 /// Marks the response to a cache's fetch that came from the request's own URL.
 #[derive(Clone, Copy)]
-pub(super) struct Direct;
+pub(super) struct NotRedirected;
 
 /// A copy of a cache's fetch, without its conditions.
 ///
 /// reqwest also sends the conditions to the target of a redirect. A 304 from there confirms nothing
 /// that is stored. It answers only a caller whose own conditions were sent.
 #[derive(Debug)]
-pub(crate) struct Spare {
+pub(crate) struct UnconditionalCopy {
     copy: Box<::reqwest::Request>,
     has_callers_conditions: bool,
 }
 
-impl Spare {
-    pub(crate) fn of(request: &::reqwest::Request, fetch: Fetch) -> Self {
+impl UnconditionalCopy {
+    pub(crate) fn of(request: &::reqwest::Request, fetch: CacheFetch) -> Self {
         let mut copy = ::reqwest::Request::new(request.method().clone(), request.url().clone());
         *copy.version_mut() = request.version();
         copy.headers_mut().clone_from(request.headers());
@@ -227,13 +231,13 @@ impl Spare {
         }
     }
 
-    /// Returns the copy if it must be sent. Marks a response that is [`Direct`].
+    /// Returns the copy if it must be sent. Marks a response that is [`NotRedirected`].
     pub(crate) fn needed_after(
         self,
         response: &mut ::reqwest::Response,
     ) -> Option<::reqwest::Request> {
         if response.url() == self.copy.url() {
-            response.extensions_mut().insert(Direct);
+            response.extensions_mut().insert(NotRedirected);
             return None;
         }
         let is_useless = response.status() == StatusCode::NOT_MODIFIED;

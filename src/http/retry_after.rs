@@ -19,24 +19,24 @@ use httpdate::HttpDate;
 /// A date in the past is a wait of zero. If the response has a `Date`, neither side's clock
 /// matters.
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let sent = sent(headers);
+    let sent_at = sent_at(headers);
     let values = headers.get_all(RETRY_AFTER).iter();
     let texts = values.filter_map(|value| value.to_str().ok());
-    texts.filter_map(|text| longest(text, sent)).max()
+    texts.filter_map(|text| longest(text, sent_at)).max()
 }
 
 /// Returns the wait until a time of day in a response, counted as for `Retry-After`.
 pub(super) fn wait_until(until: SystemTime, headers: &HeaderMap) -> Duration {
-    wait(until, sent(headers))
+    wait(until, sent_at(headers))
 }
 
-fn sent(headers: &HeaderMap) -> Option<SystemTime> {
+fn sent_at(headers: &HeaderMap) -> Option<SystemTime> {
     date(headers.get(DATE)?.to_str().ok()?)
 }
 
 /// Returns the longest wait in a list. A date can contain a comma itself, after the name of the
 /// day.
-fn longest(list: &str, sent: Option<SystemTime>) -> Option<Duration> {
+fn longest(list: &str, sent_at: Option<SystemTime>) -> Option<Duration> {
     let mut longest = None;
     let mut before = "";
     for part in list.split(',') {
@@ -45,7 +45,7 @@ fn longest(list: &str, sent: Option<SystemTime>) -> Option<Duration> {
         let until = date(part).or_else(|| date(&has_comma.then(|| format!("{before}, {part}"))?));
         longest = longest
             .max(seconds(part))
-            .max(until.map(|until| wait(until, sent)));
+            .max(until.map(|until| wait(until, sent_at)));
         before = part;
     }
     longest
@@ -71,9 +71,9 @@ pub(super) fn date(text: &str) -> Option<SystemTime> {
     Some(text.parse::<HttpDate>().ok()?.into())
 }
 
-fn wait(until: SystemTime, sent: Option<SystemTime>) -> Duration {
-    if let Some(sent) = sent {
-        return until.duration_since(sent).unwrap_or_default();
+fn wait(until: SystemTime, sent_at: Option<SystemTime>) -> Duration {
+    if let Some(sent_at) = sent_at {
+        return until.duration_since(sent_at).unwrap_or_default();
     }
     let wait = until.duration_since(received()).unwrap_or_default();
     let more = u64::from(wait.subsec_nanos() > 0);
@@ -197,13 +197,13 @@ mod tests {
 
     #[test]
     fn without_a_date_header_a_date_counts_from_now() {
-        for sent in [None, Some("yesterday")] {
+        for sent_at in [None, Some("yesterday")] {
             let soon = SystemTime::UNIX_EPOCH + now() + Duration::from_secs(90);
-            let wait = read(sent, &[&HttpDate::from(soon).to_string()]).unwrap();
+            let wait = read(sent_at, &[&HttpDate::from(soon).to_string()]).unwrap();
             assert!((80..=90).contains(&wait.as_secs()), "{wait:?}");
             assert_eq!(wait.subsec_nanos(), 0, "rounded up");
             assert_eq!(
-                read(sent, &[SENT]),
+                read(sent_at, &[SENT]),
                 Some(Duration::ZERO),
                 "the date has passed"
             );

@@ -64,18 +64,18 @@ impl<B: Body> Settle<http::Response<B>> for AtBodyEnd {
 }
 
 /// Determines the outcome of a call from the end of its response body.
-pub trait JudgeEnd {
+pub trait ClassifyEnd {
     /// True if a response counts as a success when its body is dropped without being polled.
-    const HEAD_SUFFICES: bool;
+    const UNREAD_IS_SUCCESS: bool;
 
     /// Returns the outcome of a call after its body ended without an error.
-    fn judge(&self, trailers: Option<&HeaderMap>) -> Outcome;
+    fn classify_end(&self, trailers: Option<&HeaderMap>) -> Outcome;
 }
 
-impl JudgeEnd for AtBodyEnd {
-    const HEAD_SUFFICES: bool = true;
+impl ClassifyEnd for AtBodyEnd {
+    const UNREAD_IS_SUCCESS: bool = true;
 
-    fn judge(&self, _trailers: Option<&HeaderMap>) -> Outcome {
+    fn classify_end(&self, _trailers: Option<&HeaderMap>) -> Outcome {
         Outcome::Success
     }
 }
@@ -91,7 +91,7 @@ pub struct SettledBody<B, J = AtBodyEnd> {
     #[pin]
     inner: B,
     call: Call,
-    judge: J,
+    classifier: J,
 }
 
 /// The call, until its outcome is recorded.
@@ -100,7 +100,7 @@ struct Call {
     unsettled: Option<Unsettled>,
     report: Option<BodyReport>,
     /// True if dropping the body now counts as a success.
-    head_suffices: bool,
+    drop_is_success: bool,
 }
 
 impl Call {
@@ -118,29 +118,33 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if self.head_suffices {
+        if self.drop_is_success {
             self.settle(Outcome::Success);
         }
     }
 }
 
-impl<B: Body, J: JudgeEnd> SettledBody<B, J> {
+impl<B: Body, J: ClassifyEnd> SettledBody<B, J> {
     pub(crate) fn new(
         inner: B,
         unsettled: Option<Unsettled>,
         report: Option<BodyReport>,
-        judge: J,
+        classifier: J,
     ) -> Self {
-        let head_suffices = J::HEAD_SUFFICES;
+        let drop_is_success = J::UNREAD_IS_SUCCESS;
         let mut call = Call {
             unsettled,
             report: report.map(BodyReport::followed),
-            head_suffices,
+            drop_is_success,
         };
         if inner.is_end_stream() {
-            call.settle(judge.judge(None));
+            call.settle(classifier.classify_end(None));
         }
-        Self { inner, call, judge }
+        Self {
+            inner,
+            call,
+            classifier,
+        }
     }
 }
 
@@ -150,9 +154,13 @@ impl<B, J> SettledBody<B, J> {
         self.call.unsettled.is_none()
     }
 
-    fn without_call(inner: B, judge: J) -> Self {
+    fn without_call(inner: B, classifier: J) -> Self {
         let call = Call::default();
-        Self { inner, call, judge }
+        Self {
+            inner,
+            call,
+            classifier,
+        }
     }
 }
 
@@ -181,7 +189,7 @@ fn is_deadline_exceeded<E: 'static>(error: &E) -> bool {
 impl<B, J> Body for SettledBody<B, J>
 where
     B: Body<Error: 'static>,
-    J: JudgeEnd,
+    J: ClassifyEnd,
 {
     type Data = B::Data;
     type Error = B::Error;
@@ -195,14 +203,14 @@ where
         let Some(unsettled) = &mut call.unsettled else {
             return inner.poll_frame(cx);
         };
-        call.head_suffices = false;
+        call.drop_is_success = false;
         let item = ready!(unsettled.run(|| inner.as_mut().poll_frame(cx)));
         match BodyEnd::of(item.as_ref(), &*inner) {
             // A stream may go on for hours, and the circuit would stay half-open until then.
             None if unsettled.is_probe() => call.settle(Outcome::Success),
             None => {}
             Some(BodyEnd::Complete(trailers)) => {
-                let outcome = this.judge.judge(trailers);
+                let outcome = this.classifier.classify_end(trailers);
                 let status = trailers.and_then(|trailers| trailers.get("grpc-status"));
                 let has_failed = outcome.failure().is_some_and(Failure::is_counted);
                 if !has_failed && status.is_some_and(|status| status != "0") {

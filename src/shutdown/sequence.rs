@@ -7,7 +7,7 @@ use std::pin::Pin;
 use tokio::time::sleep;
 
 use crate::error::ConfigError;
-use crate::http::Notice;
+use crate::http::ShutdownNotice;
 use crate::stack::Registry;
 use crate::telemetry::{Scope, event, warning};
 use crate::value::Name;
@@ -185,7 +185,8 @@ impl Shutdown {
                 "the shutdown began",
                 format_args!("work that still runs after {limit:?} is cut"),
             );
-            let _closing = Notice::give(keys.registries.iter().map(Registry::id).collect());
+            let _closing =
+                ShutdownNotice::start(keys.registries.iter().map(Registry::id).collect());
             let notice = sleep(config.servers_stop(!self.drains.is_empty()));
             let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
             self.drains.into_iter().for_each(|drain| drain());

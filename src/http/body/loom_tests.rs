@@ -58,17 +58,17 @@ fn loom_reader_that_misses_a_frame_is_woken() {
         let readers = [recorded.clone(), recorded].map(|mut body| {
             loom::thread::spawn(move || {
                 let woken = Arc::new(Woken::default());
-                let had = poll(&mut body, &woken);
-                (body, woken, had)
+                let polled = poll(&mut body, &woken);
+                (body, woken, polled)
             })
         });
         for reader in readers.map(|reader| reader.join().unwrap()) {
-            let (mut body, woken, mut had) = reader;
-            if had.is_none() {
+            let (mut body, woken, mut polled) = reader;
+            if polled.is_none() {
                 assert!(woken.0.load(Ordering::SeqCst));
-                had = poll(&mut body, &woken);
+                polled = poll(&mut body, &woken);
             }
-            assert_eq!(had, Some(true));
+            assert_eq!(polled, Some(true));
         }
     });
 }
@@ -80,25 +80,28 @@ fn loom_only_one_reader_gets_a_frame_beyond_the_cap() {
         let (mut newer, mut older) = (recorded.clone(), recorded);
         let older = loom::thread::spawn(move || {
             let woken = Arc::new(Woken::default());
-            let had = poll(&mut older, &woken);
-            (older, woken, had)
+            let polled = poll(&mut older, &woken);
+            (older, woken, polled)
         });
         let newer_woken = Arc::new(Woken::default());
-        let newer_had = poll(&mut newer, &newer_woken);
-        let (older, older_woken, older_had) = older.join().unwrap();
+        let newer_polled = poll(&mut newer, &newer_woken);
+        let (older, older_woken, older_polled) = older.join().unwrap();
         let readers = [
-            (newer, newer_woken, newer_had),
-            (older, older_woken, older_had),
+            (newer, newer_woken, newer_polled),
+            (older, older_woken, older_polled),
         ];
-        let had = readers.map(|(mut body, woken, had)| {
-            had.or_else(|| {
+        let polled = readers.map(|(mut body, woken, polled)| {
+            polled.or_else(|| {
                 assert!(woken.0.load(Ordering::SeqCst));
                 poll(&mut body, &woken)
             })
         });
         assert!(
-            matches!(had, [Some(true), Some(false)] | [Some(false), Some(true)]),
-            "{had:?}"
+            matches!(
+                polled,
+                [Some(true), Some(false)] | [Some(false), Some(true)]
+            ),
+            "{polled:?}"
         );
     });
 }

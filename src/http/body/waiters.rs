@@ -37,10 +37,10 @@ impl Waiters {
     /// Removes the waker of `reader`.
     pub(super) fn forget(&self, reader: u64) {
         let mut wakers = self.wakers.lock();
-        let place = wakers.iter().position(|(id, _)| *id == reader);
-        let gone = place.map(|place| wakers.swap_remove(place));
+        let index = wakers.iter().position(|(id, _)| *id == reader);
+        let removed = index.map(|index| wakers.swap_remove(index));
         drop(wakers);
-        drop(gone);
+        drop(removed);
     }
 
     pub(super) fn wake_all(&self) {
@@ -57,8 +57,8 @@ impl Waiters {
         let woken = {
             let mut wakers = self.wakers.lock();
             let own = wakers.iter().position(|(id, _)| Some(*id) == except);
-            if let Some(place) = own {
-                wakers.swap(0, place);
+            if let Some(index) = own {
+                wakers.swap(0, index);
             }
             wakers.split_off(own.map_or(0, |_| 1))
         };

@@ -18,10 +18,10 @@ use crate::http::buffer::{BodyBuffer, ReadEnd};
 use crate::time::{self, Instant, Timer};
 
 use super::ByUrl;
-use super::identity::{DEADLINES, Detached};
-use super::request::{Query, conditions, resolve, spellings};
+use super::identity::{DEADLINE_HEADERS, Detached};
+use super::request::{Query, conditions, equivalent_keys, resolve};
 use super::reqwest_url::{final_url, is_redirected};
-use super::response::Terms;
+use super::response::ReuseRules;
 use super::stored::{Stored, apply_conditions};
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -33,9 +33,9 @@ where
     type Response = Response<ReadBody<B>>;
 
     fn route(&self, request: Request<A>, service: u64) -> (Request<A>, Route<Self>) {
-        let (head, body) = request.into_parts();
-        let route = self.route_of(&head, &body, service);
-        (Request::from_parts(head, body), route)
+        let (parts, body) = request.into_parts();
+        let route = self.route_of(&parts, &body, service);
+        (Request::from_parts(parts, body), route)
     }
 
     fn pass(response: Response<B>, reason: Option<Bypass>) -> Self::Response {
@@ -49,18 +49,18 @@ where
         marked(
             response,
             CacheStatus::Bypass,
-            forwarded("bypass", Some(detail)),
+            forward_status("bypass", Some(detail)),
         )
     }
 
     fn changed(url: Arc<str>, response: &Response<B>) -> Vec<Arc<str>> {
         let last = final_url(response.extensions());
-        let is_asked = |key: &Arc<str>| spellings(Arc::clone(&url)).any(|it| it == *key);
+        let is_requested = |key: &Arc<str>| equivalent_keys(Arc::clone(&url)).any(|it| it == *key);
         let target = last.as_ref().and_then(|last| resolve(&url, last));
         // After a redirect, the status is that of a later request. A 409 and a 412 show that the
         // write of another client came first.
         let has_changed = matches!(response.status().as_u16(), ..400 | 409 | 412)
-            || target.is_some_and(|target| !is_asked(&target));
+            || target.is_some_and(|target| !is_requested(&target));
         if !has_changed {
             return Vec::new();
         }
@@ -68,10 +68,11 @@ where
         let last = last.and_then(|last| last.parse::<Uri>().ok());
         let last = last.and_then(|last| resolve(&url, last.path_and_query()?.as_str()));
         let base = last.unwrap_or_else(|| Arc::clone(&url));
-        let places = [LOCATION, CONTENT_LOCATION].into_iter();
-        let places = places.filter_map(|name| response.headers().get(name)?.to_str().ok());
-        let places = places.flat_map(|place| [&url, &base].map(|base| resolve(base, place)));
-        let mut keys: Vec<_> = places.flatten().flat_map(spellings).collect();
+        let locations = [LOCATION, CONTENT_LOCATION].into_iter();
+        let locations = locations.filter_map(|name| response.headers().get(name)?.to_str().ok());
+        let locations =
+            locations.flat_map(|location| [&url, &base].map(|base| resolve(base, location)));
+        let mut keys: Vec<_> = locations.flatten().flat_map(equivalent_keys).collect();
         keys.extend([base, url]);
         keys.dedup();
         keys
@@ -100,7 +101,7 @@ where
             has_callers_conditions,
         });
         let headers = request.headers_mut();
-        for name in DEADLINES {
+        for name in DEADLINE_HEADERS {
             headers.remove(name);
         }
         for (name, value) in stale.into_iter().flat_map(Stored::conditions) {
@@ -109,24 +110,24 @@ where
     }
 
     async fn read(response: Response<B>, fetch: Fetched<'_, Self>) -> Read<Self, Self::Response> {
-        let (mut head, body) = response.into_parts();
+        let (mut parts, body) = response.into_parts();
         let stale = fetch.stale.map(|entry| &entry.value);
         // The cache has not seen the redirect, which may be for one user or for one moment.
-        let is_direct = !is_redirected(&head.extensions, &fetch.query.url);
-        let confirmed = stale.filter(|it| is_direct && it.is_confirmed_by(&head, fetch.query));
+        let is_direct = !is_redirected(&parts.extensions, &fetch.query.url);
+        let confirmed = stale.filter(|it| is_direct && it.is_confirmed_by(&parts, fetch.query));
         if let Some(stored) = confirmed {
-            stored.complete(&mut head);
+            stored.merge_into(&mut parts);
         }
-        let terms = Terms::of(&head, &fetch);
-        let mut terms = if is_direct { terms } else { Err("redirect") };
-        if let (Some(Stored { public: None, .. }), Ok(terms)) = (confirmed, &mut terms) {
+        let rules = ReuseRules::of(&parts, &fetch);
+        let mut rules = if is_direct { rules } else { Err("redirect") };
+        if let (Some(Stored { public: None, .. }), Ok(rules)) = (confirmed, &mut rules) {
             // The body was made for one user, whatever the 304 allows.
-            terms.public = None;
+            rules.public = None;
         }
-        let mut unstorable = terms
+        let mut unstorable = rules
             .as_ref()
             .map_or_else(|it| Some(*it), |it| it.unstorable);
-        let content = match (confirmed, &terms) {
+        let content = match (confirmed, &rules) {
             (Some(stored), _) => Ok((stored.data.clone(), stored.trailers.clone())),
             (None, Ok(_)) => buffer(body, &fetch).await,
             (None, Err(_)) => Err((ReadBody::new(body), Reuse::Never)),
@@ -134,9 +135,9 @@ where
         let (body, reuse) = match content {
             Ok((data, trailers)) => {
                 // The body now has a size. A server would add a `Content-Length` too.
-                head.headers.remove(TRANSFER_ENCODING);
-                let stored = |terms| reuse(&head, &data, trailers.as_ref(), terms, &fetch);
-                let reuse = terms.map_or(Reuse::Never, stored);
+                parts.headers.remove(TRANSFER_ENCODING);
+                let stored = |rules| reuse(&parts, &data, trailers.as_ref(), rules, &fetch);
+                let reuse = rules.map_or(Reuse::Never, stored);
                 (ReadBody::whole(data, trailers), reuse)
             }
             Err(unread) => {
@@ -150,8 +151,8 @@ where
             (None, Some(_)) => "stale",
             (None, None) => "miss",
         };
-        let value = forwarded(forward, miss.as_ref().map(|miss| miss.detail));
-        let own = Response::from_parts(head, body);
+        let value = forward_status(forward, miss.as_ref().map(|miss| miss.detail));
+        let own = Response::from_parts(parts, body);
         let own = apply_conditions(own, &fetch.query.headers, false);
         Read {
             own: marked(own, CacheStatus::Miss, value),
@@ -177,17 +178,17 @@ where
 }
 
 fn reuse(
-    head: &Parts,
+    parts: &Parts,
     data: &Bytes,
     trailers: Option<&HeaderMap>,
-    terms: Terms,
+    rules: ReuseRules,
     fetch: &Fetched<'_, ByUrl>,
 ) -> Reuse<Stored> {
-    let mut stored = Stored::new(head, data.clone(), trailers);
-    stored.public = terms.public;
-    stored.was_fresh = terms.life.is_fresh(fetch.config, fetch.received);
-    let entry = Arc::new(Entry::new(stored, terms.life));
-    if terms.unstorable.is_none() {
+    let mut stored = Stored::new(parts, data.clone(), trailers);
+    stored.public = rules.public;
+    stored.was_fresh = rules.life.is_fresh(fetch.config, fetch.received);
+    let entry = Arc::new(Entry::new(stored, rules.life));
+    if rules.unstorable.is_none() {
         Reuse::Store(entry)
     } else {
         Reuse::Share(entry)
@@ -202,7 +203,7 @@ async fn buffer<B: Body<Data = Bytes> + Unpin>(
     if body.size_hint().lower() > fetch.config.body_max {
         return Err((ReadBody::new(body), Reuse::Never));
     }
-    let room = usize::try_from(fetch.config.body_max).unwrap_or(usize::MAX);
+    let max_bytes = usize::try_from(fetch.config.body_max).unwrap_or(usize::MAX);
     // A response that was stored before is not a stream. If its body stalls, the service is slow,
     // and the stale response must stay.
     let limit = time::after(fetch.received, fetch.config.stream_after);
@@ -211,20 +212,22 @@ async fn buffer<B: Body<Data = Bytes> + Unpin>(
         limit.filter(|_| fetch.stale.is_none())
     ));
     let mut buffer = BodyBuffer::default();
-    let end = poll_fn(|cx| match buffer.poll_read(Pin::new(&mut body), room, cx) {
-        Poll::Ready(end) => Poll::Ready(end),
-        Poll::Pending => (limit.as_mut().poll_fired(cx)).map(|()| ReadEnd::LimitExceeded),
-    });
+    let end = poll_fn(
+        |cx| match buffer.poll_read(Pin::new(&mut body), max_bytes, cx) {
+            Poll::Ready(end) => Poll::Ready(end),
+            Poll::Pending => (limit.as_mut().poll_fired(cx)).map(|()| ReadEnd::LimitExceeded),
+        },
+    );
     let (end, (data, trailers)) = (end.await, buffer.into_parts());
     match end {
         // A frame can be a slice of a much larger buffer.
         ReadEnd::Complete => Ok((Bytes::copy_from_slice(&data), trailers)),
-        ReadEnd::LimitExceeded => Err((ReadBody::begun(data, body), Reuse::Never)),
+        ReadEnd::LimitExceeded => Err((ReadBody::partly_read(data, body), Reuse::Never)),
         ReadEnd::Failed(error) => Err((ReadBody::failed(data, error), Reuse::Broken)),
     }
 }
 
-fn forwarded(forward: &str, detail: Option<&str>) -> Option<HeaderValue> {
+fn forward_status(forward: &str, detail: Option<&str>) -> Option<HeaderValue> {
     let (name, detail) = detail.map_or(("", ""), |detail| ("; detail=", detail));
     format!("mainstay; fwd={forward}{name}{detail}")
         .try_into()

@@ -16,14 +16,14 @@ use crate::context::{Attempt, Baggage, Deadline, Priority, TraceContext};
 use super::directives::members;
 
 /// The headers that carry the caller's time limit.
-pub(super) const DEADLINES: [&str; 3] = [
+pub(super) const DEADLINE_HEADERS: [&str; 3] = [
     "grpc-timeout",
     "x-envoy-expected-rq-timeout-ms",
     "x-request-timeout-ms",
 ];
 
 /// The other headers that belong to one call, and not to its user.
-const OF_CALL: [&str; 40] = [
+const PER_CALL_HEADERS: [&str; 40] = [
     "b3",
     "cache-control",
     "elastic-apm-traceparent",
@@ -88,7 +88,7 @@ const BODY: Bypass = Bypass::Identity {
 /// The client of a request of reqwest. It replaces the id of the service, because a stack makes
 /// new services for each such request.
 #[derive(Clone)]
-pub(crate) struct Sender {
+pub(crate) struct ClientIdentity {
     /// Different for clients that are known to be different.
     pub(crate) id: Bytes,
     /// True if two clients with this id may send different credentials.
@@ -106,8 +106,8 @@ pub(crate) struct Detached {
     pub(crate) has_callers_conditions: bool,
 }
 
-pub(super) fn is_of_call(name: &HeaderName) -> bool {
-    OF_CALL.contains(&name.as_str()) || DEADLINES.contains(&name.as_str())
+pub(super) fn is_per_call_header(name: &HeaderName) -> bool {
+    PER_CALL_HEADERS.contains(&name.as_str()) || DEADLINE_HEADERS.contains(&name.as_str())
 }
 
 /// Appends a part to a key. Its length keeps two lists of parts from giving the same key.
@@ -118,11 +118,11 @@ pub(super) fn push(key: &mut Vec<u8>, part: &[u8]) {
 
 /// Returns the headers that may identify a user, sorted by name. An inner layer sends the baggage
 /// of the context as a header.
-pub(super) fn compared<'a>(
+pub(super) fn identity_headers<'a>(
     headers: &'a HeaderMap,
     baggage: &'a Baggage,
 ) -> Vec<(&'a str, &'a [u8])> {
-    let plain = (headers.iter()).filter(|(name, _)| !is_of_call(name) && *name != BAGGAGE);
+    let plain = (headers.iter()).filter(|(name, _)| !is_per_call_header(name) && *name != BAGGAGE);
     let plain = plain.map(|(name, value)| (name.as_str(), value.as_bytes()));
     let of_header = members(headers, BAGGAGE).map(|member| ("baggage", member));
     let of_context = baggage.as_str().split_terminator(',');
@@ -135,18 +135,18 @@ pub(super) fn compared<'a>(
 }
 
 /// Returns the place of a possible identity that the cache cannot compare.
-pub(super) fn hidden(head: &Parts, body: &dyn Any) -> Option<Bypass> {
-    let extensions = &head.extensions;
-    let sender = extensions.get::<Sender>();
+pub(super) fn hidden_identity(parts: &Parts, body: &dyn Any) -> Option<Bypass> {
+    let extensions = &parts.extensions;
+    let client = extensions.get::<ClientIdentity>();
     let known = [
         extensions.get::<Deadline>().is_some(),
         extensions.get::<Priority>().is_some(),
         extensions.get::<Attempt>().is_some(),
         extensions.get::<TraceContext>().is_some(),
-        sender.is_some(),
-        sender.is_some_and(|sender| sender.timeout.is_some()),
+        client.is_some(),
+        client.is_some_and(|client| client.timeout.is_some()),
     ];
-    if sender.is_some_and(|sender| sender.is_ambiguous) {
+    if client.is_some_and(|client| client.is_ambiguous) {
         Some(CLIENT)
     } else if extensions.len() > known.into_iter().filter(|is_there| *is_there).count() {
         Some(EXTENSIONS)
@@ -157,8 +157,8 @@ pub(super) fn hidden(head: &Parts, body: &dyn Any) -> Option<Bypass> {
 
 /// Returns the URL with which the request reached axum.
 #[cfg(feature = "axum")]
-pub(super) fn original_uri(head: &Parts) -> Option<&Uri> {
-    let original = head.extensions.get::<axum::extract::OriginalUri>();
+pub(super) fn original_uri(parts: &Parts) -> Option<&Uri> {
+    let original = parts.extensions.get::<axum::extract::OriginalUri>();
     original.map(|original| &original.0)
 }
 
@@ -168,11 +168,11 @@ pub(super) const fn original_uri(_: &Parts) -> Option<&Uri> {
 }
 
 /// Returns true if the request is known to have a body.
-pub(super) fn has_body(head: &Parts, body: &dyn Any) -> bool {
-    let length = head.headers.get(CONTENT_LENGTH);
+pub(super) fn has_body(parts: &Parts, body: &dyn Any) -> bool {
+    let length = parts.headers.get(CONTENT_LENGTH);
     is_empty(body) == Some(false)
         || length.is_some_and(|length| length != "0")
-        || head.headers.contains_key(TRANSFER_ENCODING)
+        || parts.headers.contains_key(TRANSFER_ENCODING)
 }
 
 /// Returns `None` for a body of an unknown type. No trait covers these: `Bytes` is not a `Body`.

@@ -19,15 +19,15 @@ use crate::classify::{Classify, Failure, Outcome};
 
 use super::ByStatus;
 
-pub(crate) use identity::{Detached, Sender};
-pub(crate) use request::{cache_key, spellings};
+pub(crate) use identity::{ClientIdentity, Detached};
+pub(crate) use request::{cache_key, equivalent_keys};
 
-type Scope = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
+type ScopeFn = dyn Fn(&Parts) -> Vec<u8> + Send + Sync;
 
 /// The rules of [`CacheLayer::http`](crate::cache::CacheLayer::http).
 #[derive(Clone, Default)]
 pub struct ByUrl {
-    scope: Option<Arc<Scope>>,
+    scope: Option<Arc<ScopeFn>>,
     is_shared: bool,
 }
 
@@ -36,7 +36,7 @@ impl ByUrl {
         mut self,
         scope: impl Fn(&Parts) -> T + Send + Sync + 'static,
     ) -> Self {
-        self.scope = Some(Arc::new(move |head| scope(head).as_ref().to_vec()));
+        self.scope = Some(Arc::new(move |parts| scope(parts).as_ref().to_vec()));
         self
     }
 
@@ -61,11 +61,11 @@ pub struct ServerErrors;
 
 impl<B, E> Classify<http::Response<B>, E> for ServerErrors {
     fn classify(&self, result: Result<&http::Response<B>, &E>) -> Outcome {
-        let is_answer = result.is_ok_and(|response| {
+        let is_success = result.is_ok_and(|response| {
             !response.status().is_server_error()
                 && ByStatus.classify(Ok::<_, &BoxError>(response)) == Outcome::Success
         });
-        if is_answer {
+        if is_success {
             Outcome::Success
         } else {
             Outcome::Failure(Failure::transient())

@@ -17,11 +17,11 @@ use crate::context::{Baggage, Deadline, Priority};
 
 use super::ByUrl;
 use super::directives::Directives;
-use super::identity::{self, Sender, push};
+use super::identity::{self, ClientIdentity, push};
 use super::reqwest_url::normalised;
 
 /// Only the service can answer a request with one of these headers.
-const FOR_SERVICE: [HeaderName; 5] = [RANGE, IF_RANGE, IF_MATCH, IF_UNMODIFIED_SINCE, UPGRADE];
+const BYPASS_HEADERS: [HeaderName; 5] = [RANGE, IF_RANGE, IF_MATCH, IF_UNMODIFIED_SINCE, UPGRADE];
 
 /// All of a GET that selects its response.
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
@@ -41,32 +41,32 @@ pub struct Query {
 }
 
 impl ByUrl {
-    pub(super) fn route_of(&self, head: &Parts, body: &dyn Any, service: u64) -> Route<Self> {
-        let (headers, directives) = (&head.headers, Directives::of(&head.headers));
-        let url = || cache_key(whole_uri(head), headers.get(HOST));
-        if !head.method.is_safe() {
+    pub(super) fn route_of(&self, parts: &Parts, body: &dyn Any, service: u64) -> Route<Self> {
+        let (headers, directives) = (&parts.headers, Directives::of(&parts.headers));
+        let url = || cache_key(uri_with_prefix(parts), headers.get(HOST));
+        if !parts.method.is_safe() {
             return Route::Write(url());
         }
-        if head.method != Method::GET
+        if parts.method != Method::GET
             || directives.has("no-store")
-            || FOR_SERVICE.iter().any(|name| headers.contains_key(name))
-            || identity::has_body(head, body)
+            || BYPASS_HEADERS.iter().any(|name| headers.contains_key(name))
+            || identity::has_body(parts, body)
         {
             return Route::Pass(Bypass::Request);
         }
         let is_declared = self.scope.is_some();
-        if let Some(reason) = identity::hidden(head, body).filter(|_| !is_declared) {
+        if let Some(reason) = identity::hidden_identity(parts, body).filter(|_| !is_declared) {
             return Route::Pass(reason);
         }
-        let scope = self.scope_of(head, if is_declared { 0 } else { service });
+        let scope = self.scope_of(parts, if is_declared { 0 } else { service });
         let mut identity = scope.clone();
-        let baggage = head.extensions.get().cloned();
+        let baggage = parts.extensions.get().cloned();
         let baggage = baggage.unwrap_or_else(Baggage::current);
-        for (name, value) in identity::compared(headers, &baggage) {
+        for (name, value) in identity::identity_headers(headers, &baggage) {
             push(&mut identity, name.as_bytes());
             push(&mut identity, value);
         }
-        let sender = head.extensions.get::<Sender>();
+        let client = parts.extensions.get::<ClientIdentity>();
         let query = Query {
             url: url(),
             scope,
@@ -74,30 +74,30 @@ impl ByUrl {
             conditions: conditions(headers),
             headers: headers.clone(),
             baggage,
-            client_adds_credentials: sender.is_some_and(|sender| sender.adds_credentials),
+            client_adds_credentials: client.is_some_and(|client| client.adds_credentials),
             is_shared_cache: self.is_shared,
             only_if_cached: directives.has("only-if-cached"),
         };
-        Route::Lookup(query, wishes(head, &directives))
+        Route::Lookup(query, wishes(parts, &directives))
     }
 
-    fn scope_of(&self, head: &Parts, service: u64) -> Vec<u8> {
+    fn scope_of(&self, parts: &Parts, service: u64) -> Vec<u8> {
         let mut key = Vec::new();
-        match head.extensions.get::<Sender>() {
-            Some(sender) => push(&mut key, &sender.id),
+        match parts.extensions.get::<ClientIdentity>() {
+            Some(client) => push(&mut key, &client.id),
             None => push(&mut key, &service.to_le_bytes()),
         }
-        let own = self.scope.as_ref().map(|scope| scope(head));
+        let own = self.scope.as_ref().map(|scope| scope(parts));
         push(&mut key, &own.unwrap_or_default());
         // The key has only one of these two, and each can select the response.
-        let original = identity::original_uri(head).unwrap_or(&head.uri);
-        for uri in [original, &head.uri] {
+        let original = identity::original_uri(parts).unwrap_or(&parts.uri);
+        for uri in [original, &parts.uri] {
             push(&mut key, uri.path().as_bytes());
         }
-        let authority = head.uri.authority().map_or("", Authority::as_str);
+        let authority = parts.uri.authority().map_or("", Authority::as_str);
         let user = authority.rsplit_once('@').map_or("", |(user, _)| user);
         push(&mut key, user.as_bytes());
-        let hosts = head.headers.get_all(HOST);
+        let hosts = parts.headers.get_all(HOST);
         push(&mut key, &hosts.iter().count().to_le_bytes());
         for host in hosts {
             push(&mut key, host.as_bytes());
@@ -118,12 +118,15 @@ pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
     key
 }
 
-fn wishes(head: &Parts, directives: &Directives<'_>) -> Wishes {
+fn wishes(parts: &Parts, directives: &Directives<'_>) -> Wishes {
     let no_cache = directives.has("no-cache").then_some(Duration::ZERO);
     let any_stale = directives.is_bare("max-stale").then_some(Duration::MAX);
-    let timeout = head.extensions.get::<Sender>().and_then(|it| it.timeout);
+    let timeout = parts
+        .extensions
+        .get::<ClientIdentity>()
+        .and_then(|it| it.timeout);
     let deadlines = [
-        Deadline::of(&head.extensions),
+        Deadline::of(&parts.extensions),
         Deadline::current(),
         timeout.map(Deadline::within),
     ];
@@ -134,23 +137,25 @@ fn wishes(head: &Parts, directives: &Directives<'_>) -> Wishes {
             max_stale: any_stale.or_else(|| directives.time("max-stale")),
         },
         deadline: deadlines.into_iter().flatten().reduce(Deadline::sooner),
-        priority: head.extensions.get().copied().or_else(Priority::current),
+        priority: parts.extensions.get().copied().or_else(Priority::current),
     }
 }
 
 /// Returns the URL with the prefix that a nested router of axum has removed.
-fn whole_uri(head: &Parts) -> &Uri {
-    let (uri, rest) = (&head.uri, head.uri.path().trim_end_matches('/'));
+fn uri_with_prefix(parts: &Parts) -> &Uri {
+    let (uri, rest) = (&parts.uri, parts.uri.path().trim_end_matches('/'));
     let is_whole = |original: &&Uri| {
         (original.authority(), original.query()) == (uri.authority(), uri.query())
             && original.path().trim_end_matches('/').ends_with(rest)
     };
-    identity::original_uri(head).filter(is_whole).unwrap_or(uri)
+    identity::original_uri(parts)
+        .filter(is_whole)
+        .unwrap_or(uri)
 }
 
 /// Returns the keys that requests for the URL `key` can have. Only invalidation may treat them as
 /// one: hyper sends `/a/../b` as it is, and the service may not take it for `/b`.
-pub(crate) fn spellings(key: Arc<str>) -> impl Iterator<Item = Arc<str>> {
+pub(crate) fn equivalent_keys(key: Arc<str>) -> impl Iterator<Item = Arc<str>> {
     let other = normalised(&key).filter(|other| *other != key);
     other.into_iter().chain([key])
 }

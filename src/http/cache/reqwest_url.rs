@@ -22,9 +22,11 @@ pub(super) fn only_url(extensions: &Extensions) -> Extensions {
 /// Returns true if a URL other than the key `asked` has answered. A balancer changes the URL
 /// without a redirect, so the transport's mark comes first.
 #[cfg(feature = "reqwest")]
-pub(super) fn is_redirected(extensions: &Extensions, asked: &str) -> bool {
-    extensions.get::<crate::http::reqwest::Direct>().is_none()
-        && answered(extensions).is_some_and(|got| reqwest::Url::parse(asked) != Ok(got))
+pub(super) fn is_redirected(extensions: &Extensions, requested: &str) -> bool {
+    extensions
+        .get::<crate::http::reqwest::NotRedirected>()
+        .is_none()
+        && answered(extensions).is_some_and(|got| reqwest::Url::parse(requested) != Ok(got))
 }
 
 /// Returns the URL that has answered, if reqwest has sent the request.

@@ -15,10 +15,10 @@ use crate::http::retry_after::{date, received};
 
 use super::ByUrl;
 use super::directives::{Directives, members, seconds};
-use super::identity::{BAGGAGE, is_of_call};
+use super::identity::{BAGGAGE, is_per_call_header};
 
 /// The headers that only the caller sets, and that a service's CORS and compression vary on.
-const OF_CALLER: [&str; 4] = [
+const CALLER_ONLY_HEADERS: [&str; 4] = [
     "accept-encoding",
     "access-control-request-headers",
     "access-control-request-method",
@@ -26,7 +26,7 @@ const OF_CALLER: [&str; 4] = [
 ];
 
 /// The terms on which other calls may get a response.
-pub(super) struct Terms {
+pub(super) struct ReuseRules {
     pub(super) life: Life,
     /// The reason for which only the calls that wait for the response may get it.
     pub(super) unstorable: Option<&'static str>,
@@ -34,26 +34,26 @@ pub(super) struct Terms {
     pub(super) public: Option<Arc<[HeaderName]>>,
 }
 
-impl Terms {
+impl ReuseRules {
     /// # Errors
     /// The reason for which the response is only for its own caller.
-    pub(super) fn of(head: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
-        let (headers, directives) = (&head.headers, Directives::of(&head.headers));
-        let status = head.status.as_u16();
+    pub(super) fn of(parts: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
+        let (headers, directives) = (&parts.headers, Directives::of(&parts.headers));
+        let status = parts.status.as_u16();
         first_reason([
             (matches!(status, ..200 | 206), "status"),
             // A 304 is a response of its own only for the conditions of a caller.
             (status == 304 && fetch.query.conditions.is_empty(), "status"),
             (directives.has("no-store"), "no-store"),
             (headers.contains_key(SET_COOKIE), "set-cookie"),
-            (head.extensions.get::<Degraded>().is_some(), "fallback"),
+            (parts.extensions.get::<Degraded>().is_some(), "fallback"),
             (is_event_stream(headers), "body"),
         ])?;
         let vary = vary(headers).ok_or("vary")?;
         let life = life(headers, &directives, fetch);
         let has_lifetime = lifetime(headers, &directives, fetch.query.is_shared_cache).is_some();
         let has_validator = headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED);
-        let is_unknown = head.status.canonical_reason().is_none();
+        let is_unknown = parts.status.canonical_reason().is_none();
         let storable = first_reason([
             // RFC 6585 forbids storing the last three.
             (matches!(status, 500..|408| 428 | 429 | 431), "status"),
@@ -97,7 +97,7 @@ fn first_reason<const N: usize>(all: [(bool, &'static str); N]) -> Result<(), &'
 fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) -> bool {
     let (text, is_there) = (name.as_str(), request.contains_key(name));
     if has_layers {
-        !(OF_CALLER.contains(&text) || (is_there && text.starts_with("accept")))
+        !(CALLER_ONLY_HEADERS.contains(&text) || (is_there && text.starts_with("accept")))
     } else {
         // The transport may have layers too.
         name == AUTHORIZATION || name == BAGGAGE || (!is_there && text.starts_with("x-"))
@@ -108,7 +108,7 @@ fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) ->
 fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
     let names = members(headers, VARY).map(|name| {
         let name = HeaderName::from_bytes(name).ok()?;
-        (name != "*" && !is_of_call(&name)).then_some(name)
+        (name != "*" && !is_per_call_header(&name)).then_some(name)
     });
     let mut names: Vec<_> = names.collect::<Option<_>>()?;
     names.sort_by(|a, b| a.as_str().cmp(b.as_str()));

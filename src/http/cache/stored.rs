@@ -16,13 +16,13 @@ use http_body::Body;
 use crate::http::ReadBody;
 
 use super::directives::members;
-use super::identity::is_of_call;
+use super::identity::is_per_call_header;
 use super::request::Query;
 use super::reqwest_url::only_url;
 use super::response::time_of;
 
 /// The headers of one connection or one proxy, which are not stored (RFC 9111 §3.1).
-const OF_CONNECTION: [&str; 9] = [
+const CONNECTION_HEADERS: [&str; 9] = [
     "connection",
     "keep-alive",
     "proxy-authenticate",
@@ -35,7 +35,7 @@ const OF_CONNECTION: [&str; 9] = [
 ];
 
 /// The headers that describe the stored bytes, so that a 304 must not change them (§3.2).
-const OF_CONTENT: [&str; 5] = [
+const CONTENT_HEADERS: [&str; 5] = [
     "content-encoding",
     "content-length",
     "content-md5",
@@ -44,7 +44,7 @@ const OF_CONTENT: [&str; 5] = [
 ];
 
 /// The bytes of one place in a `HeaderMap`, used or not.
-const PLACE_BYTES: usize = 110;
+const MAP_SLOT_BYTES: usize = 110;
 
 /// The bytes that a header needs beside its place, its name and its value.
 const HEADER_BYTES: usize = 48;
@@ -67,12 +67,12 @@ pub struct Stored {
 
 impl Stored {
     /// `data` must own no more memory than its length.
-    pub(super) fn new(head: &Parts, data: Bytes, trailers: Option<&HeaderMap>) -> Self {
+    pub(super) fn new(parts: &Parts, data: Bytes, trailers: Option<&HeaderMap>) -> Self {
         Self {
-            status: head.status,
-            version: head.version,
-            headers: copy(&head.headers),
-            extensions: only_url(&head.extensions),
+            status: parts.status,
+            version: parts.version,
+            headers: copy(&parts.headers),
+            extensions: only_url(&parts.extensions),
             data,
             trailers: trailers.map(copy),
             public: None,
@@ -83,71 +83,72 @@ impl Stored {
     /// Returns the bytes that the response has on the heap.
     pub(super) fn size(&self, url: &str) -> usize {
         let maps = || self.trailers.iter().chain([&self.headers]);
-        let places = maps().map(|map| map.capacity().saturating_mul(PLACE_BYTES));
+        let slots = maps().map(|map| map.capacity().saturating_mul(MAP_SLOT_BYTES));
         let headers = maps().flatten();
         let headers = headers.flat_map(|(name, it)| [name.as_str().len(), it.len(), HEADER_BYTES]);
         let url = (!self.extensions.is_empty()).then_some([URL_BYTES, url.len()]);
-        let sizes = places.chain(headers).chain(url.into_iter().flatten());
+        let sizes = slots.chain(headers).chain(url.into_iter().flatten());
         sizes.fold(self.data.len(), usize::saturating_add)
     }
 
     /// Returns the conditions with which a fetch asks whether this response is still valid.
     pub(super) fn conditions(&self) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         let pairs = [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)];
-        let pairs = pairs.into_iter().filter(|_| !self.is_for_conditions());
+        let pairs = pairs.into_iter().filter(|_| !self.is_not_modified());
         pairs.filter_map(|(validator, name)| Some((name, self.headers.get(validator)?.clone())))
     }
 
     /// Returns true for a 304, which answers only requests with the conditions of its own request.
-    pub(super) fn is_for_conditions(&self) -> bool {
+    pub(super) fn is_not_modified(&self) -> bool {
         self.status == StatusCode::NOT_MODIFIED
     }
 
     /// Returns true if `head` is a 304 for this response, and not for another copy that the caller
     /// of `query` has (§4.3.4).
-    pub(super) fn is_confirmed_by(&self, head: &Parts, query: &Query) -> bool {
-        if head.status != StatusCode::NOT_MODIFIED || self.is_for_conditions() {
+    pub(super) fn is_confirmed_by(&self, parts: &Parts, query: &Query) -> bool {
+        if parts.status != StatusCode::NOT_MODIFIED || self.is_not_modified() {
             return false;
         }
         if query.conditions.is_empty() {
             return true;
         }
-        let asked = &query.headers;
+        let requested = &query.headers;
         let Some(own) = self.headers.get(ETAG) else {
-            return !asked.contains_key(IF_NONE_MATCH)
-                && asked.get(IF_MODIFIED_SINCE) == self.headers.get(LAST_MODIFIED);
+            return !requested.contains_key(IF_NONE_MATCH)
+                && requested.get(IF_MODIFIED_SINCE) == self.headers.get(LAST_MODIFIED);
         };
-        let is_own = |tag: &HeaderValue| opaque(tag.as_bytes()) == opaque(own.as_bytes());
-        match head.headers.get(ETAG) {
+        let is_own = |tag: &HeaderValue| opaque_tag(tag.as_bytes()) == opaque_tag(own.as_bytes());
+        match parts.headers.get(ETAG) {
             Some(tag) => is_own(tag),
             None => {
-                asked.contains_key(IF_NONE_MATCH) && asked.get_all(IF_NONE_MATCH).iter().all(is_own)
+                requested.contains_key(IF_NONE_MATCH)
+                    && requested.get_all(IF_NONE_MATCH).iter().all(is_own)
             }
         }
     }
 
     /// Turns the head of a 304 into that of this response, with the newer headers (§4.3.4).
-    pub(super) fn complete(&self, head: &mut Parts) {
-        for name in OF_CONTENT {
-            head.headers.remove(name);
+    pub(super) fn merge_into(&self, parts: &mut Parts) {
+        for name in CONTENT_HEADERS {
+            parts.headers.remove(name);
         }
         // The body still depends on all that it was made for. A layer that compresses names
         // `Accept-Encoding` only in a response with a body.
         let is_new =
-            |old: &&[u8]| !members(&head.headers, VARY).any(|it| it.eq_ignore_ascii_case(old));
+            |old: &&[u8]| !members(&parts.headers, VARY).any(|it| it.eq_ignore_ascii_case(old));
         let missing: Vec<_> = members(&self.headers, VARY).filter(is_new).collect();
-        if !missing.is_empty() && head.headers.contains_key(VARY) {
+        if !missing.is_empty() && parts.headers.contains_key(VARY) {
             let missing = HeaderValue::from_bytes(&missing.join(b", ".as_slice()));
             let missing = missing.unwrap_or(HeaderValue::from_static("*"));
-            drop(head.headers.try_append(VARY, missing));
+            drop(parts.headers.try_append(VARY, missing));
         }
         let is_kept =
-            |name: &HeaderName| !head.headers.contains_key(name) && name != AGE && name != DATE;
+            |name: &HeaderName| !parts.headers.contains_key(name) && name != AGE && name != DATE;
         let kept = self.headers.iter().filter(|(name, _)| is_kept(name));
         for (name, value) in kept.collect::<Vec<_>>() {
-            drop(head.headers.try_append(name, value.clone()));
+            drop(parts.headers.try_append(name, value.clone()));
         }
-        head.status = self.status;
+        parts.status = self.status;
     }
 
     /// Returns the response for a request with `conditions`.
@@ -177,8 +178,8 @@ pub(super) fn apply_conditions<B: Body>(
 ) -> Response<ReadBody<B>> {
     let headers = response.headers();
     let is_unchanged = if request.contains_key(IF_NONE_MATCH) {
-        let own = headers.get(ETAG).map(|tag| opaque(tag.as_bytes()));
-        members(request, IF_NONE_MATCH).any(|tag| tag == b"*" || Some(opaque(tag)) == own)
+        let own = headers.get(ETAG).map(|tag| opaque_tag(tag.as_bytes()));
+        members(request, IF_NONE_MATCH).any(|tag| tag == b"*" || Some(opaque_tag(tag)) == own)
     } else {
         time_of(request, IF_MODIFIED_SINCE).is_some_and(|since| {
             let date = || time_of(headers, DATE).filter(|_| is_stored);
@@ -201,7 +202,7 @@ pub(super) fn apply_conditions<B: Body>(
     response
 }
 
-fn opaque(tag: &[u8]) -> &[u8] {
+fn opaque_tag(tag: &[u8]) -> &[u8] {
     tag.strip_prefix(b"W/").unwrap_or(tag)
 }
 
@@ -214,8 +215,8 @@ fn copy(headers: &HeaderMap) -> HeaderMap {
             .iter()
             .any(|it| it.eq_ignore_ascii_case(name.as_ref()));
         // A service often returns the request's own id, which is wrong for any other call.
-        let is_id = is_of_call(name) && name != CACHE_CONTROL;
-        if !is_named && !is_id && !OF_CONNECTION.contains(&name.as_str()) {
+        let is_id = is_per_call_header(name) && name != CACHE_CONTROL;
+        if !is_named && !is_id && !CONNECTION_HEADERS.contains(&name.as_str()) {
             let mut own =
                 HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());
             own.set_sensitive(value.is_sensitive());

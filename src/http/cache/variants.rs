@@ -13,7 +13,7 @@ use crate::cache::{EntryOf, Expires, Life, Miss, Room, Storage, StoreOf};
 use crate::time;
 
 use super::ByUrl;
-use super::identity::{compared, push};
+use super::identity::{identity_headers, push};
 use super::request::Query;
 use super::stored::Stored;
 
@@ -99,7 +99,7 @@ impl Index {
 
     fn public(&self, query: &Query) -> Option<Slot> {
         let vary = self.vary.as_ref().filter(|_| query.is_shared_cache)?;
-        Some(Slot::Response(self.public, selected(query, vary).into()))
+        Some(Slot::Response(self.public, vary_key(query, vary).into()))
     }
 
     fn is_empty(&self, store: &StoreOf<ByUrl>) -> bool {
@@ -114,8 +114,8 @@ impl Index {
             self.vary = vary.cloned();
         }
         let (group, key) = match vary {
-            Some(vary) => (self.public, selected(query, vary).into()),
-            None if entry.value.is_for_conditions() => {
+            Some(vary) => (self.public, vary_key(query, vary).into()),
+            None if entry.value.is_not_modified() => {
                 let key = with_conditions(&query.identity, query);
                 (self.personal, key.into())
             }
@@ -132,9 +132,13 @@ impl Index {
             (Some(_), old) => old,
             (None, _) => None,
         };
-        let headers = compared(&query.headers, &query.baggage);
+        let headers = identity_headers(&query.headers, &query.baggage);
         self.last = (hash(&query.scope), headers.iter().map(hash).collect());
-        store.insert(Slot::Response(group, key), item, room(sizes, Some(group)));
+        store.insert(
+            Slot::Response(group, key),
+            item,
+            footprint(sizes, Some(group)),
+        );
     }
 }
 
@@ -149,7 +153,7 @@ fn with_conditions(key: &[u8], query: &Query) -> Vec<u8> {
 
 /// Returns the scope and the values of the headers in `vary`, with the normal forms of
 /// RFC 9111 §4.1.
-fn selected(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
+fn vary_key(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
     let mut key = query.scope.clone();
     for name in vary.iter().filter(|name| query.headers.contains_key(*name)) {
         let lines = query.headers.get_all(name).iter();
@@ -170,7 +174,7 @@ fn selected(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
 }
 
 /// Only responses have a group.
-fn room(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
+fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
     Room {
         bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
         is_entry: group.is_some(),
@@ -212,10 +216,7 @@ impl Storage for ByUrl {
             None => Index::new(),
         };
         // A 304 for a caller's own copy replaces no response with a body.
-        if !entry
-            .as_ref()
-            .is_some_and(|it| it.value.is_for_conditions())
-        {
+        if !entry.as_ref().is_some_and(|it| it.value.is_not_modified()) {
             store.remove(&index.personal(query));
         }
         if let Some(slot) = index.not_modified(query) {
@@ -243,9 +244,9 @@ impl Storage for ByUrl {
             size_of_val(&*index.last.1),
             query.url.len(),
         ];
-        let room = room(names.chain(own), None);
+        let footprint = footprint(names.chain(own), None);
         let slot = Slot::Index(Arc::clone(&query.url));
-        store.insert(slot, Item::Index(Arc::new(index)), room);
+        store.insert(slot, Item::Index(Arc::new(index)), footprint);
     }
 
     fn remove(store: &StoreOf<Self>, url: &Arc<str>) {
@@ -262,7 +263,7 @@ impl Storage for ByUrl {
         if *scope != hash(&query.scope) {
             return Some("scope".into());
         }
-        let own = compared(&query.headers, &query.baggage);
+        let own = identity_headers(&query.headers, &query.baggage);
         let differing = own.iter().filter(|header| !last.contains(&hash(header)));
         let mut headers: Vec<_> = differing.map(|(name, _)| (*name).to_owned()).collect();
         headers.dedup();
@@ -283,7 +284,7 @@ impl Storage for ByUrl {
                 vary: Some(vary),
                 was_reusable: true,
                 ..
-            }) => with_conditions(&selected(query, vary), query),
+            }) => with_conditions(&vary_key(query, vary), query),
             Some(_) => with_conditions(&query.identity, query),
         }
     }

@@ -29,7 +29,7 @@ pub struct CollectBodyFuture<F, B> {
     #[pin]
     stage: Stage<F, B>,
     cap: usize,
-    tally: Tally<Shared>,
+    call_guard: Tally<Shared>,
 }
 
 #[pin_project(project = StageProjection)]
@@ -40,7 +40,7 @@ pub struct CollectBodyFuture<F, B> {
 enum Stage<F, B> {
     Head(#[pin] F),
     Body {
-        head: Option<response::Parts>,
+        parts: Option<response::Parts>,
         #[pin]
         body: B,
         buffer: BodyBuffer,
@@ -60,11 +60,11 @@ impl<F, B> fmt::Debug for Stage<F, B> {
 }
 
 impl<F, B> CollectBodyFuture<F, B> {
-    pub(super) const fn new(inner: F, cap: usize, tally: Tally<Shared>) -> Self {
+    pub(super) const fn new(inner: F, cap: usize, call_guard: Tally<Shared>) -> Self {
         Self {
             stage: Stage::Head(inner),
             cap,
-            tally,
+            call_guard,
         }
     }
 }
@@ -84,31 +84,35 @@ where
             let response = match ready!(inner.poll(cx)) {
                 Ok(response) => response,
                 Err(error) => {
-                    this.tally.end(End::Error);
+                    this.call_guard.end(End::Error);
                     return Poll::Ready(Err(error));
                 }
             };
-            let (head, body) = response.into_parts();
+            let (parts, body) = response.into_parts();
             this.stage.set(Stage::Body {
-                head: Some(head),
+                parts: Some(parts),
                 body,
                 buffer: BodyBuffer::default(),
             });
         }
         let result = match this.stage.as_mut().project() {
-            StageProjection::Body { head, body, buffer } => {
+            StageProjection::Body {
+                parts,
+                body,
+                buffer,
+            } => {
                 let end = if exceeds(body.size_hint().lower(), *this.cap) {
                     ReadEnd::LimitExceeded
                 } else {
                     ready!(buffer.poll_read(body, *this.cap, cx))
                 };
-                match (end, head.take()) {
-                    (ReadEnd::Complete, Some(head)) => {
+                match (end, parts.take()) {
+                    (ReadEnd::Complete, Some(parts)) => {
                         let body = CollectedBody::new(std::mem::take(buffer));
-                        Ok(Response::from_parts(head, body))
+                        Ok(Response::from_parts(parts, body))
                     }
-                    (ReadEnd::Failed(error), _) => Err(body_failed(error.into(), this.tally)),
-                    (ReadEnd::LimitExceeded, _) => Err(too_large(*this.cap, this.tally)),
+                    (ReadEnd::Failed(error), _) => Err(body_failed(error.into(), this.call_guard)),
+                    (ReadEnd::LimitExceeded, _) => Err(too_large(*this.cap, this.call_guard)),
                     (ReadEnd::Complete, None) => {
                         unreachable!("the head is taken only when the body ends")
                     }
@@ -121,7 +125,7 @@ where
         // Drops the body before the caller gets the result.
         this.stage.set(Stage::Ended);
         // Does nothing after a rejection, which was counted when it was created.
-        this.tally.end(End::Ok);
+        this.call_guard.end(End::Ok);
         Poll::Ready(result.map_err(E::from))
     }
 }
@@ -132,20 +136,20 @@ fn exceeds(length: u64, cap: usize) -> bool {
 
 /// Returns the rejection of the layer below that ended the body. If there is none, returns a new
 /// rejection with the body's error as its source.
-fn body_failed(error: BoxError, tally: &mut Tally<Shared>) -> Rejection {
+fn body_failed(error: BoxError, call_guard: &mut Tally<Shared>) -> Rejection {
     if let Some(rejection) = error.rejection() {
         // The service has sent the response head, so it may have run the request.
         return rejection.clone().may_have_run();
     }
-    tally
+    call_guard
         .reject(Kind::BodyFailed, Executed::Unknown)
         .message(&"the response body ended with an error")
         .of_response()
         .with_source(Arc::from(error))
 }
 
-fn too_large(cap: usize, tally: &mut Tally<Shared>) -> Rejection {
-    tally
+fn too_large(cap: usize, call_guard: &mut Tally<Shared>) -> Rejection {
+    call_guard
         .reject(Kind::BodyTooLarge, Executed::Unknown)
         .message(&"the response body is too large")
         .of_response()

@@ -93,8 +93,8 @@ impl CollectBodyLayer {
     /// Creates a layer that collects bodies of up to 2 MiB. `name` is the name in errors and
     /// metrics.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Scope::new("collect_body", name.into());
-        let calls = Calls::new(scope, &[Kind::BodyFailed, Kind::BodyTooLarge]);
+        let labels = Scope::new("collect_body", name.into());
+        let calls = Calls::new(labels, &[Kind::BodyFailed, Kind::BodyTooLarge]);
         Self {
             shared: Arc::new(Shared { calls }),
             cap: 2 * 1024 * 1024,
@@ -149,7 +149,7 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let tally = Tally::new(&self.shared);
-        CollectBodyFuture::new(self.inner.call(request), self.cap, tally)
+        let call_guard = Tally::new(&self.shared);
+        CollectBodyFuture::new(self.inner.call(request), self.cap, call_guard)
     }
 }

@@ -112,12 +112,12 @@ impl Recorder {
         let (body, extent) = match end {
             Some(ReadEnd::Complete) => (ReadBody::whole(data, trailers), Extent::Whole(draft)),
             Some(ReadEnd::LimitExceeded) => (
-                ReadBody::begun(data, body),
+                ReadBody::partly_read(data, body),
                 Extent::Part(Tombstone::TooLarge),
             ),
             Some(ReadEnd::Failed(error)) => (ReadBody::failed(data, error), Extent::Failed),
             None => (
-                ReadBody::begun(data, body),
+                ReadBody::partly_read(data, body),
                 Extent::Part(Tombstone::Streaming),
             ),
         };

@@ -25,7 +25,7 @@ use super::policy::Allowance;
 pub struct RequestBody<B> {
     #[pin]
     inner: B,
-    watch: Option<Watch>,
+    stall_check: Option<StallCheck>,
 }
 
 /// The state that a body shares with the response future of its call.
@@ -48,14 +48,14 @@ impl Upload {
 }
 
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct StallCheck {
     allowance: Allowance,
     upload: Arc<Upload>,
     /// Created at the first wait. Boxed, so that the body is `Unpin` if the inner body is.
     timer: Option<Pin<Box<Timer>>>,
 }
 
-impl Watch {
+impl StallCheck {
     pub(super) const fn new(allowance: Allowance, upload: Arc<Upload>) -> Self {
         Self {
             allowance,
@@ -86,8 +86,8 @@ impl Watch {
 }
 
 impl<B> RequestBody<B> {
-    pub(super) const fn new(inner: B, watch: Option<Watch>) -> Self {
-        Self { inner, watch }
+    pub(super) const fn new(inner: B, stall_check: Option<StallCheck>) -> Self {
+        Self { inner, stall_check }
     }
 }
 
@@ -100,26 +100,26 @@ impl<B: Body<Error: Into<BoxError>>> Body for RequestBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
         let this = self.project();
-        let watch = match this.watch {
-            Some(watch) if watch.upload.has_stalled.is_on() => {
-                return Poll::Ready(Some(Err(watch.error())));
+        let stall_check = match this.stall_check {
+            Some(stall_check) if stall_check.upload.has_stalled.is_on() => {
+                return Poll::Ready(Some(Err(stall_check.error())));
             }
-            Some(watch) if !watch.upload.has_response.is_on() => watch,
+            Some(stall_check) if !stall_check.upload.has_response.is_on() => stall_check,
             _ => return this.inner.poll_frame(cx).map_err(Into::into),
         };
         let Poll::Ready(item) = this.inner.poll_frame(cx) else {
-            return watch.poll_stalled(cx).map(|error| Some(Err(error)));
+            return stall_check.poll_stalled(cx).map(|error| Some(Err(error)));
         };
         if let Some(Ok(frame)) = &item {
             let bytes = frame.data_ref().map_or(0, Buf::remaining);
-            watch.allowance.receive(bytes, time::now);
+            stall_check.allowance.receive(bytes, time::now);
         }
         Poll::Ready(item).map_err(Into::into)
     }
 
     fn is_end_stream(&self) -> bool {
-        let has_stalled = |watch: &Watch| watch.upload.has_stalled.is_on();
-        self.inner.is_end_stream() && !self.watch.as_ref().is_some_and(has_stalled)
+        let has_stalled = |stall_check: &StallCheck| stall_check.upload.has_stalled.is_on();
+        self.inner.is_end_stream() && !self.stall_check.as_ref().is_some_and(has_stalled)
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -59,11 +59,11 @@ impl<B, C> RequestBodyLayer<B, C> {
     ) -> Result<Self, ConfigError> {
         let (name, config) = (name.into(), config.into());
         config.validate()?;
-        let scope = Scope::new("request_body", name.clone());
+        let labels = Scope::new("request_body", name.clone());
         let shared = Arc::new(Shared {
             settings: Settings::new(config),
             name,
-            calls: Calls::new(scope, &[Kind::BodyStalled]),
+            calls: Calls::new(labels, &[Kind::BodyStalled]),
         });
         Ok(Self { shared, convert })
     }

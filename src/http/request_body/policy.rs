@@ -13,7 +13,7 @@ use crate::time::{self, Instant};
 use super::RequestBodyConfig;
 
 /// A reader that finds data this long after the end of its wait was busy with something else.
-const READER_AWAY: Duration = Duration::from_secs(1);
+const BUSY_READER_DELAY: Duration = Duration::from_secs(1);
 
 /// The time for which a handler may still wait for one body.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Allowance {
     pub(super) fn receive(&mut self, bytes: usize, now: impl FnOnce() -> Instant) {
         if let Some(since) = self.waiting_since.take() {
             let waited = now().saturating_duration_since(since);
-            if waited < self.left.saturating_add(READER_AWAY) {
+            if waited < self.left.saturating_add(BUSY_READER_DELAY) {
                 self.left = self.left.saturating_sub(waited);
             }
         }

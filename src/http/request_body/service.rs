@@ -12,7 +12,7 @@ use tower::Service;
 use crate::error::{Executed, Kind, StackError};
 use crate::telemetry::Tally;
 
-use super::body::{Upload, Watch};
+use super::body::{StallCheck, Upload};
 use super::layer::Shared;
 use super::policy::Allowance;
 use super::{RequestBody, RequestBodyLayer};
@@ -55,17 +55,18 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let RequestBodyLayer { shared, convert } = &self.layer;
-        let tally = Tally::new(shared);
+        let call_guard = Tally::new(shared);
         let config = shared.settings.get();
-        let is_watched = config.enabled && !request.body().is_end_stream();
-        let upload = is_watched.then(|| Upload::new(shared.name.clone()));
-        let watch = (upload.clone()).map(|upload| Watch::new(Allowance::new(&config), upload));
+        let is_limited = config.enabled && !request.body().is_end_stream();
+        let upload = is_limited.then(|| Upload::new(shared.name.clone()));
+        let stall_check =
+            (upload.clone()).map(|upload| StallCheck::new(Allowance::new(&config), upload));
         drop(config);
-        let request = request.map(|body| convert(RequestBody::new(body, watch)));
+        let request = request.map(|body| convert(RequestBody::new(body, stall_check)));
         RequestBodyFuture {
             inner: self.inner.call(request),
             upload,
-            tally,
+            call_guard,
         }
     }
 }
@@ -80,7 +81,7 @@ pub struct RequestBodyFuture<F> {
     #[pin]
     inner: F,
     upload: Option<Arc<Upload>>,
-    tally: Tally<Shared>,
+    call_guard: Tally<Shared>,
 }
 
 impl<F, R, E> Future for RequestBodyFuture<F>
@@ -98,13 +99,13 @@ where
             // A handler that succeeds without the rest of the body has done its work.
             let is_handled = result
                 .as_ref()
-                .is_ok_and(|head| head.status().as_u16() < 400);
+                .is_ok_and(|response| response.status().as_u16() < 400);
             if upload.has_stalled.is_on() && !is_handled {
-                let rejection = this.tally.reject(Kind::BodyStalled, Executed::Unknown);
+                let rejection = this.call_guard.reject(Kind::BodyStalled, Executed::Unknown);
                 return Poll::Ready(Err(rejection.into()));
             }
         }
-        this.tally.answered(&result);
+        this.call_guard.answered(&result);
         Poll::Ready(result)
     }
 }

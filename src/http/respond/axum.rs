@@ -7,12 +7,12 @@ use http::StatusCode;
 
 use crate::error::{Error, Rejection};
 
-use super::{Answer, Answers};
+use super::{ErrorStatus, RespondSettings};
 
 /// Responds as [`RespondLayer::new`](super::RespondLayer::new) does.
 impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
-        StatusCode::answer(Some(&self), &Answers::new("http"))
+        StatusCode::error_response(Some(&self), &RespondSettings::new("http"))
     }
 }
 
@@ -23,9 +23,9 @@ impl<E: fmt::Display> IntoResponse for Error<E> {
         match self {
             Self::Rejected(rejection) => rejection.into_response(),
             Self::Inner(error) => {
-                let answers = Answers::new("http");
-                answers.unexpected(&error);
-                StatusCode::answer(None, &answers)
+                let settings = RespondSettings::new("http");
+                settings.report_unexpected(&error);
+                StatusCode::error_response(None, &settings)
             }
         }
     }

@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{Answer, Answers, Registries, Respond};
+use super::{ErrorStatus, Registries, Respond, RespondSettings};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -93,13 +93,13 @@ use super::{Answer, Answers, Registries, Respond};
 /// ```
 #[derive(Clone, Debug)]
 pub struct RespondLayer {
-    answers: Arc<Answers<StatusCode>>,
+    settings: Arc<RespondSettings<StatusCode>>,
 }
 
 impl Default for RespondLayer {
     fn default() -> Self {
         Self {
-            answers: Arc::new(Answers::new("http")),
+            settings: Arc::new(RespondSettings::new("http")),
         }
     }
 }
@@ -119,7 +119,7 @@ impl RespondLayer {
         if !status.is_client_error() && !status.is_server_error() {
             return Err(ConfigError::new("status", status, "4xx or 5xx"));
         }
-        Arc::make_mut(&mut self.answers).set(kind, status);
+        Arc::make_mut(&mut self.settings).set(kind, status);
         Ok(self)
     }
 
@@ -127,7 +127,7 @@ impl RespondLayer {
     /// callers may learn the names of your layers. Default: off.
     #[must_use]
     pub fn name_layers(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).name_layers();
+        Arc::make_mut(&mut self.settings).name_layers();
         self
     }
 
@@ -135,7 +135,7 @@ impl RespondLayer {
     /// `https://errors.example/` gives `https://errors.example/key_reused`. Default: `about:blank`.
     #[must_use]
     pub fn type_base(mut self, base: impl Into<Arc<str>>) -> Self {
-        Arc::make_mut(&mut self.answers).set_type_base(base.into());
+        Arc::make_mut(&mut self.settings).set_type_base(base.into());
         self
     }
 
@@ -168,13 +168,13 @@ impl RespondLayer {
     /// own error page must keep the extensions of the response.
     #[must_use]
     pub fn frees_key(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).free_key();
+        Arc::make_mut(&mut self.settings).free_key();
         self
     }
 
     /// Makes this the layer of a stack, which these registries list.
     pub(crate) fn listed_in(mut self, registries: Registries) -> Self {
-        Arc::make_mut(&mut self.answers).set_registries(registries);
+        Arc::make_mut(&mut self.settings).set_registries(registries);
         self
     }
 }
@@ -194,21 +194,24 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
     (RespondLayer::new(), layer, ErrorLayer::new())
 }
 
-impl<B: From<Bytes>> Answer<B> for StatusCode {
+impl<B: From<Bytes>> ErrorStatus<B> for StatusCode {
     type Reads = Method;
 
-    fn answer(rejection: Option<&Rejection>, answers: &Answers<Self>) -> Response<B> {
+    fn error_response(
+        rejection: Option<&Rejection>,
+        settings: &RespondSettings<Self>,
+    ) -> Response<B> {
         let problem = match rejection {
             None => Problem::unexpected(),
             Some(rejection) => {
-                let status = answers.code(rejection.kind());
+                let status = settings.code(rejection.kind());
                 let status = status.unwrap_or_else(|| default_status(rejection));
-                Problem::of(rejection, status, answers.names_layers())
-                    .type_base(answers.type_base())
+                Problem::of(rejection, status, settings.names_layers())
+                    .type_base(settings.type_base())
             }
         };
-        if answers.omits_content() {
-            problem.into_head()
+        if settings.omits_content() {
+            problem.into_response_without_content()
         } else {
             problem.into_response()
         }
@@ -226,6 +229,6 @@ impl<S> Layer<S> for RespondLayer {
     type Service = Respond<S>;
 
     fn layer(&self, inner: S) -> Respond<S> {
-        Respond::new(inner, Arc::clone(&self.answers))
+        Respond::new(inner, Arc::clone(&self.settings))
     }
 }

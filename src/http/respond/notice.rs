@@ -30,10 +30,10 @@ impl Registries {
 
 /// The notice of one shutdown. It lasts until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Notice(Arc<[usize]>);
+pub(crate) struct ShutdownNotice(Arc<[usize]>);
 
-impl Notice {
-    pub(crate) fn give(registries: Arc<[usize]>) -> Self {
+impl ShutdownNotice {
+    pub(crate) fn start(registries: Arc<[usize]>) -> Self {
         let mut notices = notices();
         notices.push(Arc::clone(&registries));
         HAS_NOTICES.turn(true);
@@ -41,11 +41,11 @@ impl Notice {
     }
 }
 
-impl Drop for Notice {
+impl Drop for ShutdownNotice {
     fn drop(&mut self) {
         let mut notices = notices();
-        if let Some(place) = notices.iter().position(|notice| *notice == self.0) {
-            notices.swap_remove(place);
+        if let Some(index) = notices.iter().position(|notice| *notice == self.0) {
+            notices.swap_remove(index);
         }
         HAS_NOTICES.turn(!notices.is_empty());
     }
@@ -54,7 +54,7 @@ impl Drop for Notice {
 /// Returns true if a notice applies to a layer in these registries. A notice applies to every
 /// layer, unless both have registries and share none.
 #[inline]
-pub(super) fn is_given(registries: Option<&Registries>) -> bool {
+pub(super) fn is_shutting_down(registries: Option<&Registries>) -> bool {
     if !HAS_NOTICES.is_on() {
         return false;
     }

@@ -10,7 +10,7 @@ use http::{Response, StatusCode};
 use crate::error::{Kind, Rejection};
 use crate::http::key_status;
 
-use super::{hint, write_limits};
+use super::{coordination_header, write_limits};
 
 /// A problem as defined in RFC 9457 §3.
 #[derive(Debug)]
@@ -51,20 +51,20 @@ impl<'a> Problem<'a> {
 
     pub(super) fn into_response<B: From<Bytes>>(self) -> Response<B> {
         let mut response = Response::new(Bytes::from(self.json()).into());
-        self.write_head(&mut response);
+        self.write_status_and_headers(&mut response);
         response
     }
 
     /// Returns the response to a HEAD request: the head of the response to a GET, without content.
-    pub(super) fn into_head<B: From<Bytes>>(self) -> Response<B> {
+    pub(super) fn into_response_without_content<B: From<Bytes>>(self) -> Response<B> {
         let mut response = Response::new(Bytes::new().into());
-        self.write_head(&mut response);
+        self.write_status_and_headers(&mut response);
         let length = HeaderValue::from(self.json().len());
         response.headers_mut().insert(CONTENT_LENGTH, length);
         response
     }
 
-    fn write_head<B>(&self, response: &mut Response<B>) {
+    fn write_status_and_headers<B>(&self, response: &mut Response<B>) {
         *response.status_mut() = self.status;
         if let Some(rejection) = self.rejection {
             response.extensions_mut().insert(rejection.clone());
@@ -74,13 +74,13 @@ impl<'a> Problem<'a> {
             CONTENT_TYPE,
             HeaderValue::from_static("application/problem+json"),
         );
-        if let Some(wait) = self.wait().filter(|wait| self.shows(*wait)) {
+        if let Some(wait) = self.wait().filter(|wait| self.sends_retry_after(*wait)) {
             headers.insert(RETRY_AFTER, HeaderValue::from(whole_seconds(wait)));
         }
         if let Some(rejection) = self.rejection {
             write_limits(rejection, headers);
             key_status::write(rejection.kind(), headers);
-            if let Some((name, value)) = hint(rejection) {
+            if let Some((name, value)) = coordination_header(rejection) {
                 headers.insert(name, value);
             }
         }
@@ -96,9 +96,9 @@ impl<'a> Problem<'a> {
     /// Returns whether the header shows a wait. It has whole seconds. Rounded up, a circuit that
     /// opens for 250 ms would keep clients away for four times as long. But a client above its own
     /// limit must learn that it has to wait.
-    fn shows(&self, wait: Duration) -> bool {
-        let is_own = |rejection: &Rejection| rejection.kind() == Kind::RateLimited;
-        wait.as_secs() > 0 || self.rejection.is_some_and(is_own)
+    fn sends_retry_after(&self, wait: Duration) -> bool {
+        let is_rate_limited = |rejection: &Rejection| rejection.kind() == Kind::RateLimited;
+        wait.as_secs() > 0 || self.rejection.is_some_and(is_rate_limited)
     }
 
     /// Returns the time until a retry is worthwhile. Returns `None` instead of zero.
@@ -380,12 +380,12 @@ mod tests {
     fn head_response_has_the_same_headers_and_no_content() {
         let rejection = rejection(Kind::InFlight, "keys").with_retry_after(Duration::from_secs(1));
         let problem = || Problem::of(&rejection, StatusCode::CONFLICT, true);
-        let whole: Response<Bytes> = problem().into_response();
-        let mut head: Response<Bytes> = problem().into_head();
-        assert!(head.body().is_empty());
-        let length = head.headers_mut().remove(CONTENT_LENGTH);
-        assert_eq!(length.unwrap(), whole.body().len().to_string());
-        assert_eq!(head.headers(), whole.headers());
-        assert_eq!(head.status(), whole.status());
+        let with_content: Response<Bytes> = problem().into_response();
+        let mut without_content: Response<Bytes> = problem().into_response_without_content();
+        assert!(without_content.body().is_empty());
+        let length = without_content.headers_mut().remove(CONTENT_LENGTH);
+        assert_eq!(length.unwrap(), with_content.body().len().to_string());
+        assert_eq!(without_content.headers(), with_content.headers());
+        assert_eq!(without_content.status(), with_content.status());
     }
 }

@@ -12,7 +12,7 @@ use tower::Service;
 
 use crate::error::{Rejection, StackError};
 
-use super::{Answer, Answers, ContentRule, RequestView};
+use super::{ContentRule, ErrorStatus, RequestView, RespondSettings};
 
 /// Converts errors to responses with status codes of type `C`. Created by
 /// [`RespondLayer`](super::RespondLayer) and `grpc::RespondLayer`.
@@ -24,7 +24,7 @@ use super::{Answer, Answers, ContentRule, RequestView};
 pub struct Respond<S, C = StatusCode> /* needs S::Error: StackError + Display (add error::layer() innermost) */
 {
     inner: S,
-    answers: Arc<Answers<C>>,
+    settings: Arc<RespondSettings<C>>,
     failed: Option<Failed>,
 }
 
@@ -36,10 +36,10 @@ enum Failed {
 }
 
 impl<S, C> Respond<S, C> {
-    pub(crate) const fn new(inner: S, answers: Arc<Answers<C>>) -> Self {
+    pub(crate) const fn new(inner: S, settings: Arc<RespondSettings<C>>) -> Self {
         Self {
             inner,
-            answers,
+            settings,
             failed: None,
         }
     }
@@ -50,7 +50,7 @@ impl<S, C> Respond<S, C> {
 /// Manual impl, because readiness and its errors belong to one instance.
 impl<S: Clone, C> Clone for Respond<S, C> {
     fn clone(&self) -> Self {
-        Self::new(self.inner.clone(), Arc::clone(&self.answers))
+        Self::new(self.inner.clone(), Arc::clone(&self.settings))
     }
 }
 
@@ -58,7 +58,7 @@ impl<S, Req, B, C> Service<Req> for Respond<S, C>
 where
     S: Service<Req, Response = Response<B>>,
     S::Error: StackError + fmt::Display,
-    C: Answer<B, Reads: ContentRule<Req>>,
+    C: ErrorStatus<B, Reads: ContentRule<Req>>,
 {
     type Response = Response<B>;
     type Error = Infallible;
@@ -67,10 +67,10 @@ where
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         if self.failed.is_none() {
             if let Err(error) = ready!(self.inner.poll_ready(cx)) {
-                self.failed = Some(if let Some(rejection) = self.answers.rejection(&error) {
+                self.failed = Some(if let Some(rejection) = self.settings.rejection(&error) {
                     Failed::Rejected(rejection.into_owned())
                 } else {
-                    self.answers.unexpected(&error);
+                    self.settings.report_unexpected(&error);
                     Failed::Unexpected
                 });
             }
@@ -81,17 +81,17 @@ where
     fn call(&mut self, request: Req) -> Self::Future {
         let view = C::Reads::view(&request);
         let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
-        let answers = self.answers.for_request(view.as_ref());
+        let settings = self.settings.for_request(view.as_ref());
         let rejection = match &self.failed {
             None => {
                 let inner = self.inner.call(request);
-                return ResponseFuture::called(inner, answers, is_closable);
+                return ResponseFuture::called(inner, settings, is_closable);
             }
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
         };
-        let mut response = C::answer(rejection, &answers);
-        answers.complete(&mut response, rejection, is_closable);
+        let mut response = C::error_response(rejection, &settings);
+        settings.finish_response(&mut response, rejection, is_closable);
         ResponseFuture::completed(response)
     }
 }
@@ -113,18 +113,18 @@ enum State<F, B, C> {
     Called {
         #[pin]
         inner: F,
-        answers: Arc<Answers<C>>,
+        settings: Arc<RespondSettings<C>>,
         is_closable: bool,
     },
     Completed(Option<Response<B>>),
 }
 
 impl<F, B, C> ResponseFuture<F, B, C> {
-    const fn called(inner: F, answers: Arc<Answers<C>>, is_closable: bool) -> Self {
+    const fn called(inner: F, settings: Arc<RespondSettings<C>>, is_closable: bool) -> Self {
         Self {
             state: State::Called {
                 inner,
-                answers,
+                settings,
                 is_closable,
             },
         }
@@ -141,7 +141,7 @@ impl<F, B, C, E> Future for ResponseFuture<F, B, C>
 where
     F: Future<Output = Result<Response<B>, E>>,
     E: StackError + fmt::Display,
-    C: Answer<B>,
+    C: ErrorStatus<B>,
 {
     type Output = Result<Response<B>, Infallible>;
 
@@ -151,30 +151,30 @@ where
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         const COMPLETED: &str = "`ResponseFuture` polled after completion";
-        let (inner, answers, is_closable) = match self.project().state.project() {
+        let (inner, settings, is_closable) = match self.project().state.project() {
             StateProjection::Called {
                 inner,
-                answers,
+                settings,
                 is_closable,
-            } => (inner, answers, *is_closable),
+            } => (inner, settings, *is_closable),
             StateProjection::Completed(response) => {
                 return Poll::Ready(Ok(response.take().expect(COMPLETED)));
             }
         };
         let error = match ready!(inner.poll(cx)) {
             Ok(mut response) => {
-                answers.complete(&mut response, None, is_closable);
+                settings.finish_response(&mut response, None, is_closable);
                 return Poll::Ready(Ok(response));
             }
             Err(error) => error,
         };
-        let rejection = answers.rejection(&error);
+        let rejection = settings.rejection(&error);
         let rejection = rejection.as_deref();
         if rejection.is_none() {
-            answers.unexpected(&error);
+            settings.report_unexpected(&error);
         }
-        let mut response = C::answer(rejection, answers);
-        answers.complete(&mut response, rejection, is_closable);
+        let mut response = C::error_response(rejection, settings);
+        settings.finish_response(&mut response, rejection, is_closable);
         Poll::Ready(Ok(response))
     }
 }

@@ -10,7 +10,7 @@ use super::policy::LimitKind;
 ///
 /// Each call is counted once: when its body ends, or when the call fails without a response.
 #[derive(Debug)]
-pub(crate) struct Bodies {
+pub(crate) struct BodyMetrics {
     calls: Calls,
     open: Gauge,
     first: Counter,
@@ -19,18 +19,18 @@ pub(crate) struct Bodies {
     deadline: Counter,
 }
 
-impl Bodies {
+impl BodyMetrics {
     pub(crate) fn new(layer: &'static str, name: Name) -> Self {
-        let scope = Scope::new(layer, name);
+        let labels = Scope::new(layer, name);
         let timeouts = |by: LimitKind| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_body_timeouts_total",
                 "Bodies that were cut, by limit.",
                 &[("limit", by.label())],
             )
         };
         Self {
-            open: scope.gauge(
+            open: labels.gauge(
                 "mainstay_bodies_open",
                 "Response bodies that are being read.",
             ),
@@ -38,7 +38,7 @@ impl Bodies {
             idle: timeouts(LimitKind::Idle),
             total: timeouts(LimitKind::Total),
             deadline: timeouts(LimitKind::Deadline),
-            calls: Calls::new(scope, &[Kind::Timeout, Kind::DeadlineExceeded]),
+            calls: Calls::new(labels, &[Kind::Timeout, Kind::DeadlineExceeded]),
         }
     }
 
@@ -52,7 +52,7 @@ impl Bodies {
     }
 }
 
-impl Metered for Bodies {
+impl Metered for BodyMetrics {
     fn calls(&self) -> &Calls {
         &self.calls
     }
@@ -61,31 +61,31 @@ impl Metered for Bodies {
 /// Counts a body as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct OpenBody {
-    tally: Tally<Bodies>,
+    call_guard: Tally<BodyMetrics>,
 }
 
 impl OpenBody {
-    pub(super) fn new(tally: Tally<Bodies>) -> Self {
-        tally.open.increment(1.0);
-        Self { tally }
+    pub(super) fn new(call_guard: Tally<BodyMetrics>) -> Self {
+        call_guard.open.increment(1.0);
+        Self { call_guard }
     }
 
     pub(super) fn name(&self) -> Name {
-        self.tally.calls.scope().name()
+        self.call_guard.calls.scope().name()
     }
 
     pub(super) fn end(&mut self, end: End) {
-        self.tally.end(end);
+        self.call_guard.end(end);
     }
 
     pub(super) fn expire(&mut self, by: LimitKind) {
-        self.tally.timeouts(by).increment(1);
-        self.tally.end(End::Rejected(by.kind()));
+        self.call_guard.timeouts(by).increment(1);
+        self.call_guard.end(End::Rejected(by.kind()));
     }
 }
 
 impl Drop for OpenBody {
     fn drop(&mut self) {
-        self.tally.open.decrement(1.0);
+        self.call_guard.open.decrement(1.0);
     }
 }

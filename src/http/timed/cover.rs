@@ -10,7 +10,7 @@ use crate::deadline::Cover;
 use crate::telemetry::Tally;
 use crate::value::Name;
 
-use super::body_metrics::Bodies;
+use super::body_metrics::BodyMetrics;
 use super::{BodyLimits, TimedBody};
 
 /// Ends a response body with an error when the deadline passes, even while the body streams. See
@@ -20,7 +20,7 @@ use super::{BodyLimits, TimedBody};
 /// the client and the server, so give the two layers different names.
 #[derive(Clone, Debug)]
 pub struct CoverBody {
-    bodies: Arc<Bodies>,
+    metrics: Arc<BodyMetrics>,
 }
 
 impl CoverBody {
@@ -28,7 +28,7 @@ impl CoverBody {
     /// deadline layer.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
-            bodies: Arc::new(Bodies::new("body_deadline", name.into())),
+            metrics: Arc::new(BodyMetrics::new("body_deadline", name.into())),
         }
     }
 
@@ -51,8 +51,8 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let tally = Tally::new(&self.bodies);
-        response.map(|body| TimedBody::counted(body, limits, tally))
+        let call_guard = Tally::new(&self.metrics);
+        response.map(|body| TimedBody::counted(body, limits, call_guard))
     }
 
     fn judge(&self, response: &http::Response<B>) -> Outcome {

@@ -12,7 +12,7 @@ use crate::sync::Settings;
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::value::Name;
 
-use super::body_metrics::Bodies;
+use super::body_metrics::BodyMetrics;
 use super::{BodyTimeout, BodyTimeoutConfig};
 
 /// Limits the time that response bodies may take. Creates [`BodyTimeout`] services.
@@ -29,7 +29,7 @@ pub struct BodyTimeoutLayer<X = RequestContext> {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) settings: Settings<BodyTimeoutConfig>,
-    pub(super) bodies: Arc<Bodies>,
+    pub(super) metrics: Arc<BodyMetrics>,
     pub(super) stack_deadline: StackDeadline,
 }
 
@@ -46,7 +46,7 @@ impl BodyTimeoutLayer {
         config.validate()?;
         let shared = Shared {
             settings: Settings::new(config),
-            bodies: Arc::new(Bodies::new("body_timeout", name.into())),
+            metrics: Arc::new(BodyMetrics::new("body_timeout", name.into())),
             stack_deadline: StackDeadline::default(),
         };
         Ok(Self {
@@ -106,11 +106,11 @@ impl SettingsOnly for BodyTimeoutHandle {
     const VALIDATE: Validate<BodyTimeoutConfig> = BodyTimeoutConfig::validate;
 
     fn scope(&self) -> &Scope {
-        self.shared.bodies.calls().scope()
+        self.shared.metrics.calls().scope()
     }
 
     fn calls(&self) -> Option<&Calls> {
-        Some(self.shared.bodies.calls())
+        Some(self.shared.metrics.calls())
     }
 
     fn settings(&self) -> &Settings<BodyTimeoutConfig> {

@@ -6,9 +6,9 @@ mod config;
 #[cfg(feature = "deadline")]
 mod cover;
 mod layer;
+mod limited_body;
 mod policy;
 mod service;
-mod watched;
 
 pub use body::TimedBody;
 pub use config::{BodyLimits, BodyTimeoutConfig};
@@ -17,5 +17,5 @@ pub use cover::{CoverBody, CoverSameBody};
 pub use layer::{BodyTimeoutHandle, BodyTimeoutLayer};
 pub use service::{BodyTimeout, BodyTimeoutFuture};
 
-pub(crate) use body_metrics::Bodies;
-pub(crate) use watched::{Cut, Watched};
+pub(crate) use body_metrics::BodyMetrics;
+pub(crate) use limited_body::{BodyError, LimitedBody};

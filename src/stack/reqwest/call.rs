@@ -17,7 +17,9 @@ use tower::{BoxError, Service, ServiceExt};
 use crate::context::Deadline;
 use crate::error::{Error, Executed, Kind, StackError as _};
 use crate::guess;
-use crate::http::{BodyLimits, Fetch, ReplayBody, Spare, TimedBody, UploadBody, at_url, with_url};
+use crate::http::{
+    BodyLimits, CacheFetch, ReplayBody, TimedBody, UnconditionalCopy, UploadBody, at_url, with_url,
+};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
@@ -364,12 +366,12 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let fetch = Fetch::of(request.extensions());
+        let fetch = CacheFetch::of(request.extensions());
         let mut spare = None;
         let sent: Sent<'a> = match Outgoing::new(request, &self.attempts.original) {
             Ok(mut outgoing) => {
                 if let Some(fetch) = fetch {
-                    spare = Some(Spare::of(&outgoing.request, fetch));
+                    spare = Some(UnconditionalCopy::of(&outgoing.request, fetch));
                     self.lift_timeout(&mut outgoing.request);
                 }
                 (self.attempts.send)(outgoing)
@@ -390,7 +392,7 @@ pub struct AttemptFuture<'a> {
     transport: Transport<'a>,
     sent: Sent<'a>,
     /// Only for the fetch of a cache.
-    spare: Option<Spare>,
+    spare: Option<UnconditionalCopy>,
     /// True from the first poll, which sends the request.
     is_counted: bool,
 }

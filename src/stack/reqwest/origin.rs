@@ -66,12 +66,14 @@ impl Origin {
                 || (self.timeout.is_some()
                     && !crate::guess::reqwest::keeps_timeout_in_one_extension());
             let adds_credentials = self.id.is_some() || text.has_authorization();
-            request.extensions_mut().insert(crate::http::Sender {
-                id: self.id.map_or(text.0, |id| id.to_string()).into(),
-                is_ambiguous,
-                adds_credentials,
-                timeout: self.timeout,
-            });
+            request
+                .extensions_mut()
+                .insert(crate::http::ClientIdentity {
+                    id: self.id.map_or(text.0, |id| id.to_string()).into(),
+                    is_ambiguous,
+                    adds_credentials,
+                    timeout: self.timeout,
+                });
         }
     }
 

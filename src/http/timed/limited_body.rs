@@ -14,77 +14,86 @@ use crate::time::{self, Timer};
 use crate::value::Name;
 
 use super::BodyLimits;
-use super::body_metrics::{Bodies, OpenBody};
+use super::body_metrics::{BodyMetrics, OpenBody};
 use super::policy::{BodyState, LimitKind};
 
 /// Number of frames without a wait after which the clock is read. A slow reader can make a fast
 /// sender look always ready, and such a body would otherwise outlast any deadline.
 const FRAMES_PER_CHECK: u8 = 64;
 
-/// A body with time limits. Adapters convert [`Cut`] to their own kind of error.
-#[pin_project(project = WatchedProjection)]
+/// A body with time limits. Adapters convert [`BodyError`] to their own kind of error.
+#[pin_project(project = LimitedBodyProjection)]
 #[derive(Debug)]
-pub(crate) enum Watched<B> {
+pub(crate) enum LimitedBody<B> {
     Open {
         #[pin]
         inner: B,
         /// `None` after the last frame. Further results of the inner body still pass through.
-        watch: Option<Watch>,
+        tracking: Option<Tracking>,
     },
     Ended,
 }
 
 /// Why a body failed.
 #[derive(Debug)]
-pub(crate) enum Cut<E> {
+pub(crate) enum BodyError<E> {
     Inner(E),
     Expired(Rejection),
 }
 
-type Item<B> = Option<Result<Frame<<B as Body>::Data>, Cut<<B as Body>::Error>>>;
+type Item<B> = Option<Result<Frame<<B as Body>::Data>, BodyError<<B as Body>::Error>>>;
 
-impl<B> Watched<B> {
+impl<B> LimitedBody<B> {
     /// A body without limits.
-    pub(crate) const fn unwatched(inner: B) -> Self {
-        Self::Open { inner, watch: None }
+    pub(crate) const fn unlimited(inner: B) -> Self {
+        Self::Open {
+            inner,
+            tracking: None,
+        }
     }
 
     /// Reports the body to a balancer as load, and its failure, if the body has limits.
     pub(super) fn report_to(&mut self, report: BodyReport) {
         if let Self::Open {
-            watch: Some(Watch {
-                clock: Some(clock), ..
-            }),
+            tracking:
+                Some(Tracking {
+                    limit_timer: Some(limit_timer),
+                    ..
+                }),
             ..
         } = self
         {
-            *clock.as_mut().project().report = Some(report.followed());
+            *limit_timer.as_mut().project().report = Some(report.followed());
         }
     }
 }
 
-impl<B: Body> Watched<B> {
+impl<B: Body> LimitedBody<B> {
     /// Limits `inner` and records its metrics. Must be called when the head has just arrived.
-    pub(crate) fn counted(inner: B, limits: BodyLimits, mut tally: Tally<Bodies>) -> Self {
+    pub(crate) fn counted(
+        inner: B,
+        limits: BodyLimits,
+        mut call_guard: Tally<BodyMetrics>,
+    ) -> Self {
         if inner.is_end_stream() {
-            tally.end(End::Ok);
-            return Self::unwatched(inner);
+            call_guard.end(End::Ok);
+            return Self::unlimited(inner);
         }
-        Self::limited(inner, limits, Source::Layer(OpenBody::new(tally)))
+        Self::with_limits(inner, limits, Source::Layer(OpenBody::new(call_guard)))
     }
 
     /// Limits `inner` without metrics. Must be called when the head has just arrived.
     pub(super) fn named(inner: B, limits: BodyLimits, name: Name) -> Self {
         if inner.is_end_stream() {
-            return Self::unwatched(inner);
+            return Self::unlimited(inner);
         }
-        Self::limited(inner, limits, Source::Name(name))
+        Self::with_limits(inner, limits, Source::Name(name))
     }
 
-    fn limited(inner: B, limits: BodyLimits, source: Source) -> Self {
-        let clock = (!limits.is_unlimited()).then(|| {
-            Box::pin(Clock {
-                state: BodyState::new(limits, limits.runs_from_head().then(time::now)),
+    fn with_limits(inner: B, limits: BodyLimits, source: Source) -> Self {
+        let limit_timer = (!limits.is_unlimited()).then(|| {
+            Box::pin(LimitTimer {
+                state: BodyState::new(limits, limits.has_limit_from_headers().then(time::now)),
                 timer: Timer::unarmed(),
                 frames_since_check: 0,
                 report: None,
@@ -92,16 +101,19 @@ impl<B: Body> Watched<B> {
         });
         Self::Open {
             inner,
-            watch: Some(Watch { clock, source }),
+            tracking: Some(Tracking {
+                limit_timer,
+                source,
+            }),
         }
     }
 
     pub(crate) fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Item<B>> {
-        let WatchedProjection::Open { inner, watch } = self.as_mut().project() else {
+        let LimitedBodyProjection::Open { inner, tracking } = self.as_mut().project() else {
             return Poll::Ready(None);
         };
-        let polled = poll_open(inner, watch, cx);
-        if matches!(polled, Poll::Ready(None | Some(Err(Cut::Expired(_))))) {
+        let polled = poll_open(inner, tracking, cx);
+        if matches!(polled, Poll::Ready(None | Some(Err(BodyError::Expired(_))))) {
             // Drops the inner body before the reader gets the end.
             self.set(Self::Ended);
         }
@@ -125,55 +137,59 @@ impl<B: Body> Watched<B> {
 
 fn poll_open<B: Body>(
     mut inner: Pin<&mut B>,
-    watch: &mut Option<Watch>,
+    tracking: &mut Option<Tracking>,
     cx: &mut Context<'_>,
 ) -> Poll<Item<B>> {
-    let Some(Watch { clock, source }) = watch else {
-        return inner.poll_frame(cx).map_err(Cut::Inner);
+    let Some(Tracking {
+        limit_timer,
+        source,
+    }) = tracking
+    else {
+        return inner.poll_frame(cx).map_err(BodyError::Inner);
     };
-    let item = match clock {
+    let item = match limit_timer {
         None => ready!(inner.as_mut().poll_frame(cx)),
-        Some(clock) => {
-            if let Some(rejection) = clock.as_mut().check_overdue(source) {
-                return Poll::Ready(Some(Err(Cut::Expired(rejection))));
+        Some(limit_timer) => {
+            if let Some(rejection) = limit_timer.as_mut().check_overdue(source) {
+                return Poll::Ready(Some(Err(BodyError::Expired(rejection))));
             }
             let polled = {
-                let _entered = enter_deadline(clock.state.deadline());
+                let _entered = enter_deadline(limit_timer.state.deadline());
                 inner.as_mut().poll_frame(cx)
             };
             let Poll::Ready(item) = polled else {
-                let rejection = ready!(clock.as_mut().poll_expired(source, cx));
-                return Poll::Ready(Some(Err(Cut::Expired(rejection))));
+                let rejection = ready!(limit_timer.as_mut().poll_expired(source, cx));
+                return Poll::Ready(Some(Err(BodyError::Expired(rejection))));
             };
-            clock.as_mut().frame();
+            limit_timer.as_mut().frame();
             item
         }
     };
-    if let Some(ending) = BodyEnd::of(item.as_ref(), &*inner) {
-        if let (BodyEnd::Failed(_), Some(clock)) = (&ending, clock) {
-            clock.report_failure();
+    if let Some(body_end) = BodyEnd::of(item.as_ref(), &*inner) {
+        if let (BodyEnd::Failed(_), Some(limit_timer)) = (&body_end, limit_timer) {
+            limit_timer.report_failure();
         }
-        source.end(match ending {
+        source.end(match body_end {
             BodyEnd::Complete(_) => End::Ok,
             BodyEnd::Failed(_) => End::Error,
         });
-        *watch = None;
+        *tracking = None;
     }
-    Poll::Ready(item.map(|frame| frame.map_err(Cut::Inner)))
+    Poll::Ready(item.map(|frame| frame.map_err(BodyError::Inner)))
 }
 
 /// The limits and metrics of a body until its last frame.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct Tracking {
     /// `None` if the body has no limit. Boxed, because each layer moves the response: that saves
     /// `Stack::client` 1,100 instructions in `benches/server`.
-    clock: Option<Pin<Box<Clock>>>,
+    limit_timer: Option<Pin<Box<LimitTimer>>>,
     source: Source,
 }
 
 #[pin_project]
 #[derive(Debug)]
-struct Clock {
+struct LimitTimer {
     state: BodyState,
     #[pin]
     timer: Timer,
@@ -197,7 +213,7 @@ impl Source {
     }
 }
 
-impl Clock {
+impl LimitTimer {
     /// A body that ends at its caller's deadline is not the fault of the endpoint.
     fn report_failure(&self) {
         if let Some(report) = &self.report {
@@ -221,8 +237,8 @@ impl Clock {
         }
         *this.frames_since_check = 0;
         let now = time::now();
-        let expiry = this.state.overdue(now)?;
-        Some(self.expire(source, expiry.by, now))
+        let next_timeout = this.state.overdue(now)?;
+        Some(self.expire(source, next_timeout.by, now))
     }
 
     /// Waits for the next limit while the inner body is pending. Reads the clock once per wait, and
@@ -236,11 +252,11 @@ impl Clock {
         if !this.state.is_waiting() {
             *this.frames_since_check = 0;
             let now = time::now();
-            let expiry = this.state.wait(now);
-            if let Some(passed) = expiry.filter(|expiry| expiry.at <= now) {
+            let next_timeout = this.state.wait(now);
+            if let Some(passed) = next_timeout.filter(|next_timeout| next_timeout.at <= now) {
                 return Poll::Ready(self.expire(source, passed.by, now));
             }
-            let at = expiry.map(|expiry| expiry.at);
+            let at = next_timeout.map(|next_timeout| next_timeout.at);
             // Only the idle limit starts again with each wait. The timer is set again only if the
             // expiry changed.
             if at != this.timer.fires_at() {
@@ -248,10 +264,10 @@ impl Clock {
             }
         }
         ready!(this.timer.poll_fired(cx));
-        let Some(expiry) = this.state.expiry() else {
+        let Some(next_timeout) = this.state.next_timeout() else {
             unreachable!("the timer is armed only for an expiry")
         };
-        Poll::Ready(self.expire(source, expiry.by, time::now()))
+        Poll::Ready(self.expire(source, next_timeout.by, time::now()))
     }
 
     fn expire(&self, source: &mut Source, by: LimitKind, now: time::Instant) -> Rejection {

@@ -11,12 +11,12 @@ use crate::error::{Executed, Kind, Rejection, StackError, boxed_rejection};
 use crate::telemetry::{self, Counter, Scope};
 
 use super::Registries;
-use super::notice::is_given;
+use super::notice::is_shutting_down;
 
 /// The settings of one layer that converts errors to responses. `C` is the protocol's status code.
 #[derive(Clone, Debug)]
-pub(crate) struct Answers<C> {
-    scope: Scope,
+pub(crate) struct RespondSettings<C> {
+    labels: Scope,
     errors: Counter,
     codes: Vec<(Kind, C)>,
     names_layers: bool,
@@ -60,12 +60,15 @@ impl<'a> RequestView<'a> {
 }
 
 /// A protocol's status code, which creates error responses with a body of type `B`.
-pub(crate) trait Answer<B>: Copy {
+pub(crate) trait ErrorStatus<B>: Copy {
     /// `Method` if the response depends on the head of the request, and otherwise `()`.
     type Reads;
 
     /// Returns the response to a rejection, or to any other error if `rejection` is `None`.
-    fn answer(rejection: Option<&Rejection>, answers: &Answers<Self>) -> Response<B>;
+    fn error_response(
+        rejection: Option<&Rejection>,
+        settings: &RespondSettings<Self>,
+    ) -> Response<B>;
 }
 
 /// Reads the part of a request that its response depends on.
@@ -92,15 +95,15 @@ impl<B> ContentRule<Request<B>> for Method {
 /// For tests of services that need nothing from their requests.
 impl ContentRule<()> for Method {}
 
-impl<C: Copy> Answers<C> {
+impl<C: Copy> RespondSettings<C> {
     pub(crate) fn new(protocol: &'static str) -> Self {
-        let scope = Scope::new("respond", protocol.into());
+        let labels = Scope::new("respond", protocol.into());
         Self {
-            errors: scope.counter(
+            errors: labels.counter(
                 "mainstay_respond_errors_total",
                 "Errors that became a response of the status 500 or UNKNOWN.",
             ),
-            scope,
+            labels,
             codes: Vec::new(),
             names_layers: false,
             type_base: None,
@@ -142,7 +145,7 @@ impl<C: Copy> Answers<C> {
     }
 
     /// Completes any response. `rejection` is the error from which it was made.
-    pub(super) fn complete<B>(
+    pub(super) fn finish_response<B>(
         &self,
         response: &mut Response<B>,
         rejection: Option<&Rejection>,
@@ -153,7 +156,7 @@ impl<C: Copy> Answers<C> {
             response.extensions_mut().insert(NotRun { status });
         }
         if is_closable
-            && is_given(self.registries.as_ref())
+            && is_shutting_down(self.registries.as_ref())
             && response.status() != StatusCode::SWITCHING_PROTOCOLS
         {
             let close = HeaderValue::from_static("close");
@@ -200,10 +203,10 @@ impl<C: Copy> Answers<C> {
         known.map(|(_, code)| *code)
     }
 
-    pub(super) fn unexpected(&self, error: &dyn fmt::Display) {
+    pub(super) fn report_unexpected(&self, error: &dyn fmt::Display) {
         self.errors.increment(1);
         telemetry::event(
-            &self.scope,
+            &self.labels,
             "responded to an unexpected error",
             format_args!("{}", telemetry::without_secrets(error)),
         );
@@ -215,7 +218,7 @@ impl<C: Copy> Answers<C> {
 /// - A stale token: the highest fencing token that was seen.
 /// - A node that is not the leader: the id of the leader, if known.
 #[cfg(feature = "coordination")]
-pub(crate) fn hint(rejection: &Rejection) -> Option<(HeaderName, HeaderValue)> {
+pub(crate) fn coordination_header(rejection: &Rejection) -> Option<(HeaderName, HeaderValue)> {
     use std::error::Error as _;
 
     use crate::coordination::{NotLeader, Stale};
@@ -231,7 +234,9 @@ pub(crate) fn hint(rejection: &Rejection) -> Option<(HeaderName, HeaderValue)> {
 }
 
 #[cfg(not(feature = "coordination"))]
-pub(crate) const fn hint(_rejection: &Rejection) -> Option<(HeaderName, HeaderValue)> {
+pub(crate) const fn coordination_header(
+    _rejection: &Rejection,
+) -> Option<(HeaderName, HeaderValue)> {
     None
 }
 
