@@ -14,8 +14,8 @@ use super::{
     Storage, StoreOf, Wishes,
 };
 
-/// The time for which an expired result stays. The next fetch of a busy key then is a refresh,
-/// which goes on without its callers.
+/// The time for which an expired result is kept. The next fetch of a busy key then counts as a
+/// refresh, which continues even if its callers leave.
 const EXPIRED_FOR: Duration = Duration::from_secs(1);
 
 /// The rules of [`CacheLayer::new`](super::CacheLayer::new): requests with equal keys `K` share a

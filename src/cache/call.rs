@@ -1,4 +1,4 @@
-//! One call that may use the store: it looks, joins a fetch, and waits.
+//! One cacheable call: it looks in the store, and otherwise starts or joins a fetch and waits.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -21,7 +21,7 @@ use super::policy::Decision;
 use super::service::call_when_ready;
 use super::{Bypass, CacheLayer, CacheStatus, EntryOf, Rules, Storage, Wishes};
 
-/// The most times that a call looks into the store. After that it goes to the service by itself.
+/// The maximum number of lookups for one call. After that, the call bypasses the cache.
 const ROUNDS: u32 = 4;
 
 pub(super) struct Call<R: Storage, K> {
@@ -32,12 +32,14 @@ pub(super) struct Call<R: Storage, K> {
     tally: Tally<Shared>,
 }
 
-/// The end of a call.
+/// The source of a call's result.
 enum Ending<R: Storage, T, E> {
     Entry(EntryOf<R>, CacheStatus),
+    /// A result that belongs to this call alone.
     Own(Result<T, E>, CacheStatus),
     /// The error of a fetch, for a call that waited for it.
     Rejected(Rejection),
+    /// The caller's deadline has passed.
     Late,
 }
 
@@ -145,13 +147,15 @@ impl<R: Storage, K> Call<R, K> {
             }
             match &outcome.answer {
                 Answer::Own => break,
-                // The store decides whether the result suits this call too.
+                // The fetch was for a different request. The next lookup shows whether its result
+                // applies to this call too.
                 _ if !R::is_equal(&self.query, &outcome.query) => {
                     only_equal |= round > 0 || !outcome.is_stored;
                 }
-                // A limit may have shed the fetch for its priority.
+                // The fetch may have been shed because of its lower priority, so try again.
                 _ if outcome.is_failure && priority < self.priority() => {}
-                // The next fetch starts after this call, and so it suits the call.
+                // The result is too old for this call. The next fetch starts after the call, so its
+                // result will be fresh enough.
                 Answer::Entry(entry) if !outcome.is_failure && !self.suits(entry) => {}
                 Answer::Entry(entry) => {
                     return outcome.reported(Ending::Entry(Arc::clone(entry), CacheStatus::Shared));
@@ -162,7 +166,7 @@ impl<R: Storage, K> Call<R, K> {
         self.alone(inner, request).await
     }
 
-    /// Calls the service in the caller's own task. A stale result still covers a failure.
+    /// Calls the service in the caller's own task. A stale result can still replace a failure.
     async fn alone<S, Req>(&self, inner: S, request: Req) -> Ending<R, R::Response, S::Error>
     where
         S: Service<Req>,
@@ -196,7 +200,7 @@ impl<R: Storage, K> Call<R, K> {
         R::find(&self.layer.state.store, &self.query)
     }
 
-    /// Returns `entry` if it answers the call at once, and whether it needs a refresh.
+    /// Returns `entry` if the call can use it without waiting, and whether it needs a refresh.
     fn usable(
         &self,
         entry: Option<&EntryOf<R>>,
@@ -242,7 +246,7 @@ impl<R: Storage, K> Call<R, K> {
     }
 
     /// Waits for `future`, unless the soft timeout or the caller's deadline ends the call first.
-    /// The soft timeout counts from the start of the fetch, if that is before the call.
+    /// The soft timeout counts from the start of the fetch, if the fetch started before the call.
     async fn wait<F: Future, T, E>(
         &self,
         future: F,
@@ -270,8 +274,8 @@ impl<R: Storage, K> Call<R, K> {
         .await
     }
 
-    /// Returns the stored result if it may replace a failure. It looks again, because an
-    /// invalidation may have come during the wait.
+    /// Returns the stored result if it may replace a failure. Reads the store again, because the
+    /// result may have been invalidated during the wait.
     fn stale<T, E>(&self) -> Option<Ending<R, T, E>> {
         let (entry, now) = (self.find()?, time::now());
         let config = self.layer.shared.settings.get();
@@ -284,10 +288,12 @@ impl<R: Storage, K> Call<R, K> {
         covers.then_some(Ending::Entry(entry, status))
     }
 
+    /// Returns the stored result if the fetch has failed and that result may replace the failure.
     fn instead_of<T, E>(&self, outcome: &Outcome<R>) -> Option<Ending<R, T, E>> {
         outcome.is_failure.then(|| self.stale())?
     }
 
+    /// Handles a fetch that ended without a result: returns a stale result or a rejection.
     fn lost<T, E>(&self) -> Ending<R, T, E> {
         let rejected = || Ending::Rejected(lost(&self.layer.shared));
         self.stale().unwrap_or_else(rejected)

@@ -88,12 +88,12 @@ impl CacheConfig {
         /// Default: 1 s.
         pub const fn failure_pause(failure_pause: Duration);
 
-        /// The most results that are stored. Over HTTP, the index of URLs takes a little of this
-        /// room. With 0, the layer only shares calls. Default: 10,000.
+        /// The maximum number of stored results. Over HTTP, the index of URLs uses a little of this
+        /// limit. With 0, the layer only coalesces calls. Default: 10,000.
         pub const fn entries(entries: u32);
 
-        /// The most bytes of all stored HTTP responses and their keys. Running fetches have their
-        /// bodies outside of it. Default: 64 MiB. Range: at least 1.
+        /// The maximum size of all stored HTTP responses and their keys, in bytes. The bodies of
+        /// running fetches do not count. Default: 64 MiB. Range: at least 1.
         pub const fn capacity(bytes: u64);
 
         /// The longest HTTP body that is stored or shared, in bytes. Default: 1 MiB. Range: up to
@@ -103,24 +103,24 @@ impl CacheConfig {
         /// above that, the layer logs a warning.
         pub const fn body_max(bytes: u64);
 
-        /// The time for which a new HTTP body is buffered. A slower one is forwarded to its caller
-        /// alone. A body that replaces a stored one has no such limit. Default: 1 s.
+        /// The time for which a new HTTP body is buffered. A slower body is streamed to its own
+        /// caller only. A body that replaces a stored body has no such limit. Default: 1 s.
         pub const fn stream_after(stream_after: Duration);
 
-        /// The most fetches that run at once. Further calls go to the service by themselves.
-        /// Default: 1,000. Range: at least 1.
+        /// The maximum number of concurrent fetches. Further calls bypass the cache. Default:
+        /// 1,000. Range: at least 1.
         pub const fn fetches_max(fetches: u32);
 
-        /// The most calls that wait for one fetch. Further calls go to the service by themselves.
+        /// The maximum number of calls that wait for one fetch. Further calls bypass the cache.
         /// Default: 10,000. Range: at least 1.
         pub const fn waiters_max(waiters: u32);
 
-        /// The time after which a fetch may be hung, so that the next call starts a new one. The
+        /// The time after which a fetch counts as hung, and the next call starts a new fetch. The
         /// old fetch still stores its result, unless a newer one has. Default: 60 s. Range: above
         /// zero.
         pub const fn abandon_after(abandon_after: Duration);
 
-        /// Turns the layer on or off. Calls pass through a layer that is off, and it drops all
+        /// Turns the layer on or off. A layer that is off passes calls through, and drops all
         /// stored results. Default: `true`.
         pub const fn enabled(enabled: bool);
     }
@@ -160,8 +160,8 @@ impl CacheConfig {
         Ok(())
     }
 
-    /// Logs a `body_max` that no stored body can reach. That is not an error, because such a body
-    /// is still shared.
+    /// Warns if `body_max` is above `capacity`. That is not an error, because a body that is too
+    /// long to store is still shared with the waiting calls.
     pub(super) fn warn_of_room(&self, scope: &Scope) {
         let room = self.capacity.max(Self::default().body_max);
         if self.body_max > room && self.entries > 0 {
@@ -179,7 +179,7 @@ impl CacheConfig {
         (self.entries, self.capacity, times)
     }
 
-    /// Checks the further rules of a cache without HTTP.
+    /// Checks the additional rules for a cache without HTTP.
     pub(super) fn validate_plain(&self) -> Result<(), ConfigError> {
         let (default, only_http) = (Self::default(), "left out in a cache without HTTP");
         if self.ttl.is_none() && self.entries > 0 {

@@ -20,7 +20,7 @@ use super::handle::Shared;
 use super::service::call_when_ready;
 use super::{CacheConfig, CacheLayer, EntryOf, Fetched, Read, Reuse, Rules, Storage};
 
-/// A refresh without waiters is cancelled after this many times `abandon_after`.
+/// A refresh without waiters is cancelled after this multiple of `abandon_after`.
 const REFRESH_PERIODS: u32 = 10;
 
 pub(super) struct Fetch<R: Storage, K> {
@@ -31,7 +31,7 @@ pub(super) struct Fetch<R: Storage, K> {
     pub(super) priority: Priority,
 }
 
-/// The end of a fetch, as its waiters see it.
+/// The outcome of a fetch, shared with all its waiters.
 pub(super) struct Outcome<R: Storage> {
     pub(super) query: Arc<R::Query>,
     pub(super) answer: Answer<R>,
@@ -109,7 +109,8 @@ impl<R: Storage, K> Fetch<R, K> {
         let response = match result {
             Ok(response) => response,
             Err(error) => {
-                // Waiters need an answer such as "not found" in its own type.
+                // An error that counts as a success, such as "not found", is not shared. Each
+                // waiter needs it in its original type, and errors cannot be cloned.
                 if is_down {
                     outcome.answer = Answer::Error(copy(&error, &self.layer.shared));
                 }
@@ -156,7 +157,7 @@ impl<R: Storage, K> Fetch<R, K> {
                 let end = time::after(time::now(), config.abandon_after);
                 let mut end = pin!(Timer::armed("cache", end));
                 poll_fn(|cx| end.as_mut().poll_fired(cx)).await;
-                // Hung refreshes must leave room for new ones.
+                // Hung refreshes must leave capacity for new fetches.
                 if self.layer.state.flights.running() > config.fetches_max / 2 {
                     break;
                 }
@@ -201,7 +202,7 @@ impl<R: Storage, K> Fetch<R, K> {
     }
 }
 
-/// Records a panic as a failure, so that the pause after a failure follows it too.
+/// Records a panic as a failed fetch, so that `failure_pause` applies after it too.
 struct Unwinding<'a, R: Storage, K>(&'a Fetch<R, K>);
 
 impl<R: Storage, K> Drop for Unwinding<'_, R, K> {
@@ -213,7 +214,8 @@ impl<R: Storage, K> Drop for Unwinding<'_, R, K> {
 }
 
 impl<R: Storage> Outcome<R> {
-    /// Passes on the mark of a fallback inside the fetch, for a call that ends with its result.
+    /// Marks the calling request as degraded if a fallback produced the fetch's result. Returns its
+    /// argument unchanged.
     pub(super) fn reported<T>(&self, ending: T) -> T {
         if let Some(mark) = &self.degraded {
             mark.report();
@@ -222,7 +224,7 @@ impl<R: Storage> Outcome<R> {
     }
 }
 
-/// Returns the error for the waiters.
+/// Converts the error of a fetch into a rejection that each waiter can clone.
 fn copy<E: StackError + Display>(error: &E, shared: &Shared) -> Rejection {
     let rejection = error.rejection().cloned();
     rejection.unwrap_or_else(|| failed(shared, error.to_string()))

@@ -1,6 +1,7 @@
-//! The running fetches. Their lock also orders all writes to the store.
+//! Tracks the running fetches (single flight). The table's lock also orders all writes to the
+//! store.
 //!
-//! 1. A key and variant gets a further fetch only if its last one is older than `abandon_after`.
+//! 1. A second fetch for a key and variant starts only if the latest is older than `abandon_after`.
 //! 2. Only a listed fetch stores its result. An invalidation removes the fetches of its key from
 //!    the list, so they store nothing, and later calls do not join them. A fetch that stores
 //!    removes the older ones too.
@@ -20,22 +21,23 @@ use crate::time::{self, Instant};
 
 use super::CacheConfig;
 
-/// The time for which a key makes no call wait, after a result that could not be shared.
+/// After a result that could not be shared, calls for that key do not wait for each other for this
+/// long.
 const UNSHARED_FOR: Duration = Duration::from_secs(10);
 
-/// The most keys that are remembered as unshared.
+/// The maximum number of keys that are remembered as unshared.
 const UNSHARED_MAX: usize = 4096;
 
 pub(super) struct Flights<K, T>(Lock<Table<K, T>>);
 
-/// The fetches of one key, each variant's oldest first.
+/// The fetches of one key, by variant. The oldest fetch is first.
 type Variants<T> = HashMap<Vec<u8>, Vec<Arc<Flight<T>>>>;
 
 struct Table<K, T> {
     listed: HashMap<K, Variants<T>>,
     /// Includes the fetches that are no longer listed.
     running: u32,
-    /// The end of the time without waits, by the hash of key and variant.
+    /// The time until which calls do not wait for each other, by the hash of key and variant.
     unshared: HashMap<u64, Instant>,
 }
 
@@ -45,12 +47,12 @@ struct Flight<T> {
     priority: Priority,
 }
 
-/// A call that asks for a fetch.
+/// A call that wants to start or join a fetch.
 pub(super) struct Applicant<'a, K> {
     pub(super) key: &'a K,
     pub(super) variant: Vec<u8>,
     pub(super) priority: Priority,
-    /// False if a fetch that already runs is of no use to the call.
+    /// False if the call cannot use a fetch that is already running.
     pub(super) may_wait: bool,
 }
 
@@ -59,20 +61,20 @@ pub(super) enum Role<K: Hash + Eq, T> {
     /// The call starts the fetch.
     Leader(Ticket<K, T>, Seat<T>),
     Waiter(Seat<T>),
-    /// The call goes to the service by itself.
+    /// The call bypasses the cache.
     Alone,
-    /// The store has changed since the call looked.
+    /// The store has changed since the call's lookup.
     Outdated,
 }
 
-/// A call's interest in a fetch.
+/// A call's subscription to the outcome of a fetch.
 pub(super) struct Seat<T> {
     outcome: watch::Receiver<Option<T>>,
     pub(super) started: Instant,
     pub(super) priority: Priority,
 }
 
-/// The place of a running fetch. Dropping it releases the place and wakes the waiters.
+/// The slot of a running fetch. Dropping it releases the slot and wakes the waiters.
 pub(super) struct Ticket<K: Hash + Eq, T> {
     flights: Arc<Flights<K, T>>,
     key: K,
@@ -89,7 +91,8 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
         })))
     }
 
-    /// `is_current` returns whether the store still has the result that the call saw.
+    /// Starts or joins a fetch. `is_current` returns whether the store is unchanged since the
+    /// call's lookup.
     pub(super) fn join(
         self: &Arc<Self>,
         call: Applicant<'_, K>,
@@ -142,7 +145,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
         remove();
     }
 
-    /// The same for all keys.
+    /// Removes the fetches of all keys from the list. `remove` drops all stored results.
     pub(super) fn clear(&self, remove: impl FnOnce()) {
         let mut table = self.0.lock();
         table.listed.clear();
@@ -222,7 +225,7 @@ impl<K: Hash + Eq, T> Ticket<K, T> {
         }
         drop(table);
         let flight = Arc::clone(&self.flight);
-        // A woken call may start the next fetch, and must find the place free.
+        // A woken call may start the next fetch, and must find the slot free.
         drop(self);
         flight.outcome.send_replace(Some(outcome));
     }

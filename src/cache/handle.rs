@@ -23,7 +23,7 @@ const STATUSES: [(CacheStatus, &str); 5] = [
     (CacheStatus::Bypass, "bypass"),
 ];
 
-/// The store and the fetches, without their types.
+/// A type-erased view of the store and the fetches.
 pub(super) trait Contents: Send + Sync {
     fn clear(&self, config: &CacheConfig);
     fn rebuild(&self, config: &CacheConfig);
@@ -34,17 +34,18 @@ pub(super) trait Contents: Send + Sync {
 /// State that all services of one layer share.
 pub(super) struct Shared {
     pub(super) settings: Settings<CacheConfig>,
-    /// Held while settings or contents are replaced, so that the store gets the last limits.
+    /// Held while the settings or the contents are replaced, so that the store ends up with the
+    /// latest limits.
     changing: Lock<()>,
     contents: Arc<dyn Contents>,
     check: Validate<CacheConfig>,
     calls: Calls,
-    /// In the order of [`STATUSES`]. The status page shows the number.
+    /// A metric and a total for each of [`STATUSES`]. The status page shows the total.
     results: [(Counter, Number); 5],
     fetched: Counter,
     failed: Counter,
     warned: Once,
-    /// `None` after its warning.
+    /// `None` once the warning about too many misses has been logged.
     misses: Lock<Option<Misses>>,
     inner_layers: OnceLock<()>,
 }
@@ -110,7 +111,7 @@ impl Shared {
     }
 
     /// Counts a fetch that succeeded, and warns once if nothing is reused. A refresh shows that a
-    /// stored result was found, and could have covered an outage.
+    /// stored result was found, and could have been served during an outage.
     #[expect(clippy::cast_possible_truncation, reason = "whole numbers")]
     #[expect(clippy::cast_sign_loss, reason = "counts")]
     pub(super) fn note_fetch(&self, is_refresh: bool, miss: Option<Miss>) {
@@ -171,7 +172,8 @@ impl CacheHandle {
         }
     }
 
-    /// Notes that a layer of the user can change the requests after the cache has compared them.
+    /// Records that an inner layer of the user can change requests after the cache has compared
+    /// them.
     #[cfg(feature = "stack")]
     pub(crate) fn set_has_inner_layers(&self) {
         self.shared.inner_layers.get_or_init(|| ());

@@ -143,7 +143,7 @@ impl<S, R: Storage, K: Clone> Layer<S> for CacheLayer<R, K> {
         Cache {
             inner,
             layer: Arc::new(self.clone()),
-            // Each `RandomState` has other keys.
+            // Gives each service a random id, because each `RandomState` has different keys.
             id: RandomState::new().hash_one(()),
         }
     }

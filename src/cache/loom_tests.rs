@@ -14,7 +14,7 @@ use crate::time;
 use super::CacheConfig;
 use super::flights::{Applicant, Flights, Role, Seat, Ticket};
 
-/// One key, which has a version at the service and perhaps one in the store.
+/// A model with one key. The service has a version of its value, and the store may have one.
 struct World {
     flights: Arc<Flights<(), u32>>,
     stored: Lock<Option<u32>>,

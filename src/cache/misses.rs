@@ -1,20 +1,20 @@
-//! The reasons for which results are not reused, and the count that leads to a warning.
+//! Counts cache misses and their reasons, to warn about a cache that reuses nothing.
 
 use std::fmt;
 
-/// The fetches without any reuse after which the cache warns. A cold start has as many as the
-/// service has keys, so the number is high.
+/// The cache warns after this many fetches without any reuse. A cold start needs one fetch for each
+/// key, so the number is high.
 const UNEXPLAINED_MAX: u32 = 1000;
 
-/// The same for fetches with a known [`Miss`].
+/// The cache warns earlier if this many of those fetches have a known [`Miss`] reason.
 const EXPLAINED_MAX: u32 = 100;
 
-/// The reason for which a fetch was needed, or for which the next call will need one too.
+/// The reason why a call needed a fetch, or why the next call will need one too.
 #[derive(Clone, Debug)]
 pub struct Miss {
     /// One word, for `Cache-Status`.
     pub(crate) detail: &'static str,
-    /// The names of the headers that differ. They depend on other users, so only the log has them.
+    /// The names of the headers that differ. They depend on other users, so they are only logged.
     pub(crate) headers: Vec<String>,
 }
 
@@ -27,10 +27,10 @@ impl From<&'static str> for Miss {
     }
 }
 
-/// The fetches since a stored result was last of use.
+/// The fetches since a stored result was last used.
 #[derive(Debug, Default)]
 pub(super) struct Misses {
-    /// The hits and the stale results of the layer before these fetches.
+    /// The layer's total of hits and stale results before these fetches.
     reused: u64,
     fetches: u32,
     explained: u32,
@@ -38,7 +38,7 @@ pub(super) struct Misses {
 }
 
 impl Misses {
-    /// Counts a fetch that succeeded. Returns true if the count calls for a warning.
+    /// Counts a fetch that succeeded. Returns true if the warning is due.
     pub(super) fn count(&mut self, reused: u64, miss: Option<Miss>) -> bool {
         if reused != self.reused {
             *self = Self {

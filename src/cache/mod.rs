@@ -1,5 +1,5 @@
-//! Answers calls with stored results, lets equal calls share one fetch, and returns the last good
-//! result while the service is down.
+//! Serves calls from stored results, coalesces equal calls into one fetch, and returns the last
+//! good result while the service is down.
 //!
 //! Use it for reads that many calls repeat, or for which an old result is better than none.
 //! **A cache belongs to one client.** [`guide::caching`](crate::guide::caching) shows how to keep
@@ -7,9 +7,10 @@
 //!
 //! Do **not** use it
 //!
-//! - for writes: [`CacheLayer::new`] would answer a second write without running it.
+//! - for writes: [`CacheLayer::new`] would return a stored result for a second write, without
+//!   running it.
 //! - for a value that must be current, such as a balance before a payment.
-//! - to keep processes in step: each process has its own store, and invalidates only that.
+//! - to keep processes consistent: each process has its own store, and invalidates only that.
 //!
 //! ```
 //! use mainstay::cache::{CacheConfig, CacheLayer};
@@ -22,15 +23,7 @@
 //! # async fn main() -> Result<(), BoxError> {
 //! const MINUTE: Duration = Duration::from_secs(60);
 //!
-//! // The service answers once, and is down from then on.
-//! let calls = Arc::new(AtomicU32::new(0));
-//! let service = service_fn(move |_product: u32| {
-//!     let is_up = calls.fetch_add(1, Ordering::Relaxed) == 0;
-//!     async move { if is_up { Ok(250) } else { Err(BoxError::from("down")) } }
-//! });
-//! let config = CacheConfig::default().ttl(MINUTE).stale_if_error(60 * MINUTE);
-//! let cache = CacheLayer::new("prices", config, |product: &u32| *product)?;
-//! let prices = cache.layer(service);
+//! The service responds once, and is down from then on.
 //!
 //! assert_eq!(prices.clone().oneshot(7).await?, 250);
 //! tokio::time::sleep(10 * MINUTE).await;
@@ -45,38 +38,39 @@
 //! # Fetches
 //! - A fetch runs in its own task, without any caller's deadline. A caller's deadline or
 //!   cancellation ends only its own wait.
-//! - A fetch ends with its last waiter, unless it refreshes a stored result. A refresh without
-//!   waiters ends after ten times `abandon_after`, or sooner if half of `fetches_max` is in use.
-//! - It has the trace and the priority of the call that started it. A refresh in the background has
-//!   at most [`Priority::Low`](crate::Priority::Low). If a fetch fails, its waiters of a higher
-//!   priority start a new one.
-//! - If its result cannot be shared, all waiters send their own requests at once. For 10 s, that
-//!   key then makes no call wait.
+//! - A fetch is cancelled when its last waiter leaves, unless it refreshes a stored result. A
+//!   refresh without waiters ends after ten times `abandon_after`, or earlier if half of
+//!   `fetches_max` is in use.
+//! - A fetch has the trace and the priority of the call that started it. A refresh in the
+//!   background has at most [`Priority::Low`](crate::Priority::Low). If a fetch fails, its waiters
+//!   of a higher priority start a new one.
+//! - If a fetch's result cannot be shared, all waiters send their own requests at once. For the
+//!   next 10 s, calls for that key do not wait for each other.
 //! - A waiter gets a result within `stale_if_error` if the fetch fails, is rejected, or is still
 //!   running at the `soft_timeout` or the caller's deadline.
 //! - The chance of an early refresh is `exp(-time left / time of the last fetch)`. So processes do
-//!   not refresh in step.
+//!   not all refresh at the same time.
 //! - A failure and the response of a fallback are never stored.
 //! - Without HTTP, each fetch frees the results that have been past their stale windows for 1 s.
 //!
 //! # HTTP
 //! | Subject | Rule |
 //! |---|---|
-//! | lifetime | `s-maxage` in a shared cache, `max-age`, `Expires`, less `Age`. Otherwise the `ttl`, only for a 200. It is never guessed. Without a `ttl`, such a 200 is stale at once, and can still answer in the stale windows |
+//! | lifetime | `s-maxage` in a shared cache, `max-age`, `Expires`, less `Age`. Otherwise the `ttl`, only for a 200. It is never guessed. Without a `ttl`, such a 200 is stale at once, and can still be served in the stale windows |
 //! | never stored | 5xx, 1xx, 206, 408, 428, 429, 431, event streams, and the response of a fallback |
 //! | stale responses | the directives `stale-while-revalidate` and `stale-if-error` override the settings. `no-cache` and `must-revalidate` forbid them; in a shared cache also `proxy-revalidate`. There `s-maxage` turns off the settings, but not the directives |
-//! | validation | a fetch sends the stored `ETag` and `Last-Modified`. A 304 never opens a response to further users |
-//! | a caller's own conditions | a usable stored response answers them. Otherwise the fetch sends them in place of the cache's, and only calls with equal conditions share it. A 304 with a lifetime is stored for that user and these conditions |
+//! | validation | a fetch sends the stored `ETag` and `Last-Modified`. A 304 never makes a response available to more users |
+//! | a caller's own conditions | they are evaluated against a usable stored response. Otherwise the fetch sends them instead of the cache's, and only calls with equal conditions share it. A 304 with a lifetime is stored for that user and these conditions |
 //! | shared fetches | a call that joins a running fetch does not take a response that was already stale for it, as with `no-cache` or `max-age=0`. Such calls share the next fetch |
-//! | requests | `no-cache`, `no-store`, `max-age`, `min-fresh`, `max-stale` and `only-if-cached` apply, also as default headers with `build_with` and `send_with`. HEAD, ranges and `If-Match` pass |
+//! | requests | `no-cache`, `no-store`, `max-age`, `min-fresh`, `max-stale` and `only-if-cached` apply, also as default headers with `build_with` and `send_with`. HEAD, ranges and `If-Match` bypass the cache |
 //! | writes | a response below 400, a 409 or a 412 invalidates the URL for all users. The same holds for its `Location`, its `Content-Location` and the last URL of its redirects, within the origin. After a write without a response, call `invalidate(&url)` |
 //! | redirects | a response that reqwest got from another URL is only for its own call. The same holds if a middleware of `build_with` changes the URL. A transport of your own must not follow redirects |
-//! | bodies | a body is buffered for up to 1 s and 1 MiB. A longer one goes to its own caller, and is not stored. A body that replaces a stored one has no limit of time. The body's type becomes `ReadBody` |
-//! | marks | `Age`, `Cache-Status` (RFC 9211) and the extension `CacheStatus`. A reused response has no other extension but reqwest's URL, and no request id or trace id |
+//! | bodies | a body is buffered for up to 1 s and 1 MiB. A longer one goes to its own caller, and is not stored. A body that replaces a stored one has no time limit. The body's type becomes `ReadBody` |
+//! | added metadata | `Age`, `Cache-Status` (RFC 9211) and the extension `CacheStatus`. A reused response has no other extension but reqwest's URL, and no request id or trace id |
 //!
 //! A failure is an error, a 5xx, a body that breaks off, or a 4xx that a stack would retry, such as
-//! a 429 or a 403 with `Retry-After`. Any other 4xx is an answer: it drops the stored response.
-//! gRPC calls pass, as all POSTs do.
+//! a 429 or a 403 with `Retry-After`. Any other 4xx is a valid response, and drops the stored
+//! response. gRPC calls bypass the cache, as all POSTs do.
 //!
 //! # Users
 //! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, or
@@ -100,19 +94,19 @@
 //! - those that arrive stale, as with `max-age=0` or `Expires: 0`, unless they have `public`,
 //!   `stale-while-revalidate` or `stale-if-error`.
 //!
-//! An inner layer can make a credential after the cache has read the request. So with
-//! `around_call`, `around_attempt`, `build_with`, or a default `Authorization` with `send_with`,
-//! each request counts as one with `Authorization`. A response for all users may then vary only on
+//! An inner layer can add a credential after the cache has read the request. So with `around_call`,
+//! `around_attempt`, `build_with`, or a default `Authorization` with `send_with`, each request
+//! counts as one with `Authorization`. A response for all users may then vary only on
 //! `Accept-Encoding`, the headers of CORS, and the `Accept` headers that the request has.
 //!
 //! # Memory
-//! `capacity` covers the stored responses with their keys and indexes. A write frees the responses
-//! that it invalidates. In a full store, expired responses without a validator go first, and then
-//! the least recently used ones.
+//! `capacity` includes the stored responses with their keys and indexes. A write frees the
+//! responses that it invalidates. In a full store, expired responses without a validator go first,
+//! and then the least recently used ones.
 //!
-//! Each running fetch buffers up to `body_max` outside of it: with the defaults, up to 1,000
-//! fetches of 1 MiB. Lower `fetches_max` or `body_max` to bound that. Also outside are 128 KiB of
-//! tables, and the bodies that callers still hold.
+//! Each running fetch buffers up to `body_max`, which does not count toward `capacity`. With the
+//! defaults, that is up to 1,000 fetches of 1 MiB. Lower `fetches_max` or `body_max` to bound that.
+//! The cache's 128 KiB of tables and the bodies that callers still hold do not count either.
 //!
 //! A cache without HTTP counts only `entries`. Each fetch frees its expired results, so a cache
 //! without calls keeps them.
@@ -120,14 +114,14 @@
 //! # reqwest-middleware
 //! `with(stack)` does not compile with a cache: a fetch can outlive its call, but a middleware only
 //! borrows the rest of its chain. In `builder.with(log).build_with(stack, |attempts|
-//! attempts.with(sign))`, `log` runs for each call, and `sign` for each attempt. The result is
-//! complete: a middleware that `from_client` adds to it later would never run.
+//! attempts.with(sign))`, `log` runs for each call, and `sign` for each attempt. The resulting
+//! client is final: a middleware that `from_client` adds later would never run.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
 //! |---|---|---|
 //! | [`SharedCallFailed`](crate::Kind::SharedCallFailed) | `Unknown` | the call waited for a fetch that failed or panicked; the source has the error's text |
-//! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `Unknown` | the caller's deadline passed, and no stale result may answer |
+//! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `Unknown` | the caller's deadline passed, and no stale result may be served |
 //!
 //! The call that started the fetch gets its error unchanged. If the error is a rejection, each
 //! waiter gets a copy.
@@ -156,8 +150,9 @@
 //! | `mainstay_cache_results_total` | calls by their [`CacheStatus`]; `result` is `hit`, `stale`, `shared`, `miss` or `bypass` |
 //! | `mainstay_cache_fetches_total` | fetches that have ended, including refreshes; `outcome` is `ok` or `error` |
 //!
-//! A layer logs two warnings, each once: for the first request that bypasses the cache for a
-//! possible identity, and after 1,000 fetches without a hit, or 100 that have a reason.
+//! A layer logs two warnings, each once. The first is for a request that bypasses the cache because
+//! it may identify a user. The second comes after 1,000 fetches without a hit, or after 100 with a
+//! known reason.
 //!
 //! # In a stack
 //! Place it outside of retry, bulkhead, breaker and timeout. A hit then needs no permit, the
@@ -207,6 +202,6 @@ pub enum CacheStatus {
     Shared,
     /// The result of a fetch that this call started.
     Miss,
-    /// The call went to the service by itself, and nothing was stored.
+    /// The call bypassed the cache, and nothing was stored.
     Bypass,
 }

@@ -1,10 +1,10 @@
-//! Decides whether a stored result may answer a call.
+//! Decides whether a stored result may be served to a call.
 //!
 //! 1. A result is fresh while its age is below its lifetime.
 //! 2. Both stale windows begin at the end of the lifetime, and overlap.
 //! 3. A result that forbids stale use is never returned after its lifetime.
 //! 4. A result is never older than the caller demands, not even after a failure.
-//! 5. In the pause after a failed fetch, a result that may answer the call starts no fetch.
+//! 5. During `failure_pause`, a call that can use the stored result starts no fetch.
 //! 6. A call gets the result of an earlier fetch only if it could have been a hit for that call.
 
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::time::{self, Instant};
 
 use super::CacheConfig;
 
-/// The times of a stored result. `None` stands for the layer's setting, so that a change of the
-/// settings applies to stored results too.
+/// The age, lifetime and stale windows of a stored result. `None` stands for the layer's setting,
+/// so that a change of the settings applies to stored results too.
 #[derive(Clone, Copy, Debug)]
 pub struct Life {
     pub(crate) received: Instant,
@@ -35,7 +35,7 @@ pub(crate) struct Demand {
     pub(crate) max_stale: Option<Duration>,
 }
 
-/// The use of a stored result.
+/// The decision whether to serve a stored result, and whether to refresh it in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Fresh { refresh: bool },
@@ -51,7 +51,7 @@ impl Demand {
 }
 
 impl Life {
-    /// Returns the times of a result that brings none of its own.
+    /// Returns the times of a result without its own freshness data. The layer's settings apply.
     pub(crate) const fn new(received: Instant, fetch_time: Duration) -> Self {
         Self {
             received,
@@ -69,7 +69,7 @@ impl Life {
         self.initial_age.saturating_add(stored_for)
     }
 
-    /// The `ttl` counts from the arrival, whichever caches the result has been in before.
+    /// The `ttl` counts from the result's arrival here, regardless of its age in upstream caches.
     fn lifetime(&self, config: &CacheConfig) -> Duration {
         let by_ttl = || (self.initial_age).saturating_add(config.ttl.unwrap_or_default());
         self.lifetime.unwrap_or_else(by_ttl)
@@ -89,7 +89,7 @@ impl Life {
         self.is_within(Duration::ZERO, config, now)
     }
 
-    /// Returns true if the result can answer any call without the service.
+    /// Returns true if the result can ever be served from the store.
     pub(crate) fn is_useful(&self, config: &CacheConfig) -> bool {
         self.end(config).is_none_or(|end| end > self.received)
     }
@@ -101,8 +101,9 @@ impl Life {
         time::after(self.received, age.saturating_sub(self.initial_age))
     }
 
-    /// Returns true if the result suits a call that began at `began`, and waited for its fetch. The
-    /// service may have changed between the start of the fetch and that of the call.
+    /// Returns true if the result is fresh enough for a call that began at `began` and waited for
+    /// the fetch. The data may have changed between the start of the fetch and the start of the
+    /// call.
     pub(super) fn suits_waiter(
         &self,
         demand: Demand,
@@ -147,7 +148,8 @@ impl Life {
         self.meets(demand, config, now) && self.is_within(window, config, now)
     }
 
-    /// `failed` is the end of the last failed fetch. `draw` is uniform in `0..1`.
+    /// Decides how a call uses this result. `failed` is the end of the last failed fetch. `draw` is
+    /// a uniform random value in `0..1`.
     pub(super) fn decide(
         &self,
         demand: Demand,

@@ -25,15 +25,15 @@ impl CacheLayer<ByUrl, ServerErrors> {
 }
 
 impl<K> CacheLayer<ByUrl, K> {
-    /// Declares all of a user's identity that is not in the URL or in a header. Requests with
-    /// different scopes never share a response. If there is no such identity, return `""`.
-    /// A [shared](Self::shared) cache ignores most headers: return the tenant there, also if it is
-    /// in a header.
+    /// Sets a closure that returns the part of a user's identity that is not in the URL or in a
+    /// header. Requests with different scopes never share a response. If there is no such part,
+    /// return `""`. A [shared](Self::shared) cache ignores most headers, so there the closure must
+    /// return the tenant, even if a header contains it.
     ///
     /// **A scope sees only the request.** It cannot see the token, the cookies or the address of a
     /// client, so each client needs a cache of its own.
     ///
-    /// Without a scope, a request with unknown extensions bypasses the cache, and the results of
+    /// Without a scope, a request with unknown extensions bypasses the cache, and the services from
     /// two calls of `layer` share no response.
     #[must_use]
     pub fn scope<T: AsRef<[u8]>>(
@@ -51,7 +51,7 @@ impl<K> CacheLayer<ByUrl, K> {
     /// `Authorization` is known to be personal; `Cookie` and `X-Api-Key` are not. A request
     /// with unknown extensions, such as each one from axum, still needs a [`scope`](Self::scope).
     ///
-    /// Add a layer that makes credentials with the stack's `around_call` or `around_attempt`. The
+    /// Add a layer that adds credentials with the stack's `around_call` or `around_attempt`. The
     /// cache then treats each request as one with `Authorization`.
     #[must_use]
     pub fn shared(mut self) -> Self {

@@ -1,4 +1,4 @@
-//! The questions that the cache asks of a protocol. `ByKey` and HTTP's `ByUrl` answer them.
+//! The traits that adapt the cache to a protocol. `ByKey` and HTTP's `ByUrl` implement them.
 //!
 //! Users cannot name these traits, so they can change.
 
@@ -18,7 +18,7 @@ pub(crate) type EntryOf<R> = Arc<Entry<<R as Storage>::Value>>;
 pub trait Storage: Clone + Send + Sync + 'static {
     /// The unit of invalidation.
     type Key: Hash + Eq + Clone + Send + Sync + 'static;
-    /// All of a request that selects its result.
+    /// The parts of a request that select its result.
     type Query: Send + Sync + 'static;
     type Value: Send + Sync + 'static;
     /// The keys and the values of the store.
@@ -35,17 +35,18 @@ pub trait Storage: Clone + Send + Sync + 'static {
     /// Removes all results of `key`.
     fn remove(store: &StoreOf<Self>, key: &Self::Key);
 
-    /// Removes results that can answer no call any more. By default they stay until their room is
-    /// needed, because a caller may ask for a stale result.
+    /// Removes results that can no longer be served. By default they stay until they are evicted,
+    /// because a caller may ask for a stale result.
     fn remove_expired(_store: &StoreOf<Self>, _now: Instant) {}
 
-    /// Returns the reason for which `query` finds none of the results of its key.
+    /// Returns the reason why none of the results for its key match `query`.
     fn miss(_store: &StoreOf<Self>, _query: &Self::Query) -> Option<Miss> {
         None
     }
 
-    /// Separates the fetches of one key. If `only_equal` is false, the variant may join queries
-    /// that are not equal, in the hope of a result that is stored for all of them.
+    /// Returns the variant of a query. Calls share a fetch only if key and variant are equal. If
+    /// `only_equal` is false, unequal queries may get the same variant, because the result may turn
+    /// out to be valid for all of them.
     fn variant(_store: &StoreOf<Self>, _query: &Self::Query, _only_equal: bool) -> Vec<u8> {
         Vec::new()
     }
@@ -65,11 +66,12 @@ pub trait Storage: Clone + Send + Sync + 'static {
 pub trait Rules<Req, Res>: Storage {
     type Response: Send + 'static;
 
-    /// `service` is different for the results of different calls of `Layer::layer`.
+    /// Decides how the cache handles a request. `service` is an id that differs for each call of
+    /// `Layer::layer`.
     fn route(&self, request: Req, service: u64) -> (Req, Route<Self>);
 
-    /// Converts the response of a call that went to the service by itself. `reason` is `None` if
-    /// the layer is off.
+    /// Converts the response of a call that bypassed the cache. `reason` is `None` if the layer is
+    /// off.
     fn pass(response: Res, reason: Option<Bypass>) -> Self::Response;
 
     /// Returns the keys that a write to `key` has changed.
@@ -82,7 +84,7 @@ pub trait Rules<Req, Res>: Storage {
         None
     }
 
-    /// Turns a caller's request into that of a fetch.
+    /// Turns a caller's request into the request of a fetch.
     fn detach(_request: &mut Req, _stale: Option<&Self::Value>) {}
 
     fn read(
@@ -98,7 +100,7 @@ pub trait Rules<Req, Res>: Storage {
     ) -> Self::Response;
 }
 
-/// The way of a request through the cache.
+/// The cache's handling of a request.
 #[expect(missing_debug_implementations, reason = "keys must not be logged")]
 pub enum Route<R: Storage> {
     Lookup(R::Query, Wishes),
@@ -115,7 +117,7 @@ pub struct Wishes {
     pub(crate) priority: Option<Priority>,
 }
 
-/// The reason for which a call goes to the service by itself.
+/// The reason why a call bypasses the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bypass {
     /// The request does not allow a stored result.
@@ -129,7 +131,7 @@ pub enum Bypass {
     Alone,
 }
 
-/// The circumstances of a response.
+/// The context of a fetch, for [`Rules::read`].
 #[expect(missing_debug_implementations, reason = "keys must not be logged")]
 pub struct Fetched<'a, R: Storage> {
     pub(crate) query: &'a R::Query,
@@ -147,18 +149,18 @@ pub struct Fetched<'a, R: Storage> {
 /// A response that has been read.
 #[expect(missing_debug_implementations, reason = "results must not be logged")]
 pub struct Read<R: Storage, T> {
-    /// For the call that started the fetch.
+    /// The response for the call that started the fetch.
     pub(crate) own: T,
     pub(crate) reuse: Reuse<R::Value>,
     pub(crate) miss: Option<Miss>,
 }
 
-/// The use of a response for other calls.
+/// Whether other calls may reuse a response.
 pub(crate) enum Reuse<V> {
     Store(Arc<Entry<V>>),
     /// Only for the calls that wait for it.
     Share(Arc<Entry<V>>),
     Never,
-    /// Its body failed.
+    /// The response's body failed.
     Broken,
 }

@@ -15,7 +15,7 @@ use crate::telemetry::Tally;
 use super::call::Call;
 use super::{Bypass, CacheLayer, CacheStatus, Route, Rules, Storage};
 
-/// Answers calls with stored or shared results; created by [`CacheLayer`].
+/// Serves calls from stored or shared results; created by [`CacheLayer`].
 ///
 /// It is always ready, because a hit does not need the inner service. Any other call waits until a
 /// clone of the inner service is ready.

@@ -1,4 +1,4 @@
-//! The place of the cache in a client's stack.
+//! Adds the cache to a client stack.
 
 use crate::stack::{ClientBuilder, HasFront, Outer};
 
@@ -16,11 +16,11 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         In,
     >
 {
-    /// Answers calls with stored and shared results; see [`cache`](crate::cache). It needs the
+    /// Serves calls from stored and shared results; see [`cache`](crate::cache). It needs the
     /// feature `cache`.
     ///
     /// The cache is inside of the fallback and the switch, and outside of all other layers. So a
-    /// hit needs no permit, and one fetch has all retries. The cache keeps its own
+    /// hit needs no permit, and all retries happen within one fetch. The cache keeps its own
     /// [classifier](CacheLayer::classify).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn cache<Rules: Storage, Classifier>(

@@ -1,7 +1,7 @@
 //! The stored results. moka bounds their size; their freshness is decided in `policy.rs`.
 //!
-//! moka drops the least recently used item, and cannot know that a newer one is dead. So a ledger
-//! lists the items by their end and by their group, and dead items are removed before moka evicts.
+//! moka evicts the least recently used item, even if a newer item has expired. So an index lists
+//! the items by expiry time and by group, and expired items are removed before moka evicts.
 
 use std::collections::btree_map::{BTreeMap, OccupiedEntry};
 use std::fmt;
@@ -17,11 +17,11 @@ use crate::time::{self, Instant};
 
 use super::{CacheConfig, Life};
 
-/// moka has one limit, and the layer has two. So a result weighs its share of `capacity`, and at
-/// least its share of `entries`, which is at most this number.
+/// moka has one limit, and the layer has two. So a result's weight is the larger of its share of
+/// `capacity` and its share of `entries`. This is the maximum weight of the latter share.
 const ENTRY_WEIGHT: u64 = 1024;
 
-/// A result, with its times.
+/// A stored result, with its freshness data.
 pub struct Entry<V> {
     pub(crate) value: V,
     pub(crate) life: Life,
@@ -39,9 +39,9 @@ impl<V> Entry<V> {
     }
 }
 
-/// An item of a store.
+/// An item that can expire in a store.
 pub trait Expires {
-    /// Returns `None` if the item is of use at any age.
+    /// Returns `None` if the item never expires.
     fn life(&self) -> Option<&Life>;
 }
 
@@ -51,18 +51,18 @@ impl<V> Expires for Arc<Entry<V>> {
     }
 }
 
-/// The room that an item takes.
+/// The capacity that an item uses in the store, and its group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
     pub(crate) bytes: usize,
-    /// False for an item that only helps to find results.
+    /// False for an index item, which only helps to find results.
     pub(crate) is_entry: bool,
     /// The items of a group can be removed together.
     pub(crate) group: Option<u64>,
 }
 
-/// A map that drops its expired items first, and then the least recently used ones. Only `Flights`
-/// orders the writes.
+/// A map that drops its expired items first, and then the least recently used ones. It does not
+/// order concurrent writes; the lock of `Flights` does.
 pub struct Store<K, V>(Settings<Table<K, V>>);
 
 impl<K, V> Store<K, V>
@@ -140,7 +140,7 @@ where
         self.0.set(new);
     }
 
-    /// Returns the share of the room that is used.
+    /// Returns the used share of the capacity.
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
     pub(super) fn used(&self) -> f64 {
         let table = self.0.get();
@@ -160,7 +160,8 @@ struct Table<K, V> {
 
 #[derive(Clone)]
 struct Item<V> {
-    /// Emptied at the removal. moka frees its own copy only after many further operations.
+    /// Emptied when the item is removed, because moka frees its own copy only after many further
+    /// operations.
     value: Arc<ArcSwapOption<V>>,
     room: Room,
     /// The position in the order of all inserts.
@@ -175,7 +176,8 @@ impl<V: Clone> Item<V> {
     }
 }
 
-/// The keys of all items that have an end or a group. The second number is that of the item.
+/// An index of the items that have an expiry time or a group. The second part of each map key is
+/// the item's `number`.
 struct Ledger<K> {
     by_end: BTreeMap<(Instant, u64), K>,
     by_group: BTreeMap<(u64, u64), K>,
@@ -189,11 +191,13 @@ where
     V: Expires + Clone + Send + Sync + 'static,
 {
     fn new(config: &CacheConfig) -> Self {
-        // A weight is a `u32`. In a larger room, a long body would weigh less than its share.
+        // moka's weights are `u32`. If the total limit were larger, a long body would weigh less
+        // than its share.
         let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
         let entry_weight = most.checked_div(entries.saturating_add(1));
         let entry_weight = entry_weight.unwrap_or(1).clamp(1, ENTRY_WEIGHT);
-        // The addition is too small for a further result. It lets a few results have their indexes.
+        // The extra weight is too small for another result. It leaves space for the index items of
+        // a few results.
         let weight_max = (entries.saturating_mul(entry_weight))
             .saturating_add(entry_weight.saturating_sub(1))
             .min(most);
@@ -205,7 +209,8 @@ where
         }));
         let listener = Arc::clone(&ledger);
         let items = Cache::builder()
-            // By frequency, a new result could be dropped at once, and be missing in an outage.
+            // With eviction by frequency, a new result could be dropped at once, and be missing in
+            // an outage.
             .eviction_policy(EvictionPolicy::lru())
             .eviction_listener(move |_, item, _| {
                 listener.lock().remove(&item);
