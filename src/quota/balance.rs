@@ -1,4 +1,4 @@
-//! The units that remain of one limit: of the settings, or as the service has reported it.
+//! The remaining units of one limit, either configured or reported by the service.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::Allowance;
 /// A rounding error below this number of units does not cause a wait.
 const EPSILON: f64 = 1e-6;
 
-/// The share of a reported rate that is certain. The rate follows from rounded numbers, and its
-/// error adds up during a call of minutes.
+/// The share of a reported refill rate that the layer relies on. The rate is derived from rounded
+/// numbers, and its error adds up during a call that takes minutes.
 const SURE: f64 = 0.99;
 
-/// The time between calls that test a limit after its reset, until one of them has a response.
+/// The time between probes of a limit after its reset, until one probe has a response.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The units that remain of one limit. They are negative after calls that cost more than expected.
@@ -31,8 +31,8 @@ enum Refill {
         capacity: f64,
         per_second: f64,
     },
-    /// An unknown number of units returns after `reset`. One call in each `interval` then passes to
-    /// find it out.
+    /// An unknown number of units returns after `reset`. From then on, one call passes in each
+    /// `interval`, to get a new report.
     After {
         reset: Duration,
         interval: Duration,
@@ -40,7 +40,7 @@ enum Refill {
 }
 
 impl Balance {
-    /// Creates a full balance for a limit of the settings.
+    /// Creates a full balance for a configured limit.
     pub(super) fn configured(rate: Rate, now: Instant) -> Self {
         let capacity = f64::from(rate.units());
         let per_second = f64::from(rate.count) / rate.period.as_secs_f64();
@@ -90,16 +90,17 @@ impl Balance {
         }
     }
 
-    /// Takes over the used units of `old`, which this full balance replaces.
+    /// Carries over the used units of `old`. `self` must be full, and replaces `old`.
     pub(super) fn take_over(&mut self, old: &Self) {
         self.add(old.units - old.capacity());
         let rates = self.per_second().zip(old.per_second());
         let speedup = rates.map_or(1.0, |(new, old)| new / old);
         if speedup >= 1.0 {
-            // A higher limit with a smaller burst must not hold calls that could have passed.
+            // A higher limit with a smaller burst must not delay calls that could have passed.
             self.add((old.units - self.units).max(0.0));
         } else if self.units < 0.0 {
-            // A debt comes back at the old rate. At the new one it could take years.
+            // A negative balance takes as long to refill as at the old rate. At the new, lower rate
+            // it could take years.
             self.units *= speedup;
         }
     }
@@ -122,7 +123,7 @@ impl Balance {
     /// Returns the wait of a call that costs `cost`, behind calls that cost `ahead`.
     ///
     /// A call needs at least one unit, because its cost may be unknown. It needs at most a full
-    /// balance, or it would wait for ever.
+    /// balance, or it would wait forever.
     pub(super) fn wait(&self, cost: f64, ahead: f64) -> Duration {
         let missing = ahead + cost.max(1.0).min(self.capacity()) - self.units;
         match self.refill {
@@ -134,7 +135,7 @@ impl Balance {
         }
     }
 
-    /// Pays for a call. Returns true if it is the probe of a reset.
+    /// Deducts the cost of a call. Returns true if the call probes a used-up limit after its reset.
     pub(super) fn pay(&mut self, cost: f64) -> bool {
         let is_used_up = self.units < cost.max(1.0);
         self.units -= cost;
@@ -160,7 +161,7 @@ impl Balance {
         }
     }
 
-    /// Returns the units that have returned if this balance is `age` old.
+    /// Returns the units that have certainly been refilled when this balance is `age` old.
     pub(super) fn returned_in(&self, age: Duration) -> f64 {
         match self.refill {
             Refill::Continuous { per_second, .. } => SURE * per_second * age.as_secs_f64(),

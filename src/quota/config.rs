@@ -89,8 +89,7 @@ impl QuotaConfig {
         /// uses at most its share of the quota that the service reports. Default: 1. Range: at
         /// least 1.
         ///
-        /// If the number varies, set the highest one. It does not divide the limits of these
-        /// settings.
+        /// If the number varies, set the highest one. The configured limits are not divided by it.
         pub const fn clients(clients: u32);
 
         /// The longest wait for quota. A call that would wait longer, or too close to its
@@ -138,7 +137,8 @@ impl QuotaConfig {
         Ok(())
     }
 
-    /// Returns `max_report_age`. Its default does not end a wait that the user has allowed.
+    /// Returns the effective `max_report_age`. Its default must not cut short a `max_wait` that the
+    /// user has set.
     pub(super) fn report_age(&self) -> Duration {
         let has_limit = self.max_wait.is_set() && *self.max_wait < Duration::MAX;
         if has_limit && !self.max_report_age.is_set() {

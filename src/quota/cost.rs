@@ -52,7 +52,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Creates the count of a request and of its response.
+    /// Creates a count of the tokens in a request (`input`) and in its response (`output`).
     pub const fn new(input: u32, output: u32) -> Self {
         Self { input, output }
     }

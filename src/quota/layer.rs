@@ -45,10 +45,10 @@ pub(super) struct Shared {
     calls: Calls,
 }
 
-/// The front of a queue.
+/// The first position in a queue. Only the call in that position waits for the quota itself.
 #[derive(Debug)]
 pub(super) struct Front {
-    /// Has one permit, which the first call holds.
+    /// Has one permit, which the first call holds. The other calls wait for that permit.
     pub(super) place: Semaphore,
     /// Wakes the first call.
     pub(super) changed: Notify,
@@ -79,7 +79,8 @@ impl Shared {
         }
     }
 
-    /// Changes a call in `queue`. If another queue then has its turn, wakes the first call there.
+    /// Runs `change` for a call in `queue`. If it is then another queue's turn, wakes the first
+    /// call of that queue.
     pub(super) fn in_queue<T>(&self, queue: usize, change: impl FnOnce(&mut Policy) -> T) -> T {
         let mut policy = self.policy.lock();
         let result = change(&mut policy);

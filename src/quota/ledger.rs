@@ -1,4 +1,4 @@
-//! Counts the units that were paid, to find those that a report may not include.
+//! Tracks the units that calls have been charged, to find those that a report may not include.
 //!
 //! A service writes its report at some time between the start and the end of a call. The report
 //! includes the calls that were sent well before that, also if they are still in flight.
@@ -21,14 +21,14 @@ pub(super) struct Units {
     output: f64,
 }
 
-/// The sums of all payments and refunds.
+/// The running totals of all charges and refunds.
 #[derive(Debug)]
 pub(super) struct Ledger {
     paid: Units,
     refunded: Units,
-    /// The sum of the payments at least [`TRANSIT`] ago.
+    /// The total charged at least [`TRANSIT`] ago. Those calls have reached the service.
     arrived: Units,
-    /// The sum that becomes `arrived` next, and its time.
+    /// The total that becomes `arrived` next, and the time at which it was taken.
     next: (Units, Instant),
 }
 
@@ -53,7 +53,7 @@ impl Ledger {
         }
     }
 
-    /// Records a call. Returns its mark for [`since`](Self::since).
+    /// Records a call. Returns a checkpoint to pass to [`since`](Self::since).
     pub(super) fn pay(&mut self, estimate: Tokens) -> Units {
         self.paid = self.paid.plus(1.0, Units::of_call(estimate));
         self.arrived.plus(-1.0, self.refunded)
@@ -69,8 +69,8 @@ impl Ledger {
         self.refunded = self.refunded.plus(-1.0, Units::of_call(used));
     }
 
-    /// Returns the cost of the calls that may have arrived after the call with this mark, less all
-    /// refunds since. It includes that call.
+    /// Returns the cost of the calls that may have arrived after the call with this checkpoint,
+    /// less all refunds since. It includes that call.
     pub(super) fn since(&self, mark: Units) -> Units {
         self.paid.plus(-1.0, self.refunded).plus(-1.0, mark)
     }

@@ -12,7 +12,8 @@ use crate::verdict::QUIET;
 /// The weight of a new duration in the averages.
 const WEIGHT: f64 = 1.0 / 16.0;
 
-/// A duration counts for one or two periods, so that the long calls of a fault expire with it.
+/// A duration counts for one or two periods, so that the slow calls of a fault are forgotten soon
+/// after it.
 const PERIOD: Duration = Duration::from_secs(QUIET.as_secs() / 2);
 
 /// The durations of recent calls.
@@ -40,7 +41,8 @@ impl Margin {
         }
     }
 
-    /// Forgets old durations. A backlog needs a margin, so it keeps them until it has newer ones.
+    /// Forgets old durations. A backlog needs a margin, so during one the old durations stay until
+    /// there are newer ones.
     pub(super) fn advance(&mut self, has_backlog: bool, now: Instant) {
         let age = now.saturating_duration_since(self.period_began);
         if age < PERIOD || (has_backlog && self.of_period.mean.is_none()) {
@@ -55,8 +57,9 @@ impl Margin {
 
     /// Returns the longest wait of a call that has `time_left` until its deadline.
     ///
-    /// The margin is that of RFC 6298, plus a quarter of the mean for durations that hardly vary. A
-    /// tenth of the time is always allowed, so that a few slow calls do not prevent short waits.
+    /// The margin is the retransmission timeout of RFC 6298, plus a quarter of the mean for
+    /// durations that hardly vary. A tenth of the time is always allowed, so that a few slow calls
+    /// do not prevent short waits.
     pub(super) fn patience(&self, time_left: Duration) -> Duration {
         let seconds = 1.25 * self.recent.mean.unwrap_or_default() + 4.0 * self.recent.deviation;
         let margin = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);

@@ -15,15 +15,15 @@ use super::{Allowance, Dimension, QuotaConfig, Tokens};
 #[derive(Debug)]
 pub(super) struct Meter {
     dimension: Dimension,
-    /// The limits of the settings, each with its balance.
+    /// The configured limits, each with its balance.
     configured: Vec<(Rate, Balance)>,
     reported: Option<Reported>,
-    /// The size of the smallest limit of the settings, and that of the last reported limit.
+    /// The size of the smallest configured limit, and the size of the last reported limit.
     sizes: [Option<u32>; 2],
     rounding: Rounding,
     queued: f64,
     in_flight: f64,
-    /// The units that this process has paid and the reported limit cannot have regained yet.
+    /// The units that this process has used, and that the reported limit cannot have refilled yet.
     unreturned: f64,
 }
 
@@ -42,20 +42,20 @@ struct Reported {
     newest_call: u64,
 }
 
-/// The payment of a call.
+/// The record of a call that has passed and been charged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charge {
     pub(super) estimate: Tokens,
     pub(super) route: Route,
-    /// The index of the named limit that the call has paid.
+    /// The index of the named limit that the call was charged to.
     pub(super) limit: Option<usize>,
-    /// Calls are numbered in the order in which they pay.
+    /// Calls are numbered in the order in which they are charged.
     pub(super) number: u64,
     pub(super) paid: Instant,
-    /// The call's place in the [`Ledger`].
+    /// The call's checkpoint in the [`Ledger`].
     pub(super) mark: Units,
     pub(super) is_oversized: bool,
-    /// The length of the pause during which the call passed.
+    /// The length of the pause, if the call passed during one as a probe.
     pub(super) probes_pause: Option<Duration>,
     /// True if the call passed a used-up limit after its reset.
     pub(super) probes_reset: bool,
@@ -88,7 +88,7 @@ impl Meter {
         }
     }
 
-    /// Replaces the limits of the settings. Each limit keeps the used units of its predecessor.
+    /// Replaces the configured limits. Each limit keeps the used units of its predecessor.
     pub(super) fn configure(&mut self, config: &QuotaConfig, now: Instant) {
         let rates = config.limits(self.dimension);
         let (old_rates, old): (Vec<_>, Vec<_>) = self.configured.drain(..).unzip();
@@ -126,7 +126,8 @@ impl Meter {
         self.least_wait_behind(estimate, if is_first { 0.0 } else { self.queued })
     }
 
-    /// The report may already include the calls in flight, so they do not count here.
+    /// Returns the shortest wait behind calls that cost `ahead`. The report may already include the
+    /// calls in flight, so they do not count against it.
     pub(super) fn least_wait_behind(&self, estimate: Tokens, ahead: f64) -> Duration {
         self.wait_behind(estimate, ahead, self.in_flight)
     }
@@ -157,7 +158,8 @@ impl Meter {
         self.queued -= self.dimension.cost(estimate);
     }
 
-    /// Pays for a call. Returns true if it is the probe of a reset.
+    /// Charges a call to all limits. Returns true if the call probes a used-up limit after its
+    /// reset.
     pub(super) fn pay(&mut self, estimate: Tokens) -> bool {
         let cost = self.dimension.cost(estimate);
         self.in_flight += cost;
@@ -182,7 +184,7 @@ impl Meter {
         self.in_flight -= self.dimension.cost(estimate);
     }
 
-    /// Corrects the limits of the settings. The next report corrects the reported limit.
+    /// Corrects the configured limits. The next report corrects the reported limit.
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens) {
         let unused = self.dimension.cost(estimate) - self.dimension.cost(used);
         self.unreturned -= unused;
@@ -191,8 +193,8 @@ impl Meter {
         }
     }
 
-    /// Applies the report in the response of a call that has ended. `others` is the cost of further
-    /// calls in flight that the limit may count.
+    /// Applies the report in the response of a finished call. `others` is the cost of additional
+    /// calls in flight that may count against this limit.
     pub(super) fn report(
         &mut self,
         allowance: Option<Allowance>,
@@ -220,8 +222,8 @@ impl Meter {
             lifetime: call.config.report_age(),
             newest_call: call.newest_call,
         };
-        // Responses overtake each other. Either of the two reports can be the later one, and that
-        // one includes this call. So the lower one applies.
+        // Responses can arrive out of order, so either report may be the newer one. The newer one
+        // includes this call. So the lower balance applies.
         if let Some(mut old) = self.reported.filter(|old| old.newest_call >= charge.number) {
             let was_subtracted = old.sent.saturating_duration_since(charge.paid) <= TRANSIT;
             old.balance.add(if was_subtracted { cost } else { unused });
@@ -243,13 +245,14 @@ impl Meter {
         let mut balance = Balance::reported(allowance, call.config.clients, second, now);
         let later =
             call.ledger.since(call.charge.mark).of(self.dimension) - self.dimension.cost(call.used);
-        // The report shows the start of the call or its end. The lower result applies.
+        // The report may describe the start of the call or its end. The lower balance applies.
         let since_start =
             later - balance.returned_in(now.saturating_duration_since(call.charge.paid));
         let since_end = call.ledger.in_transit().of(self.dimension);
         let unseen = since_start.max(since_end).min(in_flight);
         balance.add(-unseen);
-        // A limit that was full during a part of the call has regained fewer units than its rate.
+        // A limit does not refill while it is full, so it may have regained fewer units than its
+        // rate suggests.
         let has_drained = self
             .reported
             .is_some_and(|old| old.balance.per_second().is_some());
@@ -272,7 +275,7 @@ impl Meter {
         self.balances().map(|balance| balance.units as u32).min()
     }
 
-    /// Returns true if a new meter would allow no more than this one.
+    /// Returns true if replacing this state with a new one would not allow any more calls.
     pub(super) fn is_at_rest(&self, now: Instant) -> bool {
         let mut configured = self.configured.iter();
         configured.all(|(_, balance)| balance.units >= balance.capacity())
@@ -283,7 +286,7 @@ impl Meter {
         self.in_flight <= 0.0
     }
 
-    /// Returns true if the reported limit holds calls until a reset that is still to come.
+    /// Returns true if the reported limit delays calls until a reset that is still to come.
     pub(super) fn is_used_up(&self, now: Instant) -> bool {
         self.reported
             .is_some_and(|old| old.balance.units < 1.0 && old.age(now) < old.reset)

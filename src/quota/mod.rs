@@ -48,16 +48,16 @@
 //! `examples/quota` has several clients on one account.
 //!
 //! # Limits
-//! A call passes if the limits of the settings and those that the service reports both allow it.
+//! A call passes if the configured limits and those that the service reports both allow it.
 //!
-//! **The limits of the settings** belong to this process, and fill continuously. Without them,
-//! nothing limits the calls before the first response. If the service counts in fixed windows and
-//! reports nothing, set a small [burst](Rate::burst).
+//! **Configured limits** apply to this process, and refill continuously. Without them, nothing
+//! limits the calls before the first response. If the service counts in fixed windows and reports
+//! nothing, set a small [burst](Rate::burst).
 //!
 //! **Reported limits** come from each response; `http::QuotaFields` lists the headers. The calls
 //! that a report may not include yet are subtracted from it. If a used-up limit has only a time of
 //! reset, one call passes at that time, and the others wait for its report. A 429 with a wait makes
-//! all calls wait, with [some exceptions](#waits-that-are-too-long). No report holds a call beyond
+//! all calls wait, with [some exceptions](#waits-that-are-too-long). No report delays a call beyond
 //! [`max_report_age`](QuotaConfig::max_report_age).
 //!
 //! If several processes use one account, set [`clients`](QuotaConfig::clients). They do not
@@ -84,12 +84,14 @@
 //! The layer measures recent calls, and leaves each call that much time before its deadline. It
 //! does not measure streamed bodies, so set a shorter `max_wait` for streams.
 //!
-//! A future that is kept but no longer polled keeps its place, and blocks the calls behind it.
+//! A future that is kept but no longer polled keeps its position in the queue, and blocks the calls
+//! behind it.
 //!
 //! # Named limits
 //! Some services have a limit on requests for each group of routes, and name it in the response.
-//! The layer learns which paths have which name. A used-up limit, and a 429 that it explains, then
-//! hold only the calls to these paths. A call to an unfamiliar path passes, to find out its limit.
+//! The layer learns which paths have which name. A used-up limit, and a 429 that it has caused,
+//! then delay only the calls to these paths. A call to an unfamiliar path passes, to find out its
+//! limit.
 //!
 //! The layer keeps 16 names and 1024 prefixes of paths, as hashes. If a service counts each channel
 //! separately under one name, give each channel a layer.
@@ -97,15 +99,15 @@
 //! # Waits that are too long
 //! Many services round a wait of milliseconds up to one second, or always ask for the same wait.
 //!
-//! - **`Retry-After`.** The layer sends up to two calls early if the wait is 1 s, or if a held call
-//!   gets another 429. If one of them gets another status, the layer ignores waits up to that
+//! - **`Retry-After`.** The layer sends up to two calls early if the wait is 1 s, or if a delayed
+//!   call gets another 429. If one of them gets another status, the layer ignores waits up to that
 //!   length for `max_report_age`. The retry of a rejected call still waits.
 //! - **A reset of 1 s.** If the limit is at least half full after a wait, the layer shortens the
 //!   next wait. With a used-up window of exactly one second, this causes about one 429 a minute.
 //!   A reset with a fraction, such as `1.000`, and `x-ratelimit-reset-after` are exact instead.
 //!
 //! If you know the true limits, set them, and set [`reports`](QuotaLayer::reports) to
-//! [`Unreported`]. The layer then ignores all headers, so a 429 holds no other calls.
+//! [`Unreported`]. The layer then ignores all headers, so a 429 delays no other calls.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |
@@ -134,8 +136,8 @@
 //! | `mainstay_quota_wait_seconds` | histogram: time in the queue, of calls that then passed |
 //!
 //! # In a stack
-//! Place it inside retry and hedge, so that each attempt pays. Place it outside bulkhead, breaker
-//! and timeout, so that a waiting call holds no permit and does not count as slow.
+//! Place it inside retry and hedge, so that each attempt is charged. Place it outside bulkhead,
+//! breaker and timeout, so that a waiting call holds no permit and does not count as slow.
 
 mod balance;
 mod config;

@@ -9,10 +9,10 @@ use super::meter::{Charge, Meter, Settlement};
 use super::routes::{Route, Routes};
 use super::{Allowance, Dimension, Tokens};
 
-/// The largest number of names. A further name replaces a limit that no call uses.
+/// The maximum number of named limits. Beyond it, a new name replaces a limit that no call uses.
 pub(super) const MAX_NAMES: usize = 16;
 
-/// A limit on requests ignores the tokens of a call.
+/// The tokens of any call: a limit on requests ignores them.
 const CALL: Tokens = Tokens::new(0, 0);
 
 /// The named limits of a quota.
@@ -20,7 +20,7 @@ const CALL: Tokens = Tokens::new(0, 0);
 pub(super) struct Named {
     limits: Vec<Limit>,
     routes: Routes,
-    /// The calls in flight that have paid no limit. Each limit may count them.
+    /// The calls in flight that were charged to no named limit. They may count against any of them.
     unassigned: f64,
     /// The time of the last call that passed a used-up limit because its route was uncertain.
     last_probe: Option<Instant>,
@@ -36,8 +36,9 @@ struct Limit {
 /// The effect of the named limits on one call.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hold {
-    /// The index of the limit that the call pays.
+    /// The index of the limit that the call is charged to.
     pub(super) limit: Option<usize>,
+    /// True if the call's route is known to belong to that limit.
     pub(super) is_certain: bool,
     /// The time until the call can pass.
     pub(super) wait: Duration,
@@ -82,7 +83,7 @@ impl Named {
         })
     }
 
-    /// Pays for a call. Returns true if it is the probe of a reset.
+    /// Charges a call. Returns true if the call probes a used-up limit after its reset.
     pub(super) fn pay(&mut self, hold: Hold, now: Instant) -> bool {
         if hold.is_probe {
             self.last_probe = Some(now);
@@ -110,7 +111,8 @@ impl Named {
         }
     }
 
-    /// Applies the report of a call that has ended. `has_waiters` takes the index of a limit.
+    /// Applies the report of a call that has ended. `has_waiters` returns whether calls wait for
+    /// the limit with that index.
     pub(super) fn report(
         &mut self,
         report: Option<(u64, Allowance)>,
@@ -135,7 +137,7 @@ impl Named {
         }
     }
 
-    /// Returns the meters of all limits, in the order of their indices.
+    /// Returns the states of all named limits, in the order of their indices.
     pub(super) fn meters(
         &mut self,
         max_age: Duration,
@@ -147,7 +149,8 @@ impl Named {
         })
     }
 
-    /// Finds or adds a limit. Returns `None` if calls use all places.
+    /// Returns the index of a limit, and adds the limit if it is new. Returns `None` if all slots
+    /// are in use.
     fn index(
         &mut self,
         name: u64,

@@ -1,7 +1,7 @@
-//! Holds all calls after a 429, and detects a service that asks for longer waits than it needs.
+//! Pauses all calls after a 429, and detects a service that asks for longer waits than it needs.
 //!
-//! The calls that a pause has held leave together. A token bucket with a small burst rejects most
-//! of them, which starts the next pause. Without probes, that cycle would never end.
+//! The calls that a pause has delayed are sent together. A token bucket with a small burst rejects
+//! most of them, which starts the next pause. Without probes, that cycle would never end.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ const PROBES: &[u32] = &[16, 4];
 #[derive(Debug, Default)]
 pub(super) struct Pause {
     current: Option<Wait>,
-    /// The rest of [`PROBES`] for the current pause.
+    /// The remaining [`PROBES`] of the current pause.
     probes: &'static [u32],
-    /// The number of the last call that a pause has held.
+    /// The number of the last call that a pause has delayed.
     last_held: u64,
     /// The last wait that proved too long. The layer ignores waits up to its length.
     needless: Option<Wait>,
@@ -32,7 +32,7 @@ struct Wait {
 }
 
 impl Pause {
-    /// Ends a pause that is over. `last_waiting` is the number that the last call of the queue
+    /// Ends the pause if it is over. `last_waiting` is the call number that the last queued call
     /// will get.
     pub(super) fn advance(&mut self, last_waiting: u64, max_age: Duration, now: Instant) {
         self.needless.take_if(|wait| wait.age(now) >= max_age);
@@ -56,7 +56,7 @@ impl Pause {
     pub(super) fn next_call(&self, now: Instant) -> Duration {
         let remaining = self.remaining(now);
         let probe = || {
-            // A probe in the second half proves nothing: 2 s may be 1.1 s that were rounded up.
+            // A probe in the second half proves nothing: a wait of 2 s may be 1.1 s rounded up.
             let wait = self.current.filter(|wait| wait.age(now) < remaining)?;
             let due = wait.length.checked_div(*self.probes.first()?)?;
             Some(due.saturating_sub(wait.age(now)))

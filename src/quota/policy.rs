@@ -1,10 +1,11 @@
 //! Decides whether a call passes, waits or is rejected.
 //!
 //! # Invariants
-//! - I1: a call pays all limits or none, and only when it passes.
-//! - I2: a new call does not overtake the calls that wait, unless another named limit holds them.
+//! - I1: a call is charged to all limits or to none, and only when it passes.
+//! - I2: a new call does not overtake the calls that wait, unless another named limit delays them.
 //! - I3: a rejection carries the whole wait, however long it is.
-//! - I4: a call that is larger than a limit passes when that limit is full, and fails alone.
+//! - I4: a call that is larger than a limit passes when that limit is full, and its 429 delays no
+//!   other call.
 //! - I5: a report stops calls for at most `max_report_age`.
 //! - I6: a wait leaves a call time to run before its deadline.
 
@@ -38,7 +39,7 @@ pub(super) struct Policy {
     oversized: u32,
 }
 
-/// A call that has not paid.
+/// A call that has not been charged yet.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Call {
     estimate: Tokens,
@@ -48,7 +49,7 @@ pub(super) struct Call {
     is_oversized: bool,
 }
 
-/// The contents of a response.
+/// The quota information in a response.
 pub(super) struct Reply {
     pub(super) used: Option<Tokens>,
     pub(super) report: QuotaReport,
@@ -126,7 +127,7 @@ impl Policy {
         Decision::Wait(patience)
     }
 
-    /// Decides about the first call of a queue, which may wait for `patience` longer. If its named
+    /// Decides about the first call of a queue, which may still wait for `patience`. If its named
     /// limit has become known, the call moves to the end of that limit's queue.
     pub(super) fn admit_first(
         &mut self,
@@ -178,9 +179,10 @@ impl Policy {
         self.ledger.refund(charge.estimate);
     }
 
-    /// Ends a call that was sent and has no response. Its estimate stays paid.
+    /// Ends a call that was sent and has no response. Its estimate stays charged.
     pub(super) fn abandon(&mut self, charge: &Charge, now: Instant) {
-        // The call needed more time than it had. Doubling lets a short margin grow.
+        // The call needed more time than it had. Recording twice that time lets a margin that is
+        // too short grow.
         let elapsed = now.saturating_duration_since(charge.paid);
         self.margin.advance(self.queues.waiting() > 0, now);
         self.margin.record(elapsed.saturating_mul(2));
@@ -255,7 +257,7 @@ impl Policy {
         }
     }
 
-    /// Returns true if a new quota would allow no more than this one.
+    /// Returns true if replacing this state with a new one would not allow any more calls.
     pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
         self.advance(now);
         let named = self.named.meters(self.config.report_age(), now);
@@ -308,8 +310,8 @@ impl Policy {
     }
 
     /// Returns true if a call cannot pass in time. The service usually rejects an oversized call,
-    /// which refunds it. Until then, the expected waits of other calls
-    /// are far too long.
+    /// which refunds its tokens. Until then, the expected waits of other calls are far too long, so
+    /// only the pause counts.
     fn is_hopeless(&self, call: &Call, least: Duration, patience: Duration, now: Instant) -> bool {
         let expects_refund = self.oversized > 0 && !call.is_oversized;
         let least = if expects_refund {

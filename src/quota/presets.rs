@@ -9,7 +9,7 @@ use crate::value::Name;
 use super::{NoTokens, QuotaConfig, QuotaLayer};
 
 impl QuotaLayer<NoTokens, NoTokens, QuotaFields, RequestContext> {
-    /// Creates a quota that also follows the rate limit headers of responses; see [`QuotaFields`].
+    /// Creates a quota that also obeys the rate limit headers of responses; see [`QuotaFields`].
     ///
     /// # Errors
     /// If a setting is out of range.

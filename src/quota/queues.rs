@@ -1,12 +1,12 @@
 //! Counts the calls that wait, and decides which queue is next.
 //!
-//! Each named limit has a queue, so that a used-up limit holds only its own calls. The queues take
+//! Each named limit has a queue, so that a used-up limit delays only its own calls. The queues take
 //! turns at the limits that they share.
 
 use super::named::MAX_NAMES;
 
-/// The index of the queue for calls without a certain named limit. The other indices are those of
-/// the named limits.
+/// The index of the queue for calls whose named limit is unknown or uncertain. The other indices
+/// are those of the named limits.
 pub(super) const COMMON: usize = MAX_NAMES;
 pub(super) const QUEUES: usize = MAX_NAMES + 1;
 

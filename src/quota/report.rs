@@ -25,7 +25,7 @@ impl<Res, F: Fn(&Res) -> QuotaReport> ReadQuota<Res> for F {
     }
 }
 
-/// The default: responses report nothing, and only the limits of the settings apply.
+/// The default: responses report nothing, and only the configured limits apply.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unreported;
 
@@ -45,8 +45,8 @@ pub struct QuotaReport {
 }
 
 impl QuotaReport {
-    /// Adds the state of one limit. Of several limits in one dimension, the one with the fewest
-    /// remaining units applies, then the one with the later reset.
+    /// Adds the state of one limit. If a dimension has several limits, the one with the fewest
+    /// remaining units applies. In a tie, the one with the later reset applies.
     pub fn with(mut self, dimension: Dimension, new: Allowance) -> Self {
         let is_looser = |old: Allowance| (old.remaining, new.reset) > (new.remaining, old.reset);
         let slot = self.allowances.get_mut(dimension as usize);

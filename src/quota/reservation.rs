@@ -1,4 +1,4 @@
-//! The place of one call in the queue, and then its payment. Both are released on drop.
+//! A call's position in the queue, and then its charge. Dropping the reservation ends either.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::layer::Shared;
 use super::meter::Charge;
 use super::policy::{Call, Decision, Reply};
 
-/// The claim of one call on the quota.
+/// One call's reservation of quota.
 pub(super) struct Reservation {
     pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
     stage: Stage,
@@ -37,7 +37,7 @@ impl Reservation {
         }
     }
 
-    /// Pays for the call or joins the queue, if either is possible.
+    /// Charges the call or adds it to the queue, if either is possible.
     pub(super) fn admit(&mut self, mut call: Call, time_left: Duration, now: Instant) -> Decision {
         let decision = self.tally.policy.lock().admit(&mut call, time_left, now);
         match decision {
@@ -51,7 +51,7 @@ impl Reservation {
         decision
     }
 
-    /// Waits in the queue until the call has paid, for at most `patience` after `since`.
+    /// Waits in the queue until the call is charged, for at most `patience` after `since`.
     pub(super) async fn wait(
         mut self,
         since: Instant,
@@ -74,7 +74,7 @@ impl Reservation {
         rejection.with_retry_after(wait)
     }
 
-    /// Ends the call with the contents that `read` finds in its response.
+    /// Ends the call, and records the usage and the report that `read` finds in its response.
     pub(super) fn settle(&mut self, read: impl FnOnce() -> Reply) {
         if let Stage::Sent(charge) = self.stage {
             let reply = read();

@@ -15,14 +15,16 @@ pub(super) const ROUNDED: Duration = Duration::from_secs(1);
 const MAX_HALVINGS: u32 = 10;
 /// A 429 after at most this number of halvings suggests a fixed window of one second.
 const WINDOW_HALVINGS: u32 = 3;
-/// The largest number of resets between two tests of a fixed window. Each test costs a 429.
+/// The maximum number of resets between two tests of a fixed window. Each test costs a 429.
 const MAX_BACKOFF: u32 = 64;
 
 /// The estimate of a rounded reset.
 #[derive(Debug, Default)]
 pub(super) struct Rounding {
+    /// The estimate is one second, halved this many times.
     halvings: u32,
-    /// The number of the newest call at the last decision. Only later calls show its effect.
+    /// The number of the newest call when the estimate was last reviewed. Only later calls show the
+    /// effect.
     decided_at: u64,
     /// The number of remaining units that counts as a full limit.
     peak: u32,
@@ -30,7 +32,8 @@ pub(super) struct Rounding {
     skips: u32,
     /// The number of resets to skip after the next 429.
     backoff: u32,
-    /// True once a reset has had a fraction of a second, so that the service does not round.
+    /// True once a reset has had a fraction of a second, which shows that the service does not
+    /// round.
     is_exact: bool,
 }
 
@@ -65,7 +68,8 @@ impl Rounding {
             return;
         }
         self.decided_at = newest_call;
-        // The limit may have become smaller. Fewer units than this suggest a slow refill instead.
+        // The limit may have become smaller, so lower the peak. Fewer than 3 units suggest a slow
+        // refill instead.
         if self.halvings == 0 && remaining >= 3 {
             self.peak = remaining;
         }
@@ -78,7 +82,7 @@ impl Rounding {
         } else if self.skips > 0 {
             self.skips = self.skips.saturating_sub(1);
         } else if remaining >= self.peak.div_ceil(2) {
-            // A quarter of the wait is safe if it still brings two units.
+            // Halving twice is safe if a quarter of the wait still refills two units.
             let steps = if remaining == self.peak && remaining >= 7 {
                 2
             } else {

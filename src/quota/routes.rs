@@ -6,23 +6,23 @@
 
 use std::collections::BTreeMap;
 
-/// The host, the first six segments of the path, and the method.
+/// The number of prefixes of a route: the host, the first six path segments, and the method.
 const LEVELS: usize = 8;
-/// The table starts again at this number of prefixes.
+/// The table is cleared when it would exceed this number of prefixes.
 const MAX_PREFIXES: usize = 1024;
 
 /// The hashes of the prefixes of a request, from its host alone to the whole route.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Route([u32; LEVELS]);
 
-/// The limits of the prefixes that responses have shown.
+/// The named limit of each prefix, as learned from responses.
 #[derive(Debug, Default)]
 pub(super) struct Routes(BTreeMap<u32, Prefix>);
 
 #[derive(Clone, Copy, Debug)]
 struct Prefix {
     name: u64,
-    /// The one longer prefix that has shown the limit, or `None` if the limit is certain.
+    /// The only longer prefix for which this limit was seen, or `None` if the limit is certain.
     only_below: Option<u32>,
 }
 

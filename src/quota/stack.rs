@@ -1,4 +1,4 @@
-//! The place of the quota in a client's stack.
+//! Adds the quota to a client stack.
 
 use crate::stack::{ClientBuilder, Middle};
 
@@ -19,7 +19,7 @@ impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout
     /// Keeps the attempts within the [`quota`](crate::quota) of the service. This takes the layer,
     /// because a quota often needs an [estimate](QuotaLayer::estimate), or is shared by stacks.
     ///
-    /// The stack then also sends a POST again after a 429. [`RetryConfig::resend`] turns that off.
+    /// The stack then also retries a POST after a 429. [`RetryConfig::resend`] turns that off.
     ///
     /// [`RetryConfig::resend`]: crate::retry::RetryConfig::resend
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
