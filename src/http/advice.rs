@@ -11,7 +11,7 @@ use crate::classify::{Declined, Failure};
 use super::key_status;
 use super::retry_after::{retry_after, wait_until};
 
-/// The advice in a response with a status of 400 or above.
+/// The retry advice in the headers of a response with a status of 400 or above.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Advice {
     pub(super) declined: Option<Declined>,
@@ -19,12 +19,12 @@ pub(super) struct Advice {
     pub(super) wait: Option<Duration>,
     pub(super) should_retry: Option<bool>,
     pub(super) is_replay: bool,
-    /// The failure of a duplicate request that gets no result.
+    /// The failure that `Idempotency-Status` reports, if a duplicate request got no stored result.
     pub(super) without_result: Option<Failure>,
 }
 
 impl Advice {
-    /// Returns `None` for a status below 400, without a look at the headers.
+    /// Returns `None` for a status below 400, without reading the headers.
     #[inline]
     pub(super) fn of<B>(response: &Response<B>) -> Option<Self> {
         let status = response.status().as_u16();
@@ -35,7 +35,7 @@ impl Advice {
         let wait = millis(headers).or_else(|| retry_after(headers));
         let wait = wait.or_else(|| implied_wait(status, headers));
         let is_replay = is_replay(headers);
-        // The advice in a replay is as old as the first response.
+        // A replay has the headers of the first response, so its advice is out of date.
         let (wait, should_retry) = if is_replay {
             (None, Some(false))
         } else {
@@ -63,7 +63,8 @@ pub(crate) fn is_replay(headers: &HeaderMap) -> bool {
     text(headers, "idempotency-replayed") == Some("true")
 }
 
-/// Returns a wait in milliseconds. It is more exact than a `Retry-After` beside it.
+/// Reads the headers that give a wait in milliseconds. Such a wait is more exact than
+/// `Retry-After`, if a response has both.
 fn millis(headers: &HeaderMap) -> Option<Duration> {
     let names = ["retry-after-ms", "x-ms-retry-after-ms"].into_iter();
     let values = names.flat_map(|name| headers.get_all(name));
@@ -71,14 +72,15 @@ fn millis(headers: &HeaderMap) -> Option<Duration> {
     numbers.max()?.checked_div(1000)
 }
 
-/// Returns the reset of a limit, for the services that send it instead of a wait.
+/// Returns the time until a rate limit resets. Some services send that instead of a wait.
 fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
     let reset = |name| numeric_reset(text(headers, name)?, headers);
     match status {
         403 | 429 if text(headers, "x-ratelimit-remaining") == Some("0") => {
             reset("x-ratelimit-reset-after").or_else(|| reset("x-ratelimit-reset"))
         }
-        // Beside the remaining tokens, the reset is the time until the limit is full.
+        // If the remaining tokens are sent too, the reset is the time until a full refill, and not
+        // a wait.
         429 if !headers.contains_key("x-ratelimit-remaining-tokens") => {
             reset("x-ratelimit-reset-tokens").or_else(|| reset("x-rate-limit-reset-tokens"))
         }
@@ -86,7 +88,7 @@ fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
     }
 }
 
-/// If the headers contradict each other, the request is not retried.
+/// Reads whether the service asks for a retry. If the headers disagree, `false` wins.
 fn should_retry(headers: &HeaderMap) -> Option<bool> {
     let names = ["x-should-retry", "stripe-should-retry"].into_iter();
     let values = names.flat_map(|name| headers.get_all(name));
@@ -108,7 +110,7 @@ pub(super) fn seconds(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(text.trim().parse().ok()?).ok()
 }
 
-/// Parses a reset that is a number: of seconds, or a Unix time in seconds or in milliseconds.
+/// Parses a numeric reset time: a wait in seconds, or a Unix time in seconds or milliseconds.
 pub(super) fn numeric_reset(text: &str, headers: &HeaderMap) -> Option<Duration> {
     let number = seconds(text)?;
     let since_epoch = match number.as_secs() {

@@ -40,7 +40,7 @@ pub(super) enum ReadEnd<E> {
 }
 
 impl BodyBuffer {
-    /// Reads until the body ends, or until more than `room` bytes of data are buffered.
+    /// Reads until the body ends, or until more than `max_bytes` bytes of data are buffered.
     pub(super) fn poll_read<B: Body>(
         &mut self,
         mut body: Pin<&mut B>,

@@ -14,8 +14,8 @@ use super::key_status::is_first_attempt;
 /// | 1xx, 2xx, 3xx | success | | |
 /// | 403 with a wait | as 429 | if a retry is safe | no |
 /// | 408 | transient failure | if a retry is safe | yes |
-/// | 409 with a wait | transient failure: another request is in the way | if a retry is safe | no |
-/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | only on a retry: otherwise an earlier call has failed |
+/// | 409 with a wait | transient failure: it conflicts with another request | if a retry is safe | no |
+/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | only on a retry: on a first attempt, the failure belongs to an earlier call |
 /// | 409 with `Idempotency-Status: result_unavailable` | transient failure: the request has run, and its response is lost | no | no |
 /// | 421 | transient failure: the wrong server got the request and did not run it (RFC 9110, 15.5.20) | any method | no |
 /// | 425 | transient failure: the request came too early (RFC 8470) | if a retry is safe | no |
@@ -35,13 +35,13 @@ use super::key_status::is_first_attempt;
 /// 3. for a 403 with `x-ratelimit-remaining: 0`, its `x-ratelimit-reset`;
 /// 4. for a 429 without `x-ratelimit-remaining-tokens`, its `x-ratelimit-reset-tokens` in seconds.
 ///
-/// A wait of zero or a date in the past is ignored, so the caller's own back-off applies.
+/// A wait of zero or a date in the past is ignored, so the caller's own backoff applies.
 ///
-/// `x-should-retry` and `Stripe-Should-Retry` overrule the table from the status 400. `false` stops
-/// the retries. `true` turns a success into a transient failure that a breaker does not count. The
-/// request is still retried only if a retry is safe. A response with `Idempotency-Replayed: true`
-/// is never retried, and its wait is ignored. A breaker counts it only if it is the response to a
-/// retry, because an earlier call may have stored it long ago.
+/// `x-should-retry` and `Stripe-Should-Retry` override the table for statuses of 400 and above.
+/// `false` stops the retries. `true` turns a success into a transient failure that a breaker does
+/// not count. The request is still retried only if a retry is safe. A response with
+/// `Idempotency-Replayed: true` is never retried, and its wait is ignored. A breaker counts it only
+/// if it is the response to a retry, because an earlier call may have stored it long ago.
 ///
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever its
 /// method. A mistake of the caller is neither retried nor counted. Enable the feature that is named
@@ -103,7 +103,7 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByStatus {
     }
 }
 
-/// For SDKs whose transport returns reqwest's response. Other errors than reqwest's own are
+/// For SDKs whose transport returns reqwest's response. Errors other than reqwest's own are
 /// transient failures.
 #[cfg(feature = "reqwest")]
 impl<E: StackError + 'static> Classify<reqwest::Response, E> for ByStatus {
@@ -159,7 +159,8 @@ fn of_response<B>(response: &http::Response<B>) -> Outcome {
 #[derive(Clone, Copy)]
 pub(crate) struct Redirected;
 
-/// Returns the status of the caller's own request. After a redirect, that request may have run.
+/// Returns the status of the caller's own request. After a redirect it returns 303, because that
+/// request may have run.
 fn status_before_redirect(status: http::StatusCode, extensions: &http::Extensions) -> u16 {
     let redirect = extensions
         .get::<Redirected>()

@@ -53,7 +53,7 @@ impl<B> FallbackBody<B> {
     }
 }
 
-/// For the responses of [`RespondLayer`](super::RespondLayer).
+/// A body in memory, for the responses of [`RespondLayer`](super::RespondLayer).
 impl<B> From<Bytes> for FallbackBody<B> {
     fn from(data: Bytes) -> Self {
         Self::made(data, &HeaderMap::new())

@@ -48,15 +48,16 @@ impl<B: Body> Hold<http::Response<B>> for UntilBodyEnd {
     }
 }
 
-/// The permits of a response body and its time limit, in the extensions of the response. The layers
-/// that set them can be in either order.
+/// The permits that a response body holds, and the time at which they are released. Stored in the
+/// response's extensions, so that the bulkhead and the time limit can be in either order.
 #[derive(Clone, Debug, Default)]
 struct HeldPermits {
     permits: Vec<BodyPermit>,
     expires_at: Option<Instant>,
 }
 
-/// Releases the permits of a response body at these limits. Call it when the head has just arrived.
+/// Schedules the release of a response body's permits for the deadline or the end of `total`. Call
+/// it as soon as the response headers arrive.
 pub(crate) fn limit_permits<B>(
     mut response: http::Response<B>,
     limits: &BodyLimits,
@@ -66,7 +67,8 @@ pub(crate) fn limit_permits<B>(
         return response;
     };
     let extensions = response.extensions_mut();
-    // Deadlines are common and their layer is outside of the bulkhead, so they allocate nothing.
+    // A deadline alone does not create the extension, which saves an allocation in a common case.
+    // The deadline layer is outside of the bulkhead, so any permits are already there.
     if total.is_some() || extensions.get::<HeldPermits>().is_some() {
         let held = extensions.get_or_insert_default::<HeldPermits>();
         held.expires_at = time::sooner(held.expires_at, Some(expires_at));

@@ -79,9 +79,9 @@
 //! | `RateLimitFields` | adds `RateLimit` and `RateLimit-Policy` to responses | rate |
 //! | [`BodyTimeoutLayer`], [`TimedBody`] | limit the time of bodies | client and server; request bodies |
 //! | [`CollectBodyLayer`] | makes an interrupted download an error of the attempt | client, below retry and breaker |
-//! | `AtBodyEnd` | counts an interrupted body as a failure | breaker |
+//! | `AtBodyEnd` | records the result when the body ends, so an interrupted body counts as a failure | breaker |
 //! | `TimeoutLayer::while_uploading` | does not end an upload that makes progress | client, as its timeout |
-//! | `CoverBody` | applies the deadline to a body while it streams | deadline, client and server |
+//! | `CoverBody` | a body deadline: applies the call's deadline to a body while it streams | deadline, client and server |
 //! | `CoverSameBody` | the same, but leaves a body without a deadline as it is | deadline, in axum servers |
 //! | `KeyHeader` | reads the `Idempotency-Key`, and decides whether two requests are the same | idempotency |
 //! | `RecordResponse`, `ResultPolicy`, `Verdict` | store and replay responses | idempotency |
@@ -99,8 +99,8 @@
 //! | `RetryLayer::http` | |
 //! | `BreakerLayer::http`, with `settle(AtBodyEnd)` if no layer below collects bodies | |
 //! | [`CollectBodyLayer`] | downloads that fit into memory |
-//! | [`BodyTimeoutLayer`] | the time from the response head to the last byte |
-//! | `TimeoutLayer::http`, with `while_uploading` for uploads | the time until the response head |
+//! | [`BodyTimeoutLayer`] | the time from the response headers to the last byte |
+//! | `TimeoutLayer::http`, with `while_uploading` for uploads | the time until the response headers |
 //! | `error::layer()` | |
 //!
 //! To read a body frame by frame, pin it: `let mut body = std::pin::pin!(response.into_body())`.
@@ -186,7 +186,7 @@
 //! [`ByStatus`] has the table for clients, and [`RespondLayer`] the table for servers.
 //!
 //! # Time limits of bodies
-//! A timeout ends with the response head. [`BodyTimeoutLayer`] limits the rest:
+//! A timeout ends when the response headers arrive. [`BodyTimeoutLayer`] limits the rest:
 //!
 //! - the wait for the first frame;
 //! - the wait for each further frame;
@@ -231,7 +231,7 @@
 //! | `KeyHeader::fingerprint_by` | method, path, query, `Content-Type` and body, without the boundary of a multipart body | |
 //! | `KeyHeader::body_max` | 1 MiB, then 413 | 0 accepts only empty bodies |
 //! | `RecordResponse::record_max` | 1 MiB, then a tombstone | 0 stores no response |
-//! | `RecordResponse::stream_after` | 1 s, then a tombstone | 0 stores only bodies that are available with their head |
+//! | `RecordResponse::stream_after` | 1 s, then a tombstone | 0 stores only bodies that are available with their headers |
 //! | `RecordResponse::replayed_header` | `idempotency-replayed` | |
 //! | `ResultPolicy` | the setting of the layer. `at_most_once`: no status releases the key; after 408, 425, 429 and 503 the outcome is unknown; all other responses are stored | |
 //!

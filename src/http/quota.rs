@@ -13,9 +13,11 @@ use crate::quota::{Allowance, Dimension, QuotaReport, ReadQuota};
 use super::advice::{Advice, numeric_reset, seconds, text};
 use super::retry_after::{date, wait_until};
 
-/// The period of a limit that has a size but no time. Language models count by the minute.
+/// The assumed refill period if the headers give a limit but no time. The APIs of language models
+/// have limits per minute.
 const MINUTE: Duration = Duration::from_secs(60);
-/// The wait after which a used-up limit without a size and a time is tested.
+/// The wait before a probe of an exhausted limit, if the headers give neither its size nor its
+/// reset time.
 const UNKNOWN_RESET: Duration = Duration::from_secs(1);
 /// The time in which Shopify's standard bucket of 40 requests empties, at 2 a second.
 const SHOPIFY_PERIOD: Duration = Duration::from_secs(20);
@@ -26,7 +28,7 @@ const MAX_MEMBERS: usize = 32;
 /// Reads the rate limit headers of common services, for a
 /// [`QuotaLayer`](crate::quota::QuotaLayer).
 ///
-/// | Headers | Units return |
+/// | Headers | Units are refilled |
 /// |---|---|
 /// | `x-ratelimit-{limit,remaining,reset,renewalperiod}-{requests,tokens,project-tokens}` | continuously |
 /// | `anthropic-ratelimit-{requests,tokens,input-tokens,output-tokens}-{limit,remaining,reset}` | continuously |
@@ -61,9 +63,9 @@ const MAX_MEMBERS: usize = 32;
 /// | Service | Behaviour | Source |
 /// |---|---|---|
 /// | GitHub | a limit is a 403 or a 429, with `retry-after` or with `x-ratelimit-remaining: 0` and a reset | [its documentation](https://docs.github.com/rest/overview/troubleshooting) |
-/// | | a secondary limit can come as a 403 without these headers. Only its body shows that, so it counts as an answer | the same |
+/// | | a secondary limit can come as a 403 without these headers. Only its body shows that, so it counts as a normal response | the same |
 /// | | search has a limit of its own, named in `x-ratelimit-resource` | [its documentation](https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api) |
-/// | Discord | `x-ratelimit-reset-after` has decimals; `-bucket` names a limit; `-scope` and `-global` say whose it is | [its documentation](https://github.com/discord/discord-api-docs), "Rate Limits" |
+/// | Discord | `x-ratelimit-reset-after` has decimals; `-bucket` names a limit; `-scope` and `-global` show what it applies to | [its documentation](https://github.com/discord/discord-api-docs), "Rate Limits" |
 /// | Stripe | `Stripe-Should-Retry` | [its library for Python](https://github.com/stripe/stripe-python/pull/621) |
 /// | OpenAI | `x-should-retry`; `retry-after-ms` comes before `Retry-After` | [its library for Python](https://github.com/openai/openai-python), `_base_client.py` |
 /// | | `x-ratelimit-*-project-tokens` | public code of its users only |
@@ -80,7 +82,8 @@ impl<B> ReadQuota<http::Response<B>> for QuotaFields {
         let mut report = QuotaReport::default();
         if let Some(advice) = advice.filter(is_rate_limit) {
             report = report.exceeded(advice.wait.unwrap_or_default());
-            // The headers show the caller's own limit, but that of the resource is used up.
+            // The resource's shared limit is exhausted. The other headers show only the caller's
+            // own limit.
             if let (Some(wait), Some("shared")) = (advice.wait, text(headers, "x-ratelimit-scope"))
             {
                 return report.with(Dimension::Requests, Allowance::until(0, wait));
@@ -126,16 +129,16 @@ fn is_cached(headers: &HeaderMap) -> bool {
     age.is_some_and(|age| age > 0)
 }
 
-/// The values of one limit.
+/// The header values that describe one rate limit.
 #[derive(Clone, Copy, Default)]
 struct Fields {
     /// Set only for limits that fill continuously.
     limit: Option<u32>,
-    /// The time in which such a limit fills from zero.
+    /// The time that a continuous refill takes from zero to `limit`.
     period: Option<Duration>,
     remaining: Option<u32>,
     reset: Option<Duration>,
-    /// True if there is a reset, readable or not.
+    /// True if the headers have a reset time, even one that cannot be parsed.
     has_reset: bool,
     /// True if the service does not round the reset to whole seconds.
     is_exact: bool,
@@ -145,8 +148,8 @@ impl Fields {
     fn set(&mut self, key: &str, value: &str, headers: &HeaderMap) {
         match key {
             "remaining" | "r" | "a" => self.remaining = units(value),
-            // `RateLimitFields` writes it after `a` and `w`, which give the rate. At least one more
-            // unit fits into the burst.
+            // `RateLimitFields` writes this parameter after `a` and `w`, which give the rate. The
+            // burst size is at least one more than this value.
             "mainstay-now" => {
                 let interval = self.reset.zip(self.remaining);
                 self.reset = interval.and_then(|(window, units)| window.checked_div(units));
@@ -170,7 +173,8 @@ impl Fields {
     fn allowance(self, advice: Option<Advice>) -> Option<Allowance> {
         let remaining = self.remaining?;
         if let Some(limit) = self.limit {
-            // Beside a period, the reset is too coarse to give the rate.
+            // The period takes precedence, because a reset that is sent with it is too coarse to
+            // give the rate.
             let period = self.period.or((!self.has_reset).then_some(MINUTE));
             let share = |period: Duration| {
                 let used = limit.saturating_sub(remaining);
@@ -181,7 +185,8 @@ impl Fields {
         }
         let reset = self.reset.or((!self.has_reset).then_some(UNKNOWN_RESET))?;
         let reset = match advice.and_then(|advice| Some((advice.wait?, is_rate_limit(&advice)))) {
-            // The quota pauses for a longer wait itself, unless the call was oversized.
+            // If the wait is longer than the reset, the quota layer pauses for that wait anyway,
+            // unless the call was oversized.
             Some((wait, true)) => wait.min(reset),
             Some((wait, false)) => wait,
             None => reset,
@@ -267,7 +272,8 @@ fn members(list: &str) -> impl Iterator<Item = &str> {
     split_unquoted(list, ',').take(MAX_MEMBERS)
 }
 
-/// Returns the name of a member. In early drafts the members are values, and have no name.
+/// Returns the name of a member. In early IETF drafts, the members are `key=value` pairs without a
+/// name.
 fn name_of(member: &str) -> &str {
     let name = split_unquoted(member, ';')
         .next()
@@ -285,8 +291,8 @@ fn parameter<'a>(member: &'a str, key: &str) -> Option<&'a str> {
     parameters.find_map(|part| part.trim().strip_prefix(key)?.strip_prefix('='))
 }
 
-/// Returns the parameters of one member of a `RateLimit` header. In early drafts the members are
-/// the values of one limit, and these go to `general`.
+/// Returns the parameters of one member of a `RateLimit` header. In early IETF drafts, all members
+/// describe one limit, so their values are stored in `general`.
 fn read_member(member: &str, general: &mut Fields, headers: &HeaderMap) -> Fields {
     let mut parts = split_unquoted(member, ';').map(|part| part.trim().split_once('='));
     if let Some((key, value)) = parts.next().flatten() {
@@ -308,7 +314,7 @@ fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the rest of the name of a rate limit header, or `None` for another header.
+/// Returns the name of a rate limit header without its prefix, or `None` for any other header.
 fn suffix(name: &str) -> Option<&str> {
     let prefixes = [
         "x-ratelimit",

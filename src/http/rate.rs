@@ -19,16 +19,16 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// Uses the address of the client as the key of a rate limit, if your own proxies write it to
 /// `X-Forwarded-For`.
 ///
-/// Each proxy appends the address that it received the request from. All earlier addresses are
-/// claims of the client. So behind one proxy, the last address is the client's; behind two, it is
-/// the last but one.
+/// Each proxy appends the address that it received the request from. The client can forge all
+/// earlier addresses. So behind one proxy, the last address is the client's; behind two, it is the
+/// last but one.
 ///
 /// - **The number must be exact, for every way into the server.** If it is too high, clients choose
 ///   their key. If it is too low, all clients have the address of a proxy.
 /// - **Check that your proxy appends.** Some leave the field as the client sent it.
 ///
-/// A request with fewer addresses, or with something else in that place, has no key. Addresses may
-/// have a port. An IPv6 address counts by its [network](Self::ipv6_prefix).
+/// A request with fewer addresses, or with something other than an address in that position, has no
+/// key. Addresses may have a port. An IPv6 address counts by its [network](Self::ipv6_prefix).
 ///
 /// ```
 /// use http::Request;
@@ -47,7 +47,7 @@ pub struct ForwardedFor {
 }
 
 impl Default for ForwardedFor {
-    /// Behind one proxy.
+    /// Expects one proxy.
     fn default() -> Self {
         Self::behind(NonZeroUsize::MIN)
     }
@@ -114,8 +114,8 @@ fn address(text: &str) -> Option<IpAddr> {
 ///
 /// | Parameter | Meaning |
 /// |---|---|
-/// | `q`, and `w` beside it | `q` units come back in `w` seconds |
-/// | `a`, and `w` beside it | use at most `a` units in the next `w` seconds; `w` is absent if the limit is full |
+/// | `q` with `w` | `q` units are refilled in `w` seconds |
+/// | `a` with `w` | use at most `a` units in the next `w` seconds; `w` is absent if the limit is full |
 ///
 /// A client that spreads `a` calls over `w` seconds is not rejected, and stays at or below the
 /// rate. `a` is the number of units that are left. With none left, and in a rejection, `w` is the
@@ -154,7 +154,7 @@ pub(super) fn write_exceeded(rejection: &Rejection, headers: &mut HeaderMap) {
     }
 }
 
-/// Appends to the fields, because the service behind this one may have limits too.
+/// Appends to existing headers, because the inner service may have reported its own limits.
 fn write(limits: &[Remaining], headers: &mut HeaderMap, state: fn(&Remaining) -> String) {
     let (mut policy, mut available) = (String::new(), String::new());
     for limit in limits {
@@ -176,12 +176,13 @@ fn write(limits: &[Remaining], headers: &mut HeaderMap, state: fn(&Remaining) ->
     }
 }
 
-/// Returns the available units, and the time in which as many come back.
+/// Formats the available units, and the time needed to refill that many.
 fn available_per_window(limit: &Remaining) -> String {
     let (rate, units) = (limit.rate(), limit.units());
     let (interval, per_second) = (Duration::from_nanos(rate.interval()), rate.units_in(1));
     if per_second > rate.units().into() && limit.more_after() <= interval {
-        // No window is shorter than a second, and in that time more than a burst can pass.
+        // The header's shortest window is one second, and this rate allows more than one burst in
+        // that time.
         format!("a={per_second};w=1;mainstay-now={units}")
     } else if units == 0 || limit.more_after().is_zero() {
         available_until_refill(limit)
@@ -190,7 +191,7 @@ fn available_per_window(limit: &Remaining) -> String {
     }
 }
 
-/// Returns the units that are left, and the time until there is one more.
+/// Formats the available units, and the time until the next unit is refilled.
 fn available_until_refill(limit: &Remaining) -> String {
     match limit.more_after().as_nanos().div_ceil(1_000_000_000) {
         0 => format!("a={}", limit.units()),

@@ -17,9 +17,9 @@ use super::ReplayBody;
 
 /// A service around reqwest's client, as the innermost service of a stack.
 ///
-/// The body of a request is anything that converts into `reqwest::Body`, such as
-/// `Bytes` or `String`. The URL must be absolute. A response that is converted back into a
-/// `reqwest::Response` has the URL that answered, after all redirects.
+/// The body of a request is anything that converts into `reqwest::Body`, such as `Bytes` or
+/// `String`. The URL must be absolute. A response that is converted back into a `reqwest::Response`
+/// has the final URL, after all redirects.
 ///
 /// ```no_run
 /// use bytes::Bytes;
@@ -107,11 +107,13 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
 pub struct ReqwestFuture {
     #[pin]
     state: State,
-    /// The URL and the body's mark of a request that is not safe, to recognise a redirect.
+    /// The request's URL and a marker on its body, which are used to detect a redirect. Set only if
+    /// the method is not safe.
     write: Option<(::reqwest::Url, Option<BodyMark>)>,
-    /// Only for such a request.
+    /// Detects redirects while the call is polled. Set only if the method is not safe.
     redirects: Option<RedirectWatch>,
-    /// Only for the fetch of a cache.
+    /// The client and a copy of the request, for a second send. Set only if a cache sent the
+    /// request.
     fetch: Option<(Client, UnconditionalCopy)>,
 }
 
@@ -182,7 +184,7 @@ pub(crate) fn at_url(response: ::reqwest::Response, url: ::reqwest::Url) -> Resp
     response
 }
 
-/// The request of a cache's fetch, which belongs to no caller.
+/// A request that the cache sends on behalf of all waiting callers.
 #[derive(Clone, Copy)]
 pub(crate) struct CacheFetch {
     has_callers_conditions: bool,
@@ -207,10 +209,11 @@ impl CacheFetch {
 #[derive(Clone, Copy)]
 pub(super) struct NotRedirected;
 
-/// A copy of a cache's fetch, without its conditions.
+/// A copy of the cache's request, without its conditional headers.
 ///
-/// reqwest also sends the conditions to the target of a redirect. A 304 from there confirms nothing
-/// that is stored. It answers only a caller whose own conditions were sent.
+/// reqwest also sends conditional headers to the target of a redirect. A 304 from there does not
+/// validate the stored response, so this copy is sent next. The exception is a caller that set the
+/// conditional headers itself: it gets the 304.
 #[derive(Debug)]
 pub(crate) struct UnconditionalCopy {
     copy: Box<::reqwest::Request>,
@@ -231,7 +234,8 @@ impl UnconditionalCopy {
         }
     }
 
-    /// Returns the copy if it must be sent. Marks a response that is [`NotRedirected`].
+    /// Returns the copy if it must be sent. Marks the response as [`NotRedirected`] if it came from
+    /// the request's own URL.
     pub(crate) fn needed_after(
         self,
         response: &mut ::reqwest::Response,

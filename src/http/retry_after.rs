@@ -51,7 +51,7 @@ fn longest(list: &str, sent_at: Option<SystemTime>) -> Option<Duration> {
     longest
 }
 
-/// Rounds up, so that no client returns too early.
+/// Parses a number of seconds. Rounds up, so that the client does not retry too early.
 fn seconds(text: &str) -> Option<Duration> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());

@@ -22,12 +22,12 @@ use super::BodyEnd;
 ///
 /// | Response | Recorded | As |
 /// |---|---|---|
-/// | its head is a failure | with the head | as classified by the breaker |
+/// | its status or headers show a failure | when the headers arrive | as classified by the breaker |
 /// | has no body, or is read to its end | at the end | success |
 /// | belongs to a probe, and delivers data | with the first data | success |
 /// | fails while it is read | with the error | transient failure |
 /// | is ended by the caller's deadline | then | cancelled |
-/// | is dropped before its body was polled | then | success: the caller needed only the head |
+/// | is dropped before its body was polled | then | success: the caller needed only the headers |
 /// | is dropped later, before its end | then | cancelled: see [`BreakerConfig::cancelled`](crate::breaker::BreakerConfig::cancelled) |
 /// | panics | then | transient failure |
 ///
@@ -83,8 +83,8 @@ impl ClassifyEnd for AtBodyEnd {
 /// A response body that records the outcome of its call. Created by [`AtBodyEnd`], and for gRPC by
 /// `grpc::AtTrailers`.
 ///
-/// The body is dropped before the call is settled, so its resources are free when the next probe is
-/// admitted.
+/// The body is dropped before the result is recorded, so its resources are free when the next probe
+/// is admitted.
 #[pin_project]
 #[derive(Debug)]
 pub struct SettledBody<B, J = AtBodyEnd> {
@@ -94,7 +94,7 @@ pub struct SettledBody<B, J = AtBodyEnd> {
     classifier: J,
 }
 
-/// The call, until its outcome is recorded.
+/// The breaker's call. Held until its outcome is recorded.
 #[derive(Debug, Default)]
 struct Call {
     unsettled: Option<Unsettled>,
@@ -164,14 +164,14 @@ impl<B, J> SettledBody<B, J> {
     }
 }
 
-/// A body without a call, for the responses of [`RespondLayer`](super::RespondLayer).
+/// A body that records no outcome, for the responses of [`RespondLayer`](super::RespondLayer).
 impl<B: From<Bytes>, J: Default> From<Bytes> for SettledBody<B, J> {
     fn from(bytes: Bytes) -> Self {
         Self::without_call(bytes.into(), J::default())
     }
 }
 
-/// A body without a call, for gRPC responses without a body.
+/// A body that records no outcome, for gRPC responses without a body.
 impl<B: Default, J: Default> Default for SettledBody<B, J> {
     fn default() -> Self {
         Self::without_call(B::default(), J::default())

@@ -40,8 +40,8 @@ impl<L, X> TimeoutLayer<L, X> {
     /// KiB is not tracked: the limit of this layer applies to its whole call, as without this
     /// setting.
     ///
-    /// `send_with` and the middleware of reqwest pass on a body in memory of up to 256 KiB in one
-    /// piece. A longer one becomes a stream, with which reqwest follows no 307 or 308.
+    /// `send_with` and the middleware of reqwest forward an in-memory body of up to 256 KiB as a
+    /// whole. A longer body becomes a stream, and reqwest then does not follow a 307 or 308.
     ///
     /// Data that the transport has taken may still be in buffers. hyper buffers up to 1 MiB, and
     /// the operating system a few MiB. On a slow connection, `idle` and the limit must leave time

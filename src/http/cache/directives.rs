@@ -8,7 +8,8 @@ use http::header::{AsHeaderName, CACHE_CONTROL};
 /// RFC 9111 §1.2.2: a larger number of seconds counts as this one.
 const SECONDS_MAX: u64 = 1 << 31;
 
-/// The directives of one message. A header that is not text keeps its readable directives.
+/// The `Cache-Control` directives of one message. If a header has bytes that are not text, its
+/// other directives still apply.
 pub(super) struct Directives<'a>(Vec<(&'a [u8], Option<&'a [u8]>)>);
 
 impl<'a> Directives<'a> {
@@ -36,7 +37,8 @@ impl<'a> Directives<'a> {
         self.values(name).next() == Some(None)
     }
 
-    /// Returns the shortest time of a directive. A value that cannot be read counts as zero.
+    /// Returns a directive's duration, or the shortest if it is repeated. A malformed value counts
+    /// as zero.
     pub(super) fn time(&self, name: &'static str) -> Option<Duration> {
         let read = |value: &[u8]| {
             let quoted = value
@@ -49,7 +51,8 @@ impl<'a> Directives<'a> {
     }
 }
 
-/// Returns the members of a list, from all its lines. A comma within quotes separates nothing.
+/// Returns the comma-separated members of all headers with this name. A comma in quotes is not a
+/// separator.
 pub(super) fn members(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = &[u8]> {
     let lines = headers.get_all(name).into_iter();
     let members = lines.flat_map(|line| {

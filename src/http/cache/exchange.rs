@@ -1,4 +1,4 @@
-//! Converts the requests and the responses that pass the cache.
+//! Implements the cache's `Rules` for HTTP: routes requests, and stores and builds responses.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -57,14 +57,15 @@ where
         let last = final_url(response.extensions());
         let is_requested = |key: &Arc<str>| equivalent_keys(Arc::clone(&url)).any(|it| it == *key);
         let target = last.as_ref().and_then(|last| resolve(&url, last));
-        // After a redirect, the status is that of a later request. A 409 and a 412 show that the
-        // write of another client came first.
+        // After a redirect, the status is that of a later request. A 409 or 412 shows that another
+        // client has changed the resource.
         let has_changed = matches!(response.status().as_u16(), ..400 | 409 | 412)
             || target.is_some_and(|target| !is_requested(&target));
         if !has_changed {
             return Vec::new();
         }
-        // A balancer has replaced the origin, so only the path is of use.
+        // A balancer may have replaced the origin of the final URL, so only its path and query are
+        // used.
         let last = last.and_then(|last| last.parse::<Uri>().ok());
         let last = last.and_then(|last| resolve(&url, last.path_and_query()?.as_str()));
         let base = last.unwrap_or_else(|| Arc::clone(&url));
@@ -91,7 +92,8 @@ where
     }
 
     fn detach(request: &mut Request<A>, stale: Option<&Stored>) {
-        // Without its conditions, the caller's request could cost a whole response and not a 304.
+        // Keep the caller's conditional headers. Without them, the service might send a full
+        // response instead of a 304.
         let has_callers_conditions = !conditions(request.headers()).is_empty();
         let stale = stale.filter(|_| !has_callers_conditions);
         let extensions = request.extensions_mut();
@@ -112,7 +114,8 @@ where
     async fn read(response: Response<B>, fetch: Fetched<'_, Self>) -> Read<Self, Self::Response> {
         let (mut parts, body) = response.into_parts();
         let stale = fetch.stale.map(|entry| &entry.value);
-        // The cache has not seen the redirect, which may be for one user or for one moment.
+        // A redirected response is not stored. The cache did not see the redirect, which may be
+        // temporary or specific to one user.
         let is_direct = !is_redirected(&parts.extensions, &fetch.query.url);
         let confirmed = stale.filter(|it| is_direct && it.is_confirmed_by(&parts, fetch.query));
         if let Some(stored) = confirmed {
@@ -121,7 +124,7 @@ where
         let rules = ReuseRules::of(&parts, &fetch);
         let mut rules = if is_direct { rules } else { Err("redirect") };
         if let (Some(Stored { public: None, .. }), Ok(rules)) = (confirmed, &mut rules) {
-            // The body was made for one user, whatever the 304 allows.
+            // The stored body was made for one user, so it stays private even if the 304 is public.
             rules.public = None;
         }
         let mut unstorable = rules
@@ -134,7 +137,8 @@ where
         };
         let (body, reuse) = match content {
             Ok((data, trailers)) => {
-                // The body now has a size. A server would add a `Content-Length` too.
+                // The buffered body has a known size, so a server adds `Content-Length`. That
+                // conflicts with `Transfer-Encoding`.
                 parts.headers.remove(TRANSFER_ENCODING);
                 let stored = |rules| reuse(&parts, &data, trailers.as_ref(), rules, &fetch);
                 let reuse = rules.map_or(Reuse::Never, stored);
@@ -195,7 +199,8 @@ fn reuse(
     }
 }
 
-/// Reads a body to its end. If it is too long, too slow or broken, returns it for its own caller.
+/// Reads a body to its end. If it is too long, too slow or broken, the error holds the body, which
+/// only the original caller gets.
 async fn buffer<B: Body<Data = Bytes> + Unpin>(
     mut body: B,
     fetch: &Fetched<'_, ByUrl>,
@@ -204,8 +209,9 @@ async fn buffer<B: Body<Data = Bytes> + Unpin>(
         return Err((ReadBody::new(body), Reuse::Never));
     }
     let max_bytes = usize::try_from(fetch.config.body_max).unwrap_or(usize::MAX);
-    // A response that was stored before is not a stream. If its body stalls, the service is slow,
-    // and the stale response must stay.
+    // A refresh has no `stream_after` limit, because a response that was stored before is not a
+    // stream. If its body stalls, the service is slow, and the stale response must stay in the
+    // cache.
     let limit = time::after(fetch.received, fetch.config.stream_after);
     let mut limit = pin!(Timer::armed(
         "cache",
@@ -238,7 +244,7 @@ fn mark<B>(response: Response<B>, status: CacheStatus, value: &'static str) -> R
     marked(response, status, Some(HeaderValue::from_static(value)))
 }
 
-/// Adds the source of the response, after the entries of earlier caches (RFC 9211).
+/// Adds the cache status as an extension, and appends it to the `Cache-Status` header (RFC 9211).
 fn marked<B>(
     mut response: Response<B>,
     status: CacheStatus,

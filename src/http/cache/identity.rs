@@ -1,4 +1,4 @@
-//! Finds all of a request that can identify its user.
+//! Finds everything in a request that can identify its user.
 
 use std::any::Any;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) const DEADLINE_HEADERS: [&str; 3] = [
     "x-request-timeout-ms",
 ];
 
-/// The other headers that belong to one call, and not to its user.
+/// Further headers that describe a single call and do not identify a user, such as trace ids.
 const PER_CALL_HEADERS: [&str; 40] = [
     "b3",
     "cache-control",
@@ -68,7 +68,8 @@ const PER_CALL_HEADERS: [&str; 40] = [
 
 pub(super) const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 
-/// No scope can see a client's credential, so this remedy must not name one.
+/// The remedy does not suggest `scope`, because that closure cannot see credentials that the client
+/// adds.
 const CLIENT: Bypass = Bypass::Identity {
     place: "client",
     remedy: "give each client a cache of its own, use `build_with` in place of `send_with`, and \
@@ -85,11 +86,11 @@ const BODY: Bypass = Bypass::Identity {
     remedy: "use a type of body that the cache can read, such as `Bytes`",
 };
 
-/// The client of a request of reqwest. It replaces the id of the service, because a stack makes
-/// new services for each such request.
+/// Identifies the reqwest client that sends a request. The cache key uses it instead of the
+/// service's id, because a stack creates new services for each reqwest request.
 #[derive(Clone)]
 pub(crate) struct ClientIdentity {
-    /// Different for clients that are known to be different.
+    /// Clients with different ids never share responses. Clients with the same id may still differ.
     pub(crate) id: Bytes,
     /// True if two clients with this id may send different credentials.
     pub(crate) is_ambiguous: bool,
@@ -99,10 +100,11 @@ pub(crate) struct ClientIdentity {
     pub(crate) timeout: Option<Duration>,
 }
 
-/// Marks the request of a fetch, which must not have the timeout of one caller.
+/// Marks a request that the cache sends for all waiting callers. No single caller's timeout may
+/// apply to it.
 #[derive(Clone, Copy)]
 pub(crate) struct Detached {
-    /// True if the conditions of the request are the caller's, and not the cache's.
+    /// True if the caller set the request's conditional headers, and not the cache.
     pub(crate) has_callers_conditions: bool,
 }
 
@@ -110,14 +112,15 @@ pub(super) fn is_per_call_header(name: &HeaderName) -> bool {
     PER_CALL_HEADERS.contains(&name.as_str()) || DEADLINE_HEADERS.contains(&name.as_str())
 }
 
-/// Appends a part to a key. Its length keeps two lists of parts from giving the same key.
+/// Appends a value to a key. The length prefix prevents different lists of values from giving the
+/// same key.
 pub(super) fn push(key: &mut Vec<u8>, part: &[u8]) {
     key.extend(part.len().to_le_bytes());
     key.extend(part);
 }
 
-/// Returns the headers that may identify a user, sorted by name. An inner layer sends the baggage
-/// of the context as a header.
+/// Returns the headers that may identify a user, sorted by name. Includes the context's baggage,
+/// because an inner layer sends it as a header.
 pub(super) fn identity_headers<'a>(
     headers: &'a HeaderMap,
     baggage: &'a Baggage,
@@ -134,7 +137,8 @@ pub(super) fn identity_headers<'a>(
     all
 }
 
-/// Returns the place of a possible identity that the cache cannot compare.
+/// Returns a reason to bypass the cache if the client, an extension or the body may identify a
+/// user. The cache cannot compare these.
 pub(super) fn hidden_identity(parts: &Parts, body: &dyn Any) -> Option<Bypass> {
     let extensions = &parts.extensions;
     let client = extensions.get::<ClientIdentity>();
@@ -175,7 +179,8 @@ pub(super) fn has_body(parts: &Parts, body: &dyn Any) -> bool {
         || parts.headers.contains_key(TRANSFER_ENCODING)
 }
 
-/// Returns `None` for a body of an unknown type. No trait covers these: `Bytes` is not a `Body`.
+/// Returns whether the body is empty, or `None` if its type is unknown. Uses downcasts, because the
+/// types share no trait: `Bytes` is not a `Body`.
 fn is_empty(body: &dyn Any) -> Option<bool> {
     (size_of_val(body) == 0)
         .then_some(true)

@@ -55,7 +55,8 @@ impl fmt::Debug for ByUrl {
 }
 
 /// The classifier of an HTTP cache: an error, a 5xx and each failure of [`ByStatus`] are failures.
-/// So a stale response hides a 408 or a rate limit, but not a 401, a plain 403 or a 404.
+/// So a stale response can be served in place of a 408 or a rate limit, but not of a 401, a plain
+/// 403 or a 404.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServerErrors;
 

@@ -20,18 +20,18 @@ use super::directives::Directives;
 use super::identity::{self, ClientIdentity, push};
 use super::reqwest_url::normalised;
 
-/// Only the service can answer a request with one of these headers.
+/// A request with one of these headers bypasses the cache.
 const BYPASS_HEADERS: [HeaderName; 5] = [RANGE, IF_RANGE, IF_MATCH, IF_UNMODIFIED_SINCE, UPGRADE];
 
-/// All of a GET that selects its response.
+/// Everything in a GET request that determines which stored response it may get.
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub struct Query {
     pub(super) url: Arc<str>,
-    /// Must be equal for any shared response.
+    /// Two requests can share a response only if their scopes are equal.
     pub(super) scope: Vec<u8>,
-    /// The scope and the headers. Must be equal for a response that is not public.
+    /// The scope and the headers. Two requests share a non-public response only if this is equal.
     pub(super) identity: Arc<[u8]>,
-    /// The caller's own conditions, or nothing. Must be equal for a 304 of the service.
+    /// The caller's conditional headers, if any. Two requests share a 304 only if these are equal.
     pub(super) conditions: Vec<u8>,
     pub(super) headers: HeaderMap,
     pub(super) baggage: Baggage,
@@ -89,7 +89,7 @@ impl ByUrl {
         }
         let own = self.scope.as_ref().map(|scope| scope(parts));
         push(&mut key, &own.unwrap_or_default());
-        // The key has only one of these two, and each can select the response.
+        // The URL key has only one of these two paths, but the response can depend on either.
         let original = identity::original_uri(parts).unwrap_or(&parts.uri);
         for uri in [original, &parts.uri] {
             push(&mut key, uri.path().as_bytes());
@@ -106,7 +106,7 @@ impl ByUrl {
     }
 }
 
-/// Returns the conditions of a request as the last part of a key.
+/// Encodes the conditional headers of a request, for the end of a key.
 pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
     let mut key = Vec::new();
     for name in [IF_NONE_MATCH, IF_MODIFIED_SINCE] {
@@ -153,8 +153,8 @@ fn uri_with_prefix(parts: &Parts) -> &Uri {
         .unwrap_or(uri)
 }
 
-/// Returns the keys that requests for the URL `key` can have. Only invalidation may treat them as
-/// one: hyper sends `/a/../b` as it is, and the service may not take it for `/b`.
+/// Returns `key`, and its normalised form if that differs. Only invalidation may treat the two as
+/// equal: hyper sends `/a/../b` unchanged, and the service may not treat it as `/b`.
 pub(crate) fn equivalent_keys(key: Arc<str>) -> impl Iterator<Item = Arc<str>> {
     let other = normalised(&key).filter(|other| *other != key);
     other.into_iter().chain([key])

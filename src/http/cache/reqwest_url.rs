@@ -19,8 +19,8 @@ pub(super) fn only_url(extensions: &Extensions) -> Extensions {
     only.unwrap_or_default()
 }
 
-/// Returns true if a URL other than the key `asked` has answered. A balancer changes the URL
-/// without a redirect, so the transport's mark comes first.
+/// Returns true if the response came from a URL other than `requested`. A balancer changes the URL
+/// without a redirect, so the transport's `NotRedirected` marker takes precedence.
 #[cfg(feature = "reqwest")]
 pub(super) fn is_redirected(extensions: &Extensions, requested: &str) -> bool {
     extensions
@@ -29,13 +29,13 @@ pub(super) fn is_redirected(extensions: &Extensions, requested: &str) -> bool {
         && answered(extensions).is_some_and(|got| reqwest::Url::parse(requested) != Ok(got))
 }
 
-/// Returns the URL that has answered, if reqwest has sent the request.
+/// Returns the URL that the response came from, if reqwest has sent the request.
 #[cfg(feature = "reqwest")]
 pub(super) fn final_url(extensions: &Extensions) -> Option<String> {
     answered(extensions).map(String::from)
 }
 
-/// Returns the key of a request that reqwest makes from the text `url`.
+/// Returns `url` as reqwest normalises it. That is the cache key of a reqwest request for `url`.
 #[cfg(feature = "reqwest")]
 pub(super) fn normalised(url: &str) -> Option<Arc<str>> {
     Some(reqwest::Url::parse(url).ok()?.as_str().into())

@@ -1,4 +1,4 @@
-//! Decides from its head whether a response is stored, for whom, and for how long.
+//! Decides from its status and headers whether a response is stored, for whom, and for how long.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -17,7 +17,8 @@ use super::ByUrl;
 use super::directives::{Directives, members, seconds};
 use super::identity::{BAGGAGE, is_per_call_header};
 
-/// The headers that only the caller sets, and that a service's CORS and compression vary on.
+/// Headers that only the caller sets, never an inner layer. Services list them in `Vary` for CORS
+/// and compression.
 const CALLER_ONLY_HEADERS: [&str; 4] = [
     "accept-encoding",
     "access-control-request-headers",
@@ -25,24 +26,26 @@ const CALLER_ONLY_HEADERS: [&str; 4] = [
     "origin",
 ];
 
-/// The terms on which other calls may get a response.
+/// Which other calls may get a response, and for how long.
 pub(super) struct ReuseRules {
     pub(super) life: Life,
-    /// The reason for which only the calls that wait for the response may get it.
+    /// Why the response cannot be stored, if it cannot. Calls that already wait for it may still
+    /// get it.
     pub(super) unstorable: Option<&'static str>,
-    /// The `Vary` of a response that users with other headers may get.
+    /// The headers in `Vary`, if the response is public. Users with different headers may then get
+    /// it.
     pub(super) public: Option<Arc<[HeaderName]>>,
 }
 
 impl ReuseRules {
     /// # Errors
-    /// The reason for which the response is only for its own caller.
+    /// If only the original caller may get the response. The error is the reason.
     pub(super) fn of(parts: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
         let (headers, directives) = (&parts.headers, Directives::of(&parts.headers));
         let status = parts.status.as_u16();
         first_reason([
             (matches!(status, ..200 | 206), "status"),
-            // A 304 is a response of its own only for the conditions of a caller.
+            // A 304 can be reused only if the caller set the conditional headers itself.
             (status == 304 && fetch.query.conditions.is_empty(), "status"),
             (directives.has("no-store"), "no-store"),
             (headers.contains_key(SET_COOKIE), "set-cookie"),
@@ -92,8 +95,9 @@ fn first_reason<const N: usize>(all: [(bool, &'static str); N]) -> Result<(), &'
     first.map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
-/// Returns true if the service may have seen another value of the header than the cache. An inner
-/// layer can make it from any other header, so the response then needs all of them to be equal.
+/// Returns true if an inner layer may set or change this header after the cache has seen the
+/// request. The layer could derive it from any other header, so only requests with equal headers
+/// may then share the response.
 fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) -> bool {
     let (text, is_there) = (name.as_str(), request.contains_key(name));
     if has_layers {
@@ -120,7 +124,8 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     let is_shared = fetch.query.is_shared_cache;
     let no_cache = directives.has("no-cache");
     let windows = ["stale-while-revalidate", "stale-if-error"].map(|name| directives.time(name));
-    // `s-maxage` forbids each stale use that the response does not allow by name.
+    // `s-maxage` forbids serving a stale response, except as a `stale-*` directive explicitly
+    // allows.
     let no_window = (is_shared && directives.has("s-maxage")).then_some(Duration::ZERO);
     let forbids_stale = no_cache
         || directives.has("must-revalidate")
@@ -130,7 +135,8 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     let age = members(headers, AGE).next().and_then(seconds);
     let no_lifetime = no_cache.then_some(Duration::ZERO);
     Life {
-        // RFC 9111 §4.2.3, without the apparent age: it would depend on two clocks that agree.
+        // RFC 9111 §4.2.3, without the apparent age: that needs the clocks of client and server to
+        // agree.
         initial_age: age.unwrap_or_default().saturating_add(fetch.fetch_time),
         lifetime: no_lifetime.or_else(|| lifetime(headers, directives, is_shared)),
         while_revalidate,
@@ -140,7 +146,7 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     }
 }
 
-/// Returns the lifetime that the service gave. An `Expires` that cannot be read is in the past.
+/// Returns the lifetime that the service gave. A malformed `Expires` counts as already expired.
 fn lifetime(headers: &HeaderMap, directives: &Directives<'_>, is_shared: bool) -> Option<Duration> {
     let by_expires = || {
         let sent = || time_of(headers, DATE).unwrap_or_else(received);

@@ -43,13 +43,13 @@ const CONTENT_HEADERS: [&str; 5] = [
     "etag",
 ];
 
-/// The bytes of one place in a `HeaderMap`, used or not.
+/// The size of one slot in a `HeaderMap`, used or not.
 const MAP_SLOT_BYTES: usize = 110;
 
-/// The bytes that a header needs beside its place, its name and its value.
+/// The overhead of a header, in addition to its slot, its name and its value.
 const HEADER_BYTES: usize = 48;
 
-/// The bytes that reqwest's URL needs in the extensions, beside its text.
+/// The overhead of reqwest's URL in the extensions, in addition to its text.
 const URL_BYTES: usize = 256;
 
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
@@ -60,7 +60,8 @@ pub struct Stored {
     extensions: Extensions,
     pub(super) data: Bytes,
     pub(super) trailers: Option<HeaderMap>,
-    /// The `Vary` of a response that users with other headers may get.
+    /// The headers in `Vary`, if the response is public. Users with different headers may then get
+    /// it.
     pub(super) public: Option<Arc<[HeaderName]>>,
     pub(super) was_fresh: bool,
 }
@@ -91,19 +92,20 @@ impl Stored {
         sizes.fold(self.data.len(), usize::saturating_add)
     }
 
-    /// Returns the conditions with which a fetch asks whether this response is still valid.
+    /// Returns the conditional headers that revalidate this response.
     pub(super) fn conditions(&self) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         let pairs = [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)];
         let pairs = pairs.into_iter().filter(|_| !self.is_not_modified());
         pairs.filter_map(|(validator, name)| Some((name, self.headers.get(validator)?.clone())))
     }
 
-    /// Returns true for a 304, which answers only requests with the conditions of its own request.
+    /// Returns true for a 304. It can be shared only with requests that have the same conditional
+    /// headers.
     pub(super) fn is_not_modified(&self) -> bool {
         self.status == StatusCode::NOT_MODIFIED
     }
 
-    /// Returns true if `head` is a 304 for this response, and not for another copy that the caller
+    /// Returns true if `parts` is a 304 for this response, and not for another copy that the caller
     /// of `query` has (§4.3.4).
     pub(super) fn is_confirmed_by(&self, parts: &Parts, query: &Query) -> bool {
         if parts.status != StatusCode::NOT_MODIFIED || self.is_not_modified() {
@@ -127,13 +129,14 @@ impl Stored {
         }
     }
 
-    /// Turns the head of a 304 into that of this response, with the newer headers (§4.3.4).
+    /// Gives a 304 the status and the headers of this response. The 304's newer headers take
+    /// precedence (§4.3.4).
     pub(super) fn merge_into(&self, parts: &mut Parts) {
         for name in CONTENT_HEADERS {
             parts.headers.remove(name);
         }
-        // The body still depends on all that it was made for. A layer that compresses names
-        // `Accept-Encoding` only in a response with a body.
+        // Keep the stored `Vary` names, because the stored body still depends on them. A
+        // compression layer lists `Accept-Encoding` only in a response with a body.
         let is_new =
             |old: &&[u8]| !members(&parts.headers, VARY).any(|it| it.eq_ignore_ascii_case(old));
         let missing: Vec<_> = members(&self.headers, VARY).filter(is_new).collect();
@@ -169,8 +172,9 @@ impl Stored {
     }
 }
 
-/// Turns a 200 into a 304 if the caller has it already (§4.3.2). Only the `Date` of a stored
-/// response stands in for `Last-Modified`: a new one may have changed within the caller's second.
+/// Turns a 200 into a 304 if the caller has it already (§4.3.2). If `Last-Modified` is missing,
+/// `Date` is used, but only for a stored response. A new response may have changed within the same
+/// second as the caller's copy.
 pub(super) fn apply_conditions<B: Body>(
     mut response: Response<ReadBody<B>>,
     request: &HeaderMap,
@@ -206,7 +210,8 @@ fn opaque_tag(tag: &[u8]) -> &[u8] {
     tag.strip_prefix(b"W/").unwrap_or(tag)
 }
 
-/// Copies the values too: they are slices of the connection's buffer, and would keep it alive.
+/// Copies the headers that may be stored. The values are copied too: they are slices of the
+/// connection's buffer, and would keep it alive.
 fn copy(headers: &HeaderMap) -> HeaderMap {
     let named: Vec<_> = members(headers, CONNECTION).collect();
     let mut copy = HeaderMap::new();

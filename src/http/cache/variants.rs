@@ -1,7 +1,7 @@
 //! Stores the responses of one URL for different users.
 //!
-//! Each URL has an index. It names the two groups of the store that hold the URL's personal and
-//! public responses, and a group is part of a response's key.
+//! Each URL has an index with two group ids: one for its personal responses, and one for its public
+//! responses. The group id is part of a response's key in the store.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
 use std::sync::Arc;
@@ -17,15 +17,17 @@ use super::identity::{identity_headers, push};
 use super::request::Query;
 use super::stored::Stored;
 
-/// The bytes that moka and the ledger need for an item. `tests/cache/memory.rs` checks the sum.
+/// The overhead of an item in moka and in the store's bookkeeping. `tests/cache/memory.rs` checks
+/// the sum.
 const ITEM_BYTES: usize = 680;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub enum Slot {
     Index(Arc<str>),
-    /// By group, and by the identity or else the scope and the headers that `Vary` names. A 304 is
-    /// stored by the identity and the conditions.
+    /// The group id and a key. The key of a personal response is the identity, plus the conditional
+    /// headers for a 304. The key of a public response is the scope and the headers that `Vary`
+    /// names.
     Response(u64, Arc<[u8]>),
 }
 
@@ -40,7 +42,8 @@ impl Expires for Item {
     fn life(&self) -> Option<&Life> {
         match self {
             Self::Index(index) => index.life.as_ref(),
-            // A 304 can renew a response of any age.
+            // A response with a validator has no expiry time, because a 304 can renew it at any
+            // age.
             Self::Response(entry) => {
                 (entry.life()).filter(|_| entry.value.conditions().count() == 0)
             }
@@ -54,9 +57,10 @@ pub struct Index {
     public: u64,
     /// The `Vary` of the last public response.
     vary: Option<Arc<[HeaderName]>>,
-    /// True if the last response could answer other users, so that waiting for them is of use.
+    /// True if the last response was public and fresh. Calls of different users can then share one
+    /// fetch.
     was_reusable: bool,
-    /// The times of the response that lasts longest.
+    /// The lifetime of the longest-lived response. The index must be kept that long.
     life: Option<Life>,
     /// The hashes of the scope and of each header of the last request, to explain a miss.
     last: (u64, Vec<u64>),
@@ -64,7 +68,7 @@ pub struct Index {
 
 impl Index {
     fn new() -> Self {
-        // Each `RandomState` has other keys.
+        // Each `RandomState` has different keys, so the group ids are random.
         let [personal, public] = [(); 2].map(|()| RandomState::new().hash_one(()));
         Self {
             personal,
@@ -146,7 +150,8 @@ fn hash(part: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(part)
 }
 
-/// Appends the caller's own conditions to a key. No identity has their headers.
+/// Appends the caller's conditional headers to a key. An identity never contains these headers, so
+/// keys cannot collide.
 fn with_conditions(key: &[u8], query: &Query) -> Vec<u8> {
     [key, &query.conditions].concat()
 }
@@ -173,7 +178,8 @@ fn vary_key(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
     key
 }
 
-/// Only responses have a group.
+/// Returns an item's size and group for the store. An index has no group, and does not count as an
+/// entry.
 fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
     Room {
         bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
@@ -215,7 +221,7 @@ impl Storage for ByUrl {
             None if entry.is_none() && !query.is_shared_cache => return,
             None => Index::new(),
         };
-        // A 304 for a caller's own copy replaces no response with a body.
+        // A 304 for the caller's own copy must not replace a stored response that has a body.
         if !entry.as_ref().is_some_and(|it| it.value.is_not_modified()) {
             store.remove(&index.personal(query));
         }
@@ -274,7 +280,8 @@ impl Storage for ByUrl {
     }
 
     fn variant(store: &StoreOf<Self>, query: &Query, only_equal: bool) -> Vec<u8> {
-        // A fetch has the conditions of its caller, so its 304 suits no call with others.
+        // A fetch sends its caller's conditional headers. Only calls with the same conditional
+        // headers can share its 304.
         if only_equal || !query.is_shared_cache {
             return with_conditions(&query.identity, query);
         }

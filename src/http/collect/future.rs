@@ -138,7 +138,7 @@ fn exceeds(length: u64, cap: usize) -> bool {
 /// rejection with the body's error as its source.
 fn body_failed(error: BoxError, call_guard: &mut Tally<Shared>) -> Rejection {
     if let Some(rejection) = error.rejection() {
-        // The service has sent the response head, so it may have run the request.
+        // The service has sent the response headers, so it may have run the request.
         return rejection.clone().may_have_run();
     }
     call_guard

@@ -33,7 +33,8 @@ pub struct RequestBody<B> {
 pub(super) struct Upload {
     name: Name,
     pub(super) has_stalled: Toggle,
-    /// The limit ends with the call. A stream in both directions may be silent after that.
+    /// Set when the call returns, which ends the limit. A bidirectional stream may be silent after
+    /// that.
     pub(super) has_response: Toggle,
 }
 

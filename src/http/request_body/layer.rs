@@ -15,9 +15,8 @@ use super::{RequestBody, RequestBodyConfig, RequestBodyLimit};
 /// Ends request bodies that stall or trickle, so that slow callers cannot hold the permits of a
 /// server. In a stack, it is `Stack::server(..).request_body(..)`.
 ///
-/// Only the time in which the handler waits for the body counts, and only until the head of the
-/// response. A handler may read late, and a WebSocket or a stream in both directions may be
-/// silent.
+/// Only the time in which the handler waits for the body counts, and only until the response
+/// headers. A handler may read late, and a WebSocket or a bidirectional stream may be silent.
 ///
 /// The handler gets an error from the body. Unless it then responds with a 2xx or 3xx, the call is
 /// rejected as [`BodyStalled`](Kind::BodyStalled), which is a 408. Calls are counted with

@@ -3,7 +3,7 @@
 //! # Invariants
 //! - I1: a body starts with an allowance of `idle`. Waiting uses it up, and each `min_rate` bytes
 //!   add a second.
-//! - I2: the allowance never exceeds `idle`, so a fast start does not pay for a later stall.
+//! - I2: the allowance never exceeds `idle`, so a fast start does not allow a longer stall later.
 //! - I3: only the time in which the handler waits for data counts.
 
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::time::{self, Instant};
 
 use super::RequestBodyConfig;
 
-/// A reader that finds data this long after the end of its wait was busy with something else.
+/// If the handler polls this long after its allowance ran out and finds data, it was busy and not
+/// waiting. That time is not deducted.
 const BUSY_READER_DELAY: Duration = Duration::from_secs(1);
 
 /// The time for which a handler may still wait for one body.
@@ -38,12 +39,12 @@ impl Allowance {
         self.waiting_since.is_some()
     }
 
-    /// Starts a wait. Returns when it ends the body; `None` means never.
+    /// Starts a wait for data. Returns the time at which the body fails, or `None` for no limit.
     pub(super) fn wait(&mut self, now: Instant) -> Option<Instant> {
         time::after(*self.waiting_since.get_or_insert(now), self.left)
     }
 
-    /// Records data. Calls `now` only if that ends a wait.
+    /// Records received data. Calls `now` only if the handler was waiting.
     pub(super) fn receive(&mut self, bytes: usize, now: impl FnOnce() -> Instant) {
         if let Some(since) = self.waiting_since.take() {
             let waited = now().saturating_duration_since(since);

@@ -48,7 +48,7 @@ use super::{ErrorStatus, Registries, Respond, RespondSettings};
 ///
 /// A response contains no details of layers or errors behind the service, except the name of the
 /// layer if [`name_layers`](Self::name_layers) is set. The response to a HEAD request has the same
-/// head and no content.
+/// status and headers, and no content.
 ///
 /// `safe_new_key` shows whether the client can send the request again with a new key:
 ///
@@ -68,8 +68,8 @@ use super::{ErrorStatus, Registries, Respond, RespondSettings};
 /// The values of the last two headers are numbers that only cluster members can interpret.
 ///
 /// # Inside an idempotency layer
-/// The idempotency layer gets only a response, and cannot know what ran before the rejection. So
-/// the key stays claimed, unless you declare [`frees_key`](Self::frees_key).
+/// The idempotency layer gets only a response, which does not show what ran before the rejection.
+/// So the key stays claimed, unless you declare [`frees_key`](Self::frees_key).
 ///
 /// # During a shutdown
 /// From the start of a `shutdown::Shutdown`, each response over HTTP/1 has `Connection: close`,
@@ -140,8 +140,8 @@ impl RespondLayer {
     }
 
     /// Declares that **nothing between the idempotency layer and a rejection of this layer has an
-    /// effect.** A rejection with [`Executed::No`](crate::Executed::No) then frees the key, so the
-    /// client can send its request again. Default: the key stays claimed.
+    /// effect.** A rejection with [`Executed::No`](crate::Executed::No) then releases the key, so
+    /// the client can send its request again. Default: the key stays claimed.
     ///
     /// ```
     /// use axum::{Router, routing::post};
@@ -163,16 +163,17 @@ impl RespondLayer {
     /// - A middleware or tower's `retry` sends the request more than once.
     /// - The handler can fail with a rejection, and `error::layer()` is missing above it.
     ///
-    /// The nearest idempotency layer that holds a key frees it. A `Verdict` in the response, or one
-    /// that its `ResultPolicy` has for the status, takes precedence. A middleware that writes its
-    /// own error page must keep the extensions of the response.
+    /// The nearest idempotency layer that holds a key releases it. A `Verdict` in the response, or
+    /// one that its `ResultPolicy` has for the status, takes precedence. A middleware that writes
+    /// its own error page must keep the extensions of the response.
     #[must_use]
     pub fn frees_key(mut self) -> Self {
         Arc::make_mut(&mut self.settings).free_key();
         self
     }
 
-    /// Makes this the layer of a stack, which these registries list.
+    /// Sets the registries that list this layer's stack. They decide which shutdowns apply to the
+    /// layer.
     pub(crate) fn listed_in(mut self, registries: Registries) -> Self {
         Arc::make_mut(&mut self.settings).set_registries(registries);
         self

@@ -1,7 +1,7 @@
-//! The notice of a shutdown, during which responses end their HTTP/1 connections.
+//! Signals a running shutdown to `RespondLayer`, which then adds `Connection: close` over HTTP/1.
 //!
-//! A TCP balancer moves only new connections. If the server closed an open one by itself, the
-//! client could be sending its next request at that moment.
+//! A TCP load balancer reroutes only new connections. If the server closed an open connection
+//! without this header, the client could be sending its next request at that moment.
 //!
 //! A server has no link to the shutdown that runs it, so the process has one list of notices.
 
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::sync::{Lock, Toggle};
 
-/// The running notices, each with the ids of its shutdown's registries.
+/// One notice for each running shutdown: the ids of that shutdown's registries.
 static NOTICES: Mutex<Vec<Arc<[usize]>>> = Mutex::new(Vec::new());
 
 /// True while the list has a notice. At other times, a response takes no lock.
@@ -28,7 +28,7 @@ impl Registries {
     }
 }
 
-/// The notice of one shutdown. It lasts until this value is dropped.
+/// Marks a shutdown as running, until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct ShutdownNotice(Arc<[usize]>);
 
@@ -51,8 +51,8 @@ impl Drop for ShutdownNotice {
     }
 }
 
-/// Returns true if a notice applies to a layer in these registries. A notice applies to every
-/// layer, unless both have registries and share none.
+/// Returns true if a running shutdown applies to a layer in these registries. It applies unless the
+/// shutdown and the layer both have registries, and have none in common.
 #[inline]
 pub(super) fn is_shutting_down(registries: Option<&Registries>) -> bool {
     if !HAS_NOTICES.is_on() {

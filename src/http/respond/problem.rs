@@ -55,7 +55,8 @@ impl<'a> Problem<'a> {
         response
     }
 
-    /// Returns the response to a HEAD request: the head of the response to a GET, without content.
+    /// Returns the response to a HEAD request: the status and headers that a GET would get, without
+    /// content.
     pub(super) fn into_response_without_content<B: From<Bytes>>(self) -> Response<B> {
         let mut response = Response::new(Bytes::new().into());
         self.write_status_and_headers(&mut response);
@@ -93,9 +94,9 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// Returns whether the header shows a wait. It has whole seconds. Rounded up, a circuit that
-    /// opens for 250 ms would keep clients away for four times as long. But a client above its own
-    /// limit must learn that it has to wait.
+    /// Returns true if `wait` is sent as `Retry-After`, which has whole seconds. Shorter waits are
+    /// omitted: a circuit that opens for 250 ms would keep clients away for four times as long. A
+    /// rate-limited client always gets the header, because it must wait.
     fn sends_retry_after(&self, wait: Duration) -> bool {
         let is_rate_limited = |rejection: &Rejection| rejection.kind() == Kind::RateLimited;
         wait.as_secs() > 0 || self.rejection.is_some_and(is_rate_limited)
@@ -192,7 +193,7 @@ const fn is_new_key_safe(kind: Kind) -> Option<bool> {
     }
 }
 
-/// Rounds up, so that no client returns too early. The result is therefore never 0.
+/// Rounds up, so that no client retries too early. The result is therefore never 0.
 fn whole_seconds(wait: Duration) -> u64 {
     wait.as_secs()
         .saturating_add(u64::from(wait.subsec_nanos() > 0))

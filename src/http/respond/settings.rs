@@ -24,20 +24,22 @@ pub(crate) struct RespondSettings<C> {
     type_base: Option<Arc<str>>,
     /// True for a HEAD request: its response has no content.
     omits_content: bool,
-    /// The user has declared that nothing before this layer has an effect.
+    /// True if the user has declared that nothing between the idempotency layer and a rejection has
+    /// a side effect.
     frees_key: bool,
-    /// Only for the layer of a stack.
+    /// The registries that list this layer's stack. Set only by a stack.
     registries: Option<Registries>,
 }
 
-/// Marks the response to a request that had no effect, by the declaration `frees_key`.
+/// Marks the response to a rejected request that had no side effect, as declared with `frees_key`.
+/// The idempotency layer then releases the key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NotRun {
     /// The status of the rejection.
     pub(crate) status: StatusCode,
 }
 
-/// The head of a request.
+/// The method and the HTTP version of a request.
 #[derive(Debug)]
 pub(crate) struct RequestView<'a> {
     pub(crate) method: &'a Method,
@@ -52,8 +54,8 @@ impl<'a> RequestView<'a> {
         }
     }
 
-    /// Returns true if a header of the response can end the connection. HTTP/2 forbids that header,
-    /// and a tunnel needs its connection.
+    /// Returns true if the response may have `Connection: close`. HTTP/2 forbids that header, and a
+    /// tunnel needs its connection.
     pub(super) fn is_closable(&self) -> bool {
         self.version <= Version::HTTP_11 && self.method != Method::CONNECT
     }
@@ -61,7 +63,7 @@ impl<'a> RequestView<'a> {
 
 /// A protocol's status code, which creates error responses with a body of type `B`.
 pub(crate) trait ErrorStatus<B>: Copy {
-    /// `Method` if the response depends on the head of the request, and otherwise `()`.
+    /// `Method` if the response depends on the request's method and version, and otherwise `()`.
     type Reads;
 
     /// Returns the response to a rejection, or to any other error if `rejection` is `None`.
@@ -78,7 +80,7 @@ pub(crate) trait ErrorStatus<B>: Copy {
     note = "the layer reads the method, because the response to a HEAD request has no content"
 )]
 pub(crate) trait ContentRule<Req> {
-    /// Returns the head of the request, if this rule can read it.
+    /// Returns the method and the version of the request, if this rule can read them.
     fn view(_request: &Req) -> Option<RequestView<'_>> {
         None
     }
@@ -115,7 +117,8 @@ impl<C: Copy> RespondSettings<C> {
 
     /// Returns the settings for one request.
     ///
-    /// Few requests need a copy. Its fields would otherwise enlarge the future of every call.
+    /// Only HEAD requests get a changed copy. Keeping the flag in the future instead would enlarge
+    /// the future of every call.
     pub(super) fn for_request(self: &Arc<Self>, request: Option<&RequestView<'_>>) -> Arc<Self> {
         // The response to a HEAD request has no content (RFC 9110 §9.3.2). HTTP/1 servers drop the
         // content themselves. Over HTTP/2, content breaks the stream.
@@ -135,16 +138,18 @@ impl<C: Copy> RespondSettings<C> {
             return Some(Cow::Borrowed(rejection));
         }
         let boxed = boxed_rejection(error)?;
-        // `InFlight` keeps its wait. Without it, a running write would look like a declined one.
+        // `InFlight` keeps its retry delay. Without the delay, a client would take a running write
+        // for a declined one.
         Some(if self.frees_key || boxed.kind() == Kind::InFlight {
             Cow::Borrowed(boxed)
         } else {
-            // It may be about a call that the handler has made after its effect.
+            // The rejection may come from a call that the handler made after its own side effect.
             Cow::Owned(boxed.clone().may_have_run())
         })
     }
 
-    /// Completes any response. `rejection` is the error from which it was made.
+    /// Adds the `NotRun` marker and `Connection: close` where they apply. `rejection` is the error
+    /// that the response was made from, if any.
     pub(super) fn finish_response<B>(
         &self,
         response: &mut Response<B>,
@@ -213,9 +218,9 @@ impl<C: Copy> RespondSettings<C> {
     }
 }
 
-/// Returns a field for the response: a header in HTTP, or metadata in gRPC.
+/// Returns the response header for a rejection by a coordination layer. In gRPC, it is metadata.
 ///
-/// - A stale token: the highest fencing token that was seen.
+/// - A stale fencing token: the highest fencing token that was seen.
 /// - A node that is not the leader: the id of the leader, if known.
 #[cfg(feature = "coordination")]
 pub(crate) fn coordination_header(rejection: &Rejection) -> Option<(HeaderName, HeaderValue)> {

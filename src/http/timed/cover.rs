@@ -13,8 +13,8 @@ use crate::value::Name;
 use super::body_metrics::BodyMetrics;
 use super::{BodyLimits, TimedBody};
 
-/// Ends a response body with an error when the deadline passes, even while the body streams. See
-/// [`TimedBody`].
+/// A body deadline: ends a response body with an error when the deadline passes, even while the
+/// body streams. See [`TimedBody`].
 ///
 /// Calls are counted when their bodies end, with `layer="body_deadline"`. This label is the same on
 /// the client and the server, so give the two layers different names.

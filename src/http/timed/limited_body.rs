@@ -52,7 +52,8 @@ impl<B> LimitedBody<B> {
         }
     }
 
-    /// Reports the body to a balancer as load, and its failure, if the body has limits.
+    /// Lets a balancer count the open body as load, and reports the body's failure to it. Does
+    /// nothing if the body has no limits.
     pub(super) fn report_to(&mut self, report: BodyReport) {
         if let Self::Open {
             tracking:
@@ -69,7 +70,8 @@ impl<B> LimitedBody<B> {
 }
 
 impl<B: Body> LimitedBody<B> {
-    /// Limits `inner` and records its metrics. Must be called when the head has just arrived.
+    /// Limits `inner` and records its metrics. Must be called as soon as the response headers
+    /// arrive.
     pub(crate) fn counted(
         inner: B,
         limits: BodyLimits,
@@ -82,7 +84,7 @@ impl<B: Body> LimitedBody<B> {
         Self::with_limits(inner, limits, Source::Layer(OpenBody::new(call_guard)))
     }
 
-    /// Limits `inner` without metrics. Must be called when the head has just arrived.
+    /// Limits `inner` without metrics. Must be called as soon as the response headers arrive.
     pub(super) fn named(inner: B, limits: BodyLimits, name: Name) -> Self {
         if inner.is_end_stream() {
             return Self::unlimited(inner);
@@ -198,7 +200,7 @@ struct LimitTimer {
     report: Option<BodyReport>,
 }
 
-/// The origin of a watched body, for its metrics and for rejections.
+/// The layer or the name that a body belongs to, for its metrics and rejections.
 #[derive(Debug)]
 enum Source {
     Layer(OpenBody),
@@ -214,7 +216,8 @@ impl Source {
 }
 
 impl LimitTimer {
-    /// A body that ends at its caller's deadline is not the fault of the endpoint.
+    /// Reports a failure to the balancer, unless the caller's deadline has passed. That is not the
+    /// endpoint's fault.
     fn report_failure(&self) {
         if let Some(report) = &self.report {
             if !self.state.deadline().has_passed(time::now()) {
@@ -258,7 +261,7 @@ impl LimitTimer {
             }
             let at = next_timeout.map(|next_timeout| next_timeout.at);
             // Only the idle limit starts again with each wait. The timer is set again only if the
-            // expiry changed.
+            // next timeout changed.
             if at != this.timer.fires_at() {
                 this.timer.as_mut().arm("body_timeout", at);
             }
