@@ -1,4 +1,4 @@
-//! Takes the place of a layer's handle and settings while the feature of the layer is off.
+//! Placeholders for a layer's handle and settings, used if the layer's Cargo feature is off.
 
 use crate::layer::{SettingsOnly, Validate};
 use crate::sync::Settings;

@@ -98,22 +98,24 @@ pub struct StackBuilder<Layers> {
     name: Name,
     layers: Layers,
     parts: Vec<Part>,
-    /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
+    /// The layers that [`part`](Self::part) has registered. The builder's setters do not replace
+    /// them.
     added: Vec<Part>,
-    /// The kinds of the parts that have had a setter.
+    /// The kinds of the layers, such as `retry`, for which a setter was called.
     configured: Vec<&'static str>,
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
-    /// True if a layer of the user may add credentials, which a cache cannot see.
+    /// True if a custom layer may add credentials, which a cache cannot see.
     pub(super) has_own_layers: bool,
     pub(super) has_attempt_layers: bool,
-    /// True if a tonic client lists all methods of a service as reads.
+    /// True if a tonic client lists its idempotent methods with a `/package.Service/*` wildcard.
     pub(super) has_wildcard_reads: bool,
     pub(super) sources: Sources,
-    /// The first setting that was out of range.
+    /// The first invalid setting. `build` returns this error.
     pub(super) wrong: Result<(), ConfigError>,
     registry: Option<Registry>,
-    /// Links the responses of an HTTP server to the shutdown that has its registry.
+    /// The registries of an HTTP server. A shutdown uses them to select the servers whose responses
+    /// get `Connection: close`.
     pub(super) listed_in: Option<Registries>,
 }
 
@@ -163,13 +165,14 @@ impl<Layers> StackBuilder<Layers> {
     /// A stack can register one layer of each kind. Register a second one under another name, with
     /// [`Registry::add`].
     ///
-    /// Also register a layer that [replaces](super#a-layer-that-is-replaced) one of the stack.
+    /// Also register a layer that [replaces](super#a-layer-that-is-replaced) one of the stack's
+    /// layers.
     pub fn part(mut self, handle: impl Into<Part>) -> Self {
         self.added.push(handle.into());
         self
     }
 
-    /// Changes the settings of one part.
+    /// Changes the settings of one layer.
     pub(crate) fn set(mut self, config: impl Into<PartConfig>) -> Self {
         let config = defaults::alone(config.into());
         let kind = config.kind();
@@ -182,7 +185,7 @@ impl<Layers> StackBuilder<Layers> {
         self
     }
 
-    /// Returns a link to the stack's deadline, for a layer that other stacks can have too.
+    /// Returns a link to the stack's deadline, for a layer that several stacks can share.
     pub(crate) fn share_deadline(&mut self) -> Arc<StackDeadline> {
         let link = Arc::default();
         if let Some(deadline) = &mut self.deadline {
@@ -191,7 +194,7 @@ impl<Layers> StackBuilder<Layers> {
         link
     }
 
-    /// Changes the layers. `part` is then read and changed through the registry and the handle.
+    /// Replaces the layers with the result of `change`, and keeps the rest of the builder.
     pub(super) fn map<M>(self, change: impl FnOnce(Layers) -> M) -> StackBuilder<M> {
         StackBuilder {
             name: self.name,
@@ -215,7 +218,7 @@ impl<Layers> StackBuilder<Layers> {
         self
     }
 
-    /// Lists a part instead of an earlier one of its kind.
+    /// Registers a layer's handle, and removes any earlier one of the same kind.
     pub(crate) fn replace(self, part: impl Into<Part>) -> Self {
         let part = part.into();
         self.without(part.kind()).with(part)
@@ -226,7 +229,8 @@ impl<Layers> StackBuilder<Layers> {
         self
     }
 
-    /// Unlists the parts whose layers the user has dropped, and returns their settings.
+    /// Removes the handles of layers that a `map_*` closure has dropped, and returns their
+    /// settings.
     fn unlist_replaced(&mut self) -> Vec<PartConfig> {
         let mut replaced = Vec::new();
         for part in mem::take(&mut self.parts) {
@@ -275,7 +279,8 @@ impl<Layers> StackBuilder<Layers> {
                 _ => {}
             }
         }
-        // The retry layer can get a budget of its own after its settings.
+        // Check again, because the retry layer may have been given a custom budget after its
+        // settings.
         for retry in self.parts.iter().filter(|part| part.kind() == "retry") {
             retry.check(&retry.config())?;
         }
@@ -296,7 +301,7 @@ impl<Layers> StackBuilder<Layers> {
     }
 }
 
-/// Returns a layer with default settings, which are valid.
+/// Unwraps a layer that was created with its default settings, which are always valid.
 pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
     layer.unwrap_or_else(|wrong| unreachable!("a default is out of range: {wrong}"))
 }
@@ -304,7 +309,7 @@ pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
 /// A complete stack. Wraps a service with [`service`](Self::service), in a `ServiceBuilder`, or as
 /// `axum::Router::layer`.
 ///
-/// Services made from one value and its clones share all state, as with a single layer.
+/// Services made from one value and its clones share all state, as with an individual layer.
 #[derive(Clone, Debug)]
 pub struct StackLayer<L> {
     layers: L,
@@ -320,7 +325,7 @@ impl<L> StackLayer<L> {
         (self.layers, self.handle)
     }
 
-    /// Returns a handle that reads and changes the settings of all parts.
+    /// Returns a handle that reads and changes the settings of all layers.
     pub const fn handle(&self) -> &StackHandle {
         &self.handle
     }

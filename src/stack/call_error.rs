@@ -1,4 +1,4 @@
-//! The error of a call that a stack makes itself.
+//! The error of `run`, `run_if` and `send_with`.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -12,8 +12,9 @@ use crate::error::{Cause, Class, Error, Executed, Rejection};
 /// `anyhow::Error` contains the [`Rejection`] or the `E`, and its `{:#}` has that text twice. After
 /// [`into_error`](Self::into_error) or [`merge`](Self::merge), the chain has it once.
 ///
-/// After `?` has boxed this error, layers and relays still recognise a timeout, and a rejection
-/// such as an open circuit that let no attempt run. For them it is no proof that nothing ran.
+/// After `?` has boxed this error, outer layers and outbox relays still recognise two cases: a
+/// timeout, and a rejection such as an open circuit that let no attempt run. They do not take it as
+/// proof that nothing ran.
 ///
 /// | Your function returns | Write |
 /// |---|---|
@@ -42,7 +43,7 @@ impl<E> CallError<E> {
         }
     }
 
-    /// For an error of a function that is not transient.
+    /// Wraps a function's error that is not transient.
     pub(super) const fn answer(error: E) -> Self {
         Self {
             error: Error::Inner(error),
@@ -51,7 +52,7 @@ impl<E> CallError<E> {
         }
     }
 
-    /// For a rejection, or a transient error of a function.
+    /// Wraps a rejection, or a function's transient error.
     pub(super) fn outage_of_function(error: Error<E>) -> Self {
         let executed = match &error {
             Error::Rejected(rejection) => rejection.executed(),
@@ -95,8 +96,9 @@ impl<E> CallError<E> {
     }
 }
 
-/// Returns true if outer layers may see the rejection. They ignore most rejections, so a call that
-/// ran or can never pass must stay a failure for them. Otherwise a relay would send it for ever.
+/// Returns true if outer layers should treat the error as a rejection. They ignore most rejections,
+/// so a call that ran or can never succeed must stay an ordinary failure. Otherwise an outbox relay
+/// would retry it indefinitely.
 fn is_forwarded(rejection: &Rejection, executed: Executed) -> bool {
     let class = rejection.kind().entry().class;
     class == Class::Failure || (class == Class::Passing && executed == Executed::No)

@@ -1,4 +1,4 @@
-//! The changes of a [`PerKeyLayer`](super::PerKeyLayer)'s settings, for the keys that come later.
+//! Records changes to a [`PerKeyLayer`](super::PerKeyLayer)'s settings, to apply them to new keys.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use super::slot::Slot;
 /// Applies the settings of files and other sources to the stack of one key.
 pub(super) type ApplyFile = Box<dyn Fn(&str, &StackHandle) + Send>;
 
-/// The changes that are still in force, in their order. It holds at most two for each part.
+/// The changes that still apply, in the order in which they were made. There are at most two
+/// changes by the handle for each layer: one before the last file, and one after it.
 #[derive(Default)]
 pub(super) struct Changes {
     before_file: Configs,
@@ -25,8 +26,9 @@ impl Changes {
         self.after_file.extend(configs.clone());
     }
 
-    /// Records the next file. It ends the handle's changes of the parts in `last_file`, as it does
-    /// for a stack that already exists. The changes of the `unchanged` parts stay above the file.
+    /// Records a newly loaded file. It undoes the handle's changes to the layers in `last_file`, as
+    /// it does for an existing stack. The handle's changes to the `unchanged` layers still override
+    /// the file.
     #[cfg(feature = "stack-file")]
     pub(super) fn record_file(&mut self, file: ApplyFile, last_file: &Configs, unchanged: &[Slot]) {
         for (slot, config) in std::mem::take(&mut self.after_file) {

@@ -90,8 +90,8 @@ pub type HttpClient<O = Outer, M = Middle> = Client<
 pub type PlainClient<O = Outer, M = Middle> =
     Client<O, RetryLayer, M, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
 
-/// The layers outside of the retry: the form of errors with the layers of `around_call`, the
-/// deadline, and recorded request bodies.
+/// The layers outside of the retry: the error conversion and the layers of `around_call`, the
+/// deadline, and the recording of request bodies.
 pub type Outer<Deadline = Identity, Bodies = Identity, Around = Identity> =
     (Around, Deadline, Bodies);
 
@@ -391,7 +391,7 @@ impl<
     }
 }
 
-// The layers between the retry and the bulkhead have their methods in their own folders.
+// The builder methods for hedge, throttle and quota are in the modules of those layers.
 impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<
         Out,
@@ -455,7 +455,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
             .map_inner(|(_, deadline, errors)| (trace, deadline, errors))
     }
 
-    /// Sends the time that is left with each attempt, so that the callee stops when its caller
+    /// Sends the remaining time with each attempt, so that the called service stops when its caller
     /// does.
     pub fn send_deadline(
         self,
@@ -560,7 +560,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         })
     }
 
-    /// Changes the bulkhead layer, for example until when a call holds its permit.
+    /// Changes the bulkhead layer, for example how long a call holds its permit.
     pub fn map_bulkhead<New>(
         self,
         change: impl FnOnce(Bulkhead) -> New,

@@ -1,4 +1,4 @@
-//! Copies request bodies with a function of the user.
+//! Copies request bodies with a user-supplied function.
 
 use bytes::Bytes;
 use http::Request;

@@ -1,4 +1,4 @@
-//! Gives every client a deadline, and decides which of its parts start and end the calls.
+//! Gives every client a deadline, and decides which of its layers start and enforce it.
 
 use std::sync::Arc;
 
@@ -10,13 +10,14 @@ use crate::value::Name;
 use super::Part;
 use super::builder::valid;
 
-/// The deadline of a client that is being built.
+/// The deadline of a client's stack, until `build` links it to the layers.
 #[derive(Clone, Debug)]
 pub(super) struct ClientDeadline {
     name: Name,
     /// Used unless the stack gets a [`DeadlineLayer`]. A file or a handle can set it.
     spare: DeadlineHandle,
-    /// The links of the cache and the quota, whose calls can wait outside of all other parts.
+    /// The deadline links of the cache and the quota. A call can wait in these layers before it
+    /// reaches the others.
     pub(super) shared_layers: Vec<Arc<StackDeadline>>,
 }
 
@@ -30,15 +31,16 @@ impl ClientDeadline {
         }
     }
 
-    /// Links the builder's own `parts` to the deadline. Returns the part that the stack still
-    /// needs, if neither `parts` nor the user's `added` parts have a deadline.
+    /// Links the builder's own layers (`parts`) to the deadline. If neither they nor the user's
+    /// `added` layers include a deadline layer, returns the default deadline's handle for the stack
+    /// to register.
     pub(super) fn link(self, parts: &[Part], added: &[Part]) -> Option<Part> {
         let own = parts.iter().chain(added).find_map(|part| match part {
             Part::Deadline(handle) => Some(handle),
             _ => None,
         });
         let total = own.unwrap_or(&self.spare).total_time();
-        // The builder lists these parts from the outermost to the innermost.
+        // The builder lists these layers from the outermost to the innermost.
         let layers: Vec<_> = parts.iter().filter_map(call_layer).collect();
         let sends_deadline = parts
             .iter()
@@ -73,7 +75,7 @@ impl ClientDeadline {
     }
 }
 
-/// Returns the link of a part that can start and end a call.
+/// Returns the layer's link to the deadline, if this kind of layer can start and enforce it.
 fn call_layer(part: &Part) -> Option<&StackDeadline> {
     match part {
         Part::Retry(handle) => Some(handle.stack_deadline()),

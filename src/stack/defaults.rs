@@ -1,4 +1,4 @@
-//! Settings that the user has not set follow the preset and the settings that are set.
+//! Derives the settings that the user has not set from the preset and the explicit settings.
 
 use std::time::Duration;
 
@@ -7,21 +7,23 @@ use crate::settings::Defaulted;
 
 use super::{PartConfig, Preset};
 
-/// The longest wait of a job for a permit. The retry layer then queues the call again.
+/// The longest wait for a bulkhead permit in batch mode. The retry layer then queues the call
+/// again.
 const JOB_WAIT: Duration = Duration::from_secs(3600);
 
 /// The longest window of common rate limits, such as GitHub's.
 const LONGEST_WINDOW: Duration = Duration::from_secs(3600);
 
-/// The calls in flight of a client. It only guards memory: a client that does not know the capacity
-/// of the service must not reject a burst.
+/// A client's default concurrency limit. It only bounds memory: the service's capacity is unknown,
+/// so the client must not reject a burst.
 const CLIENT_CONCURRENCY: u32 = 10_000;
 
 /// Lists the settings that are [`Defaulted`].
 macro_rules! defaulted {
     ($($kind:ident: $($field:ident),+;)*) => {
         impl PartConfig {
-            /// Returns the names of the settings that can follow others, and are not set.
+            /// Returns the names of the settings that have a derived default, and that the user has
+            /// not set.
             #[cfg(feature = "stack-file")]
             pub(super) fn unset(&self) -> Vec<&'static str> {
                 let all = match self {
@@ -41,14 +43,16 @@ macro_rules! defaulted {
                 if let (Self::Retry(code), Self::Retry(cleared)) = (self, &mut cleared) {
                     keep_limits_on_sending(code, cleared);
                 }
-                // A preset chooses numbers. It must not turn a trial into a protection.
+                // A preset only chooses values. It must not end a dry run and start rejecting
+                // calls.
                 if let (Self::Breaker(code), Self::Breaker(cleared)) = (self, &mut cleared) {
                     cleared.trial = code.trial;
                 }
                 cleared
             }
 
-            /// Returns true if the values are equal, and would follow others in the same way.
+            /// Returns true if the values are equal, and so are the defaults from which they are
+            /// derived.
             pub(super) fn is_same(&self, other: &Self) -> bool {
                 self == other && match (self, other) {
                     $((Self::$kind(a), Self::$kind(b)) => $(a.$field.is_same(&b.$field))&&+,)*
@@ -81,7 +85,8 @@ defaulted! {
     Bulkhead: concurrency, queue, max_wait;
 }
 
-/// Only the code can know that a request must not be sent twice. A preset leaves that as it is.
+/// Keeps the code's restrictions on retries when a file sets a preset. Only the code's author knows
+/// whether a request may be sent twice.
 #[cfg(feature = "stack-file")]
 fn keep_limits_on_sending(code: &crate::retry::RetryConfig, new: &mut crate::retry::RetryConfig) {
     new.enabled = code.enabled;
@@ -93,13 +98,13 @@ fn keep_limits_on_sending(code: &crate::retry::RetryConfig, new: &mut crate::ret
     }
 }
 
-/// Computes the unset settings of one part, without regard to other parts.
+/// Computes the unset settings of one layer, ignoring the other layers.
 pub(super) fn alone(mut config: PartConfig) -> PartConfig {
     follow(std::slice::from_mut(&mut config), None, false);
     config
 }
 
-/// Computes the unset settings of all parts of a stack.
+/// Computes the unset settings of all layers of a stack.
 pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_client: bool) {
     for preset in preset.map_or_else(Vec::new, Preset::configs) {
         for own in &mut *configs {
@@ -127,7 +132,7 @@ pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_clie
     follow_leading(configs, is_client);
 }
 
-/// Computes the unset settings on which no other part depends.
+/// Computes the unset settings on which no other layer depends.
 fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
     let leading = Leading::of(configs);
     let at_least_limit = |default: Duration| default.max(leading.limit());
@@ -155,7 +160,7 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
                 bulkhead
                     .concurrency
                     .follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
-                // A trial cannot have a queue. `check_together` reports the contradiction.
+                // A dry run cannot have a queue. `check_together` reports the contradiction.
                 let waiting = if bulkhead.trial {
                     0
                 } else {
@@ -167,7 +172,7 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
                     .follow(|own| if is_job { JOB_WAIT } else { own });
             }
             PartConfig::Quota(quota) => {
-                // A job waits for the quota's rejections in its retry layer.
+                // In batch mode, the retry layer does the waiting after the quota rejects a call.
                 let retry_waits = if is_job {
                     Duration::ZERO
                 } else {
@@ -182,11 +187,11 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
     }
 }
 
-/// Returns the time that a server's handler needs, so that a setting of this part can take effect.
+/// Returns the shortest timeout of a server under which this layer's settings can take effect.
 fn handler_time(config: &PartConfig) -> Duration {
     match config {
         PartConfig::DeadlineServer(own) => own.set_default_time(),
-        // The inverse of the rule for an `idle` that is not set.
+        // Inverts the rule that an unset `idle` is at most half of the timeout.
         PartConfig::RequestBody(own) if own.enabled && own.idle.is_set() => {
             own.idle.checked_mul(2).unwrap_or_default()
         }
@@ -213,18 +218,19 @@ pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> 
     Err(ConfigError::duration("limit", limit, allowed).of("timeout"))
 }
 
-/// Names a setting that another one overrules. That is not an error, because releases allowed it.
+/// Returns a warning if one setting cancels the effect of another. This is not an error, because
+/// earlier releases allowed it.
 pub(super) fn without_effect(config: &PartConfig) -> Option<&'static str> {
     matches!(config, PartConfig::DeadlineServer(own) if own.is_default_time_above_max())
         .then_some("`default_time` is above `max`, so a request without a deadline gets `max`")
 }
 
-/// The settings on which others depend. Parts that are off do not count.
+/// The settings from which other defaults are derived. Disabled layers are ignored.
 struct Leading {
     /// `None` if attempts have no limit.
     timeout: Option<Defaulted<Duration>>,
     total: Duration,
-    /// [`Duration::MAX`] unless the user has set it.
+    /// The breaker's probe timeout (`probe_lease`). [`Duration::MAX`] unless the user has set it.
     lease: Duration,
     max_waiting: u32,
     max_delay: Duration,
@@ -258,12 +264,12 @@ impl Leading {
         leading
     }
 
-    /// Returns the limit of an attempt, or zero if there is none.
+    /// Returns the timeout of an attempt, or zero if there is none.
     fn limit(&self) -> Duration {
         self.timeout.map_or(Duration::ZERO, |limit| *limit)
     }
 
-    /// Returns the limit of an attempt, or zero if the user has set none.
+    /// Returns the timeout of an attempt, or zero if the user has set none.
     fn set_limit(&self) -> Duration {
         self.timeout
             .filter(Defaulted::is_set)

@@ -1,7 +1,8 @@
-//! One type for all stacks of functions.
+//! A type-erased stack that runs async functions.
 //!
-//! The layers see neither the function nor its results. The results wait in the caller's future,
-//! and markers pass through the layers. So the layers are compiled once, not for each function.
+//! The layers see neither the function nor its results. The results are stored in the caller's
+//! future, and only marker values pass through the layers. So the layers are compiled once, not for
+//! each function.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -21,7 +22,7 @@ use crate::telemetry::earlier_failure;
 use super::readable::Readable;
 use super::{CallError, StackHandle, StackLayer};
 
-/// Any stack of [`Stack::plain_client`](super::Stack::plain_client), whichever parts it has. It
+/// Any stack of [`Stack::plain_client`](super::Stack::plain_client), whichever layers it has. It
 /// runs async functions. Its clones share all state.
 ///
 /// ```
@@ -51,8 +52,9 @@ use super::{CallError, StackHandle, StackLayer};
 /// # }
 /// ```
 ///
-/// A part that knows the type of the result, such as a fallback, does not fit. Neither does a
-/// function that is not `Send`. For these, keep the [`StackLayer`], which has the same methods.
+/// It cannot contain a layer that depends on the result type, such as a fallback. It also cannot
+/// run a function that is not `Send`. In these cases, keep the [`StackLayer`], which has the same
+/// methods.
 #[derive(Clone)]
 pub struct FunctionStack(Arc<Parts<dyn FunctionLayers>>);
 
@@ -62,7 +64,7 @@ struct Parts<L: ?Sized> {
 }
 
 impl FunctionStack {
-    /// Returns a handle that reads and changes the settings of all parts.
+    /// Returns a handle that reads and changes the settings of all layers.
     pub fn handle(&self) -> &StackHandle {
         &self.0.handle
     }
@@ -86,8 +88,8 @@ impl FunctionStack {
     /// result type.
     ///
     /// An error for which `is_transient` returns true is retried and counted by the breaker, as a
-    /// timeout is. Any other error is an answer of a working service: it ends the call at once, and
-    /// the breaker counts a success.
+    /// timeout is. Any other error shows that the service works: it ends the call at once, and the
+    /// breaker counts a success.
     ///
     /// **`call` must be safe to run twice,** because an attempt that timed out may have run.
     /// Otherwise build the stack [`without_retry`](super::ClientBuilder::without_retry).
@@ -96,7 +98,7 @@ impl FunctionStack {
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails. A rejection has the last error of
-    /// `call` as its source, or only its text if an attempt was cut off.
+    /// `call` as its source, or only its text if an attempt was cancelled.
     #[expect(
         clippy::manual_async_fn,
         reason = "the caller cannot prove `Send` if `E` has a lifetime, as `BoxError` has"
@@ -200,7 +202,7 @@ pub struct Answered;
 pub struct Failed {
     /// The text of that error, for the log.
     text: BoxError,
-    /// Keeps the stored error from being dropped.
+    /// While this marker exists, the next attempt does not drop the stored error.
     _claim: Arc<()>,
 }
 
@@ -246,11 +248,11 @@ struct Call<F, P, Fut, T, E> {
     is_transient: P,
     answer: Option<Result<T, E>>,
     failure: Option<E>,
-    /// Each [`Failed`] holds a clone.
+    /// Counts the [`Failed`] markers that still exist: each holds a clone.
     markers: Option<Arc<()>>,
-    /// The text of a failure that was dropped for a retry.
+    /// The text of an earlier attempt's error, which was dropped before the retry.
     earlier: Option<Arc<dyn StdError + Send + Sync>>,
-    /// The attempts that are running or were cut off.
+    /// The number of attempts that are still running or were cancelled.
     unfinished: u32,
     attempt: PhantomData<fn() -> Fut>,
 }
@@ -269,7 +271,8 @@ where
 {
     fn start(&self) -> BoxFuture<'_, Failed> {
         let mut call = self.lock();
-        // The error may hold a connection that this attempt needs. A hedge may still return it.
+        // Drop the last error, because it may hold a connection that this attempt needs. Keep it
+        // while its marker exists, because a hedge may still return it.
         let is_claimed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
         if let Some(failure) = call.failure.take_if(|_| !is_claimed) {
             call.earlier = Some(earlier_failure(&*failure.into()));

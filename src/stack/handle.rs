@@ -17,7 +17,7 @@ use super::{Part, PartConfig, Preset, defaults};
 
 /// Reads and changes the settings of a whole stack while it runs.
 ///
-/// It keeps the state of the layers alive, as the handle of a single layer does.
+/// It keeps the state of the layers alive, as the handle of an individual layer does.
 #[derive(Clone, Debug)]
 pub struct StackHandle {
     name: Name,
@@ -27,25 +27,26 @@ pub struct StackHandle {
     pub(super) sources: Arc<Lock<Sources>>,
 }
 
-/// The sources of a stack's settings, beside the settings that its parts have now.
+/// Records where a stack's settings came from. The current values are stored in the layers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sources {
     pub(super) is_client: bool,
     pub(super) code_preset: Option<Preset>,
     pub(super) file_preset: Option<Preset>,
-    /// The code's settings of the parts that a settings file has changed.
+    /// The code's original settings, for each layer that a settings file has changed.
     pub(super) before_file: Configs,
-    /// True if all parts of one kind have one table, as the layers of `Registry::add` do.
+    /// True if all layers of one kind share one table in settings files, as with `Registry::add`.
     pub(super) shares_tables: bool,
-    /// True if this is the stack of a key, and a source has a table for that key.
+    /// True if this stack belongs to one key of a `PerKeyLayer`, and a source has a table for that
+    /// key.
     pub(super) has_key_table: bool,
-    /// The settings of the layers that the user has replaced, and whose successors are not listed.
-    /// They are all that is known of those successors, so the defaults of other parts follow them.
+    /// The last settings of each layer that the user has replaced without registering the new
+    /// layer. The new layer's settings are unknown, so other defaults are derived from these.
     pub(super) replaced: Box<[PartConfig]>,
 }
 
 impl Sources {
-    /// Returns the name of the table that a file has for a part.
+    /// Returns the name of a layer's table in settings files.
     pub(super) fn table_name(&self, slot: Slot) -> TableName {
         if self.shares_tables || slot.number == 1 {
             slot.kind.into()
@@ -77,7 +78,7 @@ impl StackHandle {
         }
     }
 
-    /// Returns the handle of all keys. `self` is the stack of the keys without room.
+    /// Turns the handle of a `PerKeyLayer`'s overflow stack into the handle of all its keys.
     pub(super) fn keyed(mut self, name: Name, keys: Arc<dyn Instances>) -> Self {
         self.name = name;
         self.keys = Some(keys);
@@ -89,18 +90,18 @@ impl StackHandle {
         &self.name
     }
 
-    /// Returns the parts that have settings.
+    /// Returns the handles of the layers that have settings.
     ///
-    /// For a [`PerKeyLayer`](super::PerKeyLayer), these are the parts of the stack for keys without
-    /// room.
+    /// For a [`PerKeyLayer`](super::PerKeyLayer), these are the layers of its overflow stack, which
+    /// all keys beyond its capacity share.
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }
 
     /// Returns the handle of the breaker, or `None` if the stack has none.
     ///
-    /// For a [`PerKeyLayer`](super::PerKeyLayer), this is the breaker of the keys without room.
-    /// Each of the [`keys`](Self::keys) has its own.
+    /// For a [`PerKeyLayer`](super::PerKeyLayer), this is the breaker of its overflow stack. Each
+    /// of the [`keys`](Self::keys) has its own.
     ///
     /// ```
     /// use mainstay::breaker::State;
@@ -118,7 +119,7 @@ impl StackHandle {
         })
     }
 
-    /// Prints the name and the kinds of the parts, as the `Debug` form of the type `of`.
+    /// Prints the name and the kinds of the layers, as the `Debug` form of the type `of`.
     pub(super) fn summarize(&self, of: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<_> = self.parts.iter().map(Part::kind).collect();
         f.debug_struct(of)
@@ -127,13 +128,13 @@ impl StackHandle {
             .finish()
     }
 
-    /// Returns the parts, each with its place among those of its kind.
+    /// Returns each layer with its id: its kind, and its position among the layers of that kind.
     pub(crate) fn tables(&self) -> impl Iterator<Item = (Slot, &Part)> {
         let mut next = Slot::numbering();
         self.parts.iter().map(move |part| (next(part.kind()), part))
     }
 
-    /// Returns the names of the tables that a file has for the parts.
+    /// Returns the name of each layer's table in settings files.
     pub(super) fn table_names(&self) -> Vec<(Slot, TableName)> {
         let sources = self.sources.lock();
         self.tables()
@@ -141,25 +142,26 @@ impl StackHandle {
             .collect()
     }
 
-    /// Returns the stacks of the single keys. Empty, unless this is the handle of a
+    /// Returns each key with its stack. Empty, unless this is the handle of a
     /// [`PerKeyLayer`](super::PerKeyLayer).
     pub fn keys(&self) -> Vec<(Arc<str>, Self)> {
         self.keys.as_ref().map_or_else(Vec::new, |keys| keys.all())
     }
 
-    /// Replaces the settings of these parts. Calls in flight continue, and no state is reset.
+    /// Replaces the settings of the layers in `configs`. Calls in flight continue, and no state is
+    /// reset.
     ///
-    /// Settings that are not set [follow](super#defaults) the preset and the new settings, also in
-    /// other parts. The keys of a [`PerKeyLayer`](super::PerKeyLayer) keep their own settings of
-    /// all other parts.
+    /// Settings that are not set are [derived](super#defaults) from the preset and the new
+    /// settings, also in other layers. The keys of a [`PerKeyLayer`](super::PerKeyLayer) keep their
+    /// own settings of all other layers.
     ///
-    /// If a stack has two parts of one kind, such as two rate limits, the first settings of that
-    /// kind are for the first part, and the second for the second. Settings for a layer that was
+    /// If a stack has two layers of one kind, such as two rate limits, the first settings of that
+    /// kind are for the first layer, and the second for the second. Settings for a layer that was
     /// [replaced](super#a-layer-that-is-replaced) are skipped, with a warning.
     ///
     /// # Errors
-    /// If a part is missing in the stack, if a setting is out of range, or if two parts contradict
-    /// each other. Then nothing has changed.
+    /// If the stack lacks one of the layers, if a setting is out of range, or if the settings of
+    /// two layers contradict each other. Then nothing has changed.
     pub fn reconfigure(
         &self,
         configs: impl IntoIterator<Item = PartConfig>,
@@ -181,7 +183,8 @@ impl StackHandle {
         Ok(())
     }
 
-    /// Programs pass all settings of a preset, also to a stack with a layer of their own.
+    /// Drops the settings of replaced layers, with a warning. This is not an error, because
+    /// programs pass a preset's full list of settings even to a stack with a replaced layer.
     fn skip_replaced(&self, configs: &mut Configs) {
         let replaced = self.sources.lock().replaced.clone();
         for kind in replaced.iter().map(PartConfig::kind) {
@@ -191,7 +194,7 @@ impl StackHandle {
         }
     }
 
-    /// Gives a new stack the defaults that follow from its other settings.
+    /// Checks a new stack's settings, and applies the defaults that are derived from them.
     pub(super) fn complete(&self) -> Result<(), ConfigError> {
         let none = Configs::new();
         let sources = self.sources.lock();
@@ -200,7 +203,8 @@ impl StackHandle {
         Ok(())
     }
 
-    /// Finds the part for each of these settings. Of too many for one kind, the last one counts.
+    /// Matches each config to its layer. If there are more configs than layers of one kind, the
+    /// last layer gets the last config.
     fn assign(&self, configs: impl IntoIterator<Item = PartConfig>) -> Configs {
         let mut assigned = Configs::new();
         let mut next = Slot::numbering();
@@ -221,7 +225,7 @@ impl StackHandle {
         assigned
     }
 
-    /// Checks new settings together with those that stay.
+    /// Checks new settings together with the unchanged ones.
     pub(super) fn check(
         &self,
         configs: &Configs,
@@ -243,7 +247,7 @@ impl StackHandle {
         }
     }
 
-    /// Applies settings that are in range.
+    /// Applies settings that were already validated.
     pub(super) fn apply(&self, configs: &Configs, phase: Phase) {
         if !configs.is_empty() {
             let sources = self.sources.lock();
@@ -251,7 +255,7 @@ impl StackHandle {
         }
     }
 
-    /// Returns the settings that each part has after this change.
+    /// Returns the settings that each layer has after this change.
     fn resolve(&self, configs: &Configs, sources: &Sources) -> Vec<PartConfig> {
         let config = |(slot, part): (Slot, &Part)| {
             configs.get(&slot).cloned().unwrap_or_else(|| part.config())
@@ -265,7 +269,7 @@ impl StackHandle {
 
     fn store(&self, configs: &Configs, sources: &Sources, phase: Phase) {
         for ((slot, part), new) in self.tables().zip(self.resolve(configs, sources)) {
-            // The handle of a switch may have changed it since `resolve`.
+            // A switch's own handle may have changed it since `resolve`, so do not overwrite it.
             if part.tables_id().is_some() && !configs.contains_key(&slot) {
                 continue;
             }
@@ -280,7 +284,7 @@ impl StackHandle {
         }
     }
 
-    /// Returns this stack without the switches and the faults that `other` has too.
+    /// Returns this stack without the switches and chaos layers that it shares with `other`.
     pub(super) fn apart_from(&self, other: &Self) -> Self {
         let is_shared = |id| other.parts.iter().any(|part| part.tables_id() == Some(id));
         let mut own = self.clone();
@@ -324,8 +328,8 @@ pub(super) struct WeakStack {
 }
 
 impl WeakStack {
-    /// Returns the stack, unless all its parts are gone. A stack that never had a part is gone with
-    /// its last handle.
+    /// Returns the stack, unless all its layers were dropped. A stack that never had a layer exists
+    /// until its last handle is dropped.
     pub(super) fn upgrade(&self) -> Option<StackHandle> {
         let parts: Vec<_> = self.parts.iter().filter_map(WeakPart::upgrade).collect();
         let is_held = self.parts.is_empty() && Arc::strong_count(&self.sources) > 1;
@@ -338,7 +342,7 @@ impl WeakStack {
     }
 }
 
-/// The error for settings of a part that a stack does not have.
+/// Returns the error for a config whose layer is not in the stack.
 pub(super) fn missing(kind: &'static str) -> ConfigError {
     ConfigError::new("settings", kind, "for a part of this stack")
 }

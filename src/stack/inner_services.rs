@@ -1,4 +1,4 @@
-//! The services that the stack of a key has built, one for each inner service.
+//! Caches the services that one key's stack has built, one for each inner service.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -9,11 +9,11 @@ use std::sync::{Arc, Weak};
 
 use crate::sync::Lock;
 
-/// The services of one key, by the number of their inner service. axum makes an inner service for
-/// each route of each connection.
+/// The services of one key, indexed by the id of their inner service. axum makes an inner service
+/// for each route of each connection.
 #[derive(Default)]
 pub(super) struct Services {
-    /// A client has one inner service, and then the map allocates nothing.
+    /// Stored outside the map, so that a client, which has one inner service, allocates no map.
     first: Option<(usize, AnyService)>,
     others: HashMap<usize, AnyService>,
 }
@@ -44,14 +44,16 @@ impl Services {
     }
 }
 
-/// Identifies an inner service and its clones. Its end removes their services from all keys.
+/// Identifies an inner service and its clones. Dropping it removes their cached services from all
+/// keys.
 #[derive(Default)]
 pub(super) struct InnerId {
     keys: Lock<Vec<Weak<Lock<Services>>>>,
 }
 
 impl InnerId {
-    /// Returns the address, which no other one gets before the services are removed.
+    /// Returns this value's address as its id. The address cannot be reused before `drop` has
+    /// removed the cached services.
     pub(super) fn number(&self) -> usize {
         ptr::from_ref(self).addr()
     }
@@ -60,7 +62,8 @@ impl InnerId {
         let mut keys = self.keys.lock();
         if keys.len() == keys.capacity() {
             keys.retain(|key| key.strong_count() > 0);
-            // Without this room, each new key of a full table would scan the list.
+            // Reserve spare capacity. Otherwise, with a full key table, each new key would scan the
+            // list.
             let live = keys.len();
             keys.reserve(live);
         }
@@ -73,7 +76,7 @@ impl Drop for InnerId {
         let keys = mem::take(&mut *self.keys.lock());
         for services in keys.iter().filter_map(Weak::upgrade) {
             let service = services.lock().remove(self.number());
-            // Without the lock, because a transport may have much to close.
+            // Dropped outside the lock, because closing a transport can be slow.
             drop(service);
         }
     }

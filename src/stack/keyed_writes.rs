@@ -1,4 +1,4 @@
-//! Gives keys to the listed writes of a gRPC client, and lets the retry send them again.
+//! Adds idempotency keys to the listed writes of a gRPC client, so that they can be retried.
 
 use std::task::{Context, Poll};
 
@@ -24,7 +24,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     >
 {
     /// Lists the writes of a [tonic client](super::Stack::tonic_client) that the server runs once
-    /// for each key. It needs the features `tonic` and `idempotency`.
+    /// for each idempotency key. It needs the features `tonic` and `idempotency`.
     ///
     /// Each call of these methods gets a random `idempotency-key`, unless it has one. All attempts
     /// have the same key, and the call is retried as a read is. Other methods get no key.
@@ -41,8 +41,8 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     ///
     /// - **The server must honour the key,** as `IdempotencyLayer::grpc` does. Any other server
     ///   runs each retry again.
-    /// - List only unary methods. The server reads a keyed stream to its end before it passes it
-    ///   on. For that reason, `build` rejects `/package.Service/*` here.
+    /// - List only unary methods. The server reads a stream that has a key to its end before it
+    ///   passes it on. For that reason, `build` rejects `/package.Service/*` here.
     /// - `build` also rejects `/package.Service/*` in the reads. A write that is misspelt or
     ///   missing here would match it, and be retried without a key.
     /// - A method in both lists is a keyed write.
@@ -125,7 +125,7 @@ impl<S> Layer<S> for KeyedWritesLayer {
     }
 }
 
-/// Gives keys to the listed writes; made by [`KeyedWritesLayer`].
+/// Adds idempotency keys to the listed writes; made by [`KeyedWritesLayer`].
 #[derive(Clone, Debug)]
 pub struct KeyedWrites<S> {
     listed: Listed,

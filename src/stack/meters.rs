@@ -1,6 +1,6 @@
 //! Chooses the layers that measure the calls of a whole stack.
 //!
-//! A stack has no layer for this, because its type is public.
+//! A stack cannot add a dedicated layer for this, because its type is public.
 
 use std::sync::Arc;
 
@@ -11,15 +11,16 @@ use super::{Part, StackHandle};
 /// The counters of a stack that a status page shows.
 #[derive(Clone, Debug)]
 pub(crate) struct Meters {
-    /// Of the outermost layer, which sees each call as its caller does.
+    /// The counters of the outermost layer, which sees each call as its caller does.
     pub(crate) calls: Arc<Recent>,
-    /// Of the layer that finds failed responses, unless that is the outermost one.
+    /// The counters of the layer that classifies responses. `None` if that is the outermost layer,
+    /// or if there is no such layer.
     pub(crate) responses: Option<Arc<Recent>>,
-    /// Of the layer that sees each attempt and its timeout.
+    /// The counters of the layer that sees each attempt and its timeout.
     pub(crate) attempts: Option<Arc<Recent>>,
 }
 
-/// The kinds of parts that see whole calls, the outermost first.
+/// The kinds of layers that see whole calls, the outermost first.
 const OUTERMOST: [&str; 12] = [
     "deadline_server",
     "retry",
@@ -35,7 +36,7 @@ const OUTERMOST: [&str; 12] = [
     "deadline_client",
 ];
 
-/// The kinds of parts that find failed responses.
+/// The kinds of layers that classify responses as failures.
 const JUDGES: [&str; 6] = [
     "deadline_server",
     "retry",
@@ -52,14 +53,15 @@ impl StackHandle {
         kinds.iter().filter_map(of_kind).find_map(Part::calls)
     }
 
-    /// Makes the outermost layer fill the histogram of durations.
+    /// Makes the outermost layer record the latency histogram.
     pub(super) fn sample_durations(&self) {
         if let Some(calls) = self.first_of(&OUTERMOST) {
             calls.sample_durations();
         }
     }
 
-    /// Counts the calls for a status page from now on. Returns `None` if no part sees calls.
+    /// Starts counting calls for a status page. Returns `None` if no layer of the stack counts
+    /// calls.
     pub(crate) fn show(&self) -> Option<Meters> {
         let show = |kinds| self.first_of(kinds).map(|calls| Arc::clone(calls.show()));
         let calls = show(&OUTERMOST)?;
@@ -70,7 +72,7 @@ impl StackHandle {
         })
     }
 
-    /// Counts the calls for a status page if `other` does.
+    /// Starts counting calls for a status page, if `other` is already counting them.
     pub(super) fn show_with(&self, other: &Self) {
         if other.first_of(&OUTERMOST).and_then(Calls::shown).is_some() {
             self.show();

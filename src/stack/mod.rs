@@ -1,7 +1,7 @@
 //! Complete stacks: the recommended layers in the documented order, from one builder.
 //!
-//! Use it for every client and every server. For an order of your own, use the single layers with
-//! a `ServiceBuilder`. Both ways give the same behaviour and the same speed.
+//! Use it for every client and every server. For another order, use the individual layers with a
+//! `ServiceBuilder`. Both ways give the same behaviour and the same speed.
 //!
 //! ```
 //! use mainstay::stack::Stack;
@@ -58,14 +58,15 @@
 //! | reqwest-middleware | `ClientStack` | `ClientBuilder::new(client).with(stack)` |
 //! | an async function | [`FunctionStack`] | [`stack.run_if(is_transient, call)`](FunctionStack::run_if) |
 //!
-//! [`Outage`] asks the result whether the service was down. It also reads the results of a tonic
-//! client, whose type for a field is `TonicChannel`.
+//! [`Outage`] checks whether a result means that the service was down. It also works with the
+//! results of a tonic client. To store a tonic stack in a struct field, use `TonicChannel`.
 //!
-//! # Parts
-//! A part that is not named has its defaults. `without_retry` and the like leave a part out;
-//! `map_retry` and the like change its layer, for example its classifier.
+//! # Layers
+//! A layer that you do not configure has its defaults. The `without_*` methods, such as
+//! `without_retry`, remove a layer. The `map_*` methods customise a layer, for example its
+//! classifier. In names such as [`Part`], a *part* is a layer of a stack.
 //!
-//! | Stack | Parts, outermost first |
+//! | Stack | Layers, outermost first |
 //! |---|---|
 //! | [`Stack::client`] | retry, bulkhead, breaker, body timeout, timeout |
 //! | [`Stack::server`] | responses for rejections, trace, deadline, bulkhead, timeout |
@@ -75,25 +76,25 @@
 //!
 //! A client can also have [`deadline`](ClientBuilder::deadline), a limit for the whole call;
 //! [`send_deadline`](ClientBuilder::send_deadline) and [`trace`](ClientBuilder::trace), which write
-//! headers for the callee; and [`replay_bodies`](ClientBuilder::replay_bodies) for streamed
+//! headers for the called service; and [`replay_bodies`](ClientBuilder::replay_bodies) for streamed
 //! uploads. [`hedge`](ClientBuilder::hedge), [`throttle`](ClientBuilder::throttle) and
 //! [`quota`](ClientBuilder::quota) go between the retry and the bulkhead, in that order.
 //!
 //! [`fallback`](ClientBuilder::fallback) and [`switch`](ClientBuilder::switch) go outside of all
-//! other parts, in that order. `chaos` goes next to the transport.
+//! other layers, in that order. `chaos` goes next to the transport.
 //!
 //! Your own layers go [around the call](ClientBuilder::around_call),
 //! [around each attempt](ClientBuilder::around_attempt), or in a server
 //! [around the handler](ServerBuilder::around_handler).
 //!
-//! A [`Preset`] has settings for a common kind of calls. A server can also have a
+//! A [`Preset`] has settings for a common kind of call. A server can also have a
 //! [`rate`](ServerBuilder::rate) limit or several, outside of the bulkhead. Inside the timeout, it
 //! can have a limit on [slow request bodies](ServerBuilder::request_body), and `idempotency`.
 //!
 //! # A layer that is replaced
-//! The closure of `map_breaker` and the like may drop its layer and return another one. The stack
-//! then has no such part, and rejects a file that has a table for it. To let files and the handle
-//! change the new layer, list it:
+//! The closure of a `map_*` method may drop its layer and return another one. The stack then no
+//! longer has a handle for that layer, and rejects a file that has a table for it. To let files and
+//! the stack's handle change the new layer, register it:
 //!
 //! ```
 //! use mainstay::breaker::{BreakerConfig, BreakerLayer};
@@ -106,15 +107,17 @@
 //! ```
 //!
 //! The old layer counts as dropped only if you keep no handle of it, and no clone of the builder.
-//! Until you list the new layer, other [defaults](#defaults) follow the settings of the old one.
+//! Until you register the new layer, other [defaults](#defaults) are derived from the settings of
+//! the old one.
 //!
 //! **If you replace the retry, call `deadline` in the code too.** Otherwise a deadline from a file
-//! starts inside your layer, and limits each attempt. If several stacks list one layer, give its
-//! settings to only one of them: the last change wins.
+//! starts inside your layer, and limits each attempt. If several stacks register one layer, give
+//! its settings to only one of them: the last change wins.
 //!
 //! # Defaults
-//! A setting that you do not set follows those that you set: in the code, through the handle, or in
-//! a file. So any single setting builds. On a [`Preset`], the preset's values are the defaults.
+//! A setting that you do not set is derived from those that you set in the code, through the
+//! handle, or in a file. So a single setting never conflicts with a default. On a [`Preset`], the
+//! preset's values are the defaults.
 //!
 //! | Setting that is not set | Value |
 //! |---|---|
@@ -125,21 +128,21 @@
 //! | `breaker.probes`, `breaker.min_calls`, `breaker.open_base` | their defaults, within the limits that `probe_successes`, a count `window` and `open_max` set |
 //! | `retry.base_overload`, `retry.max_delay` | their defaults, but [at least](crate::retry#defaults) `retry.base_delay` |
 //! | `bulkhead.concurrency` | 10,000 for a client, so that it passes bursts; 1,000 for a server and for an adaptive limit |
-//! | `bulkhead.queue`, `bulkhead.max_wait` | in a [batch](crate::retry#batch-mode): `retry.max_waiting`, and an hour |
+//! | `bulkhead.queue`, `bulkhead.max_wait` | in [batch mode](crate::retry#batch-mode): `retry.max_waiting`, and an hour |
 //! | `request_body.idle` | 10 s, but at most half of `timeout.limit` |
-//! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in a job |
+//! | `quota.max_wait` | 30 s, but at least `retry.max_delay`, except in batch mode |
 //! | `quota.max_report_age` | 15 min, but at least `quota.max_wait`; at most an hour, unless you set a finite `quota.max_wait` |
 //!
-//! Some defaults also follow a setting of their own layer, such as `body_timeout.first`. Their
-//! setters have those rules.
+//! Some defaults are also derived from another setting of the same layer, such as
+//! `body_timeout.first`. Their setters document those rules.
 //!
 //! [`StackBuilder::build`] rejects two settings that you set and that contradict each other, such
-//! as an attempt that may outlast the whole call. The handle of a single layer changes only that
-//! layer.
+//! as an attempt that may outlast the whole call. The handle of an individual layer changes only
+//! that layer.
 //!
 //! # One stack for each host
 //! A client that calls many hosts needs one circuit for each, or one failing host would cut off
-//! all. [`PerKeyLayer`] makes a stack for each host, tenant or route, bounded in number.
+//! all. [`PerKeyLayer`] makes a stack for each host, tenant or route, up to a maximum number.
 //!
 //! # Settings from a file
 //! With the feature `stack-file`, a [`Registry`] loads the settings of its stacks from a TOML file,
@@ -155,8 +158,8 @@
 //! attempts = 4
 //! ```
 //!
-//! Several files and environment variables add up, and a stack that is built later gets its table
-//! too. See `Registry::load`, `Registry::load_env`, `Registry::watch` and
+//! Several files and environment variables are merged, and a stack that is built later gets its
+//! table too. See `Registry::load`, `Registry::load_env`, `Registry::watch` and
 //! [`guide::operations`](crate::guide::operations).
 //!
 //! # Telemetry
@@ -169,7 +172,7 @@
 //! | `mainstay_settings_rejected` | 1 while the last change of a source is rejected |
 //! | `mainstay_settings_unused_tables` | tables of a source that no stack has used so far |
 
-// First, because rustdoc lists the methods of `StackBuilder` in the order of their modules.
+// These two come first, because rustdoc lists the methods of `StackBuilder` in module order.
 mod client;
 mod server;
 
@@ -285,7 +288,7 @@ impl Stack {
     }
 
     /// Starts the stack of a client whose requests are of any type. Every error counts as a failure
-    /// and is retried, unless it says otherwise: see [`ByError`](crate::classify::ByError).
+    /// and is retried, except for most rejections: see [`ByError`](crate::classify::ByError).
     /// [`FunctionStack::run_if`] runs a function through it.
     pub fn plain_client(name: impl Into<Name>) -> StackBuilder<PlainClient> {
         StackBuilder::<PlainClient>::plain(name.into())

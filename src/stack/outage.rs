@@ -8,7 +8,8 @@ use crate::http::ByStatus;
 
 use super::CallError;
 
-/// Asks the result of a call whether the service was down, for a fallback or a second endpoint.
+/// Checks whether the result of a call means that the service was down. Use it to decide on a
+/// fallback or a second endpoint.
 ///
 /// | Result | `outage()` |
 /// |---|---|
@@ -47,7 +48,7 @@ impl<E> Outage for CallError<E> {
     }
 }
 
-/// For `run`, `run_if` and `send_with`. If `T` borrows, ask the error instead.
+/// For `run`, `run_if` and `send_with`. If `T` borrows, call `outage` on the error instead.
 impl<T: Any, E> Outage for Result<T, CallError<E>> {
     fn outage(&self) -> Option<Executed> {
         match self {
@@ -83,7 +84,8 @@ impl Outage for reqwest_middleware::Result<reqwest::Response> {
     }
 }
 
-/// The last attempt proves nothing about the attempts before it.
+/// Returns `Some(Executed::Unknown)` for a transient failure. It is never `Executed::No`, because
+/// an earlier attempt may have run.
 pub(super) fn of_last_attempt(outcome: Outcome) -> Option<Executed> {
     let is_outage = outcome.failure().is_some_and(Failure::is_transient);
     is_outage.then_some(Executed::Unknown)

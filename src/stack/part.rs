@@ -1,4 +1,4 @@
-//! The parts of a stack that can be read and changed while they run.
+//! The handles and settings of a stack's layers, as one enum each.
 
 use std::time::Duration;
 use std::{fmt, ptr};
@@ -47,7 +47,7 @@ use super::absent::{Leader as LeaderConfig, Leader as LeaderHandle};
 /// Their methods forward to [`Steer`], which each layer implements in its own folder.
 macro_rules! parts {
     ($($(#[$doc:meta])* $kind:ident($handle:ty, $config:ty) = $name:literal,)*) => {
-        /// A layer of a stack, by its handle.
+        /// The handle of one layer of a stack. A *part* is a layer that has settings.
         #[derive(Clone, Debug)]
         #[non_exhaustive]
         pub enum Part {
@@ -64,7 +64,7 @@ macro_rules! parts {
         }
 
         impl Part {
-            /// Returns the kind of the layer, as it stands in settings files.
+            /// Returns the kind of the layer, as it is written in settings files.
             pub const fn kind(&self) -> &'static str {
                 match self {
                     $(Self::$kind(_) => $name,)*
@@ -108,21 +108,24 @@ macro_rules! parts {
                 Ok(())
             }
 
-            /// Returns the identity of a layer that keeps its own record of [tables](layer::Tables).
+            /// Returns the layer's identity, if it tracks its own overrides from files in
+            /// [`layer::Tables`]. Switches and chaos layers do.
             pub(super) fn tables_id(&self) -> Option<*const ()> {
                 match self {
                     $(Self::$kind(handle) => handle.tables().map(|it| ptr::from_ref(it).cast()),)*
                 }
             }
 
-            /// Returns the code's settings of such a layer, while a table overrides them.
+            /// Returns the code's original settings, while a file overrides them. Only for a layer
+            /// that tracks its own overrides.
             pub(super) fn code(&self) -> Option<PartConfig> {
                 match self {
                     $(Self::$kind(handle) => handle.tables()?.code().map(PartConfig::$kind),)*
                 }
             }
 
-            /// Calls [`layer::follow_table`].
+            /// Applies the table of the stack `name` to a layer that tracks its own overrides; see
+            /// [`layer::follow_table`].
             pub(super) fn follow(
                 &self,
                 name: &str,
@@ -176,7 +179,8 @@ macro_rules! parts {
                 }
             }
 
-            /// Keeps one copy of the settings that each call reads, if those of `other` are equal.
+            /// Shares one copy of the settings that each call reads with `other`, if their settings
+            /// are equal.
             pub(super) fn share_settings(&self, other: &Self) {
                 $(if let (Self::$kind(a), Self::$kind(b)) = (self, other) {
                     if self.config().is_same(&other.config()) {
@@ -200,7 +204,7 @@ macro_rules! parts {
         }
 
         impl PartConfig {
-            /// Returns the kind of the layer, as it stands in settings files.
+            /// Returns the kind of the layer, as it is written in settings files.
             pub const fn kind(&self) -> &'static str {
                 match self {
                     $(Self::$kind(_) => $name,)*

@@ -49,7 +49,7 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
             .authority()
             .map(Authority::as_str)
             .or_else(header);
-        // Without the name and the password of a user.
+        // Strip the `user:password@` prefix.
         let host = host.map_or("", |host| {
             host.rsplit_once('@').map_or(host, |(_, host)| host)
         });
@@ -64,12 +64,13 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 /// Gives each key a stack of its own, with one circuit, one bulkhead and one retry budget.
 ///
 /// - Each key has the settings that `make` gives it. A settings file changes the settings that it
-///   names, and the [handle](Self::handle) replaces the parts that it gets, for all keys.
-/// - At most `capacity` keys have a stack. All further keys share one more, and
+///   names, and the [handle](Self::handle) replaces the settings of the layers that you pass to it,
+///   for all keys.
+/// - At most `capacity` keys have a stack. All further keys share one *overflow stack*, and
 ///   `mainstay_keys_without_room_total` counts their calls.
-/// - A stack that was not used for a minute makes room for a new key, if no call is in flight. If
-///   its circuit is open, the open duration must have ended a minute ago. A circuit that its handle
-///   opened or disabled keeps its place.
+/// - A stack that was not used for a minute is evicted for a new key, if no call is in flight. If
+///   its circuit is open, the open duration must have ended a minute ago. A stack whose circuit was
+///   opened or disabled through its handle is not evicted.
 /// - A key above 259 bytes is kept and shown as its start and a hash.
 /// - The metrics of all keys add up under the name of the layer. Rejections and events name the
 ///   key.
@@ -107,7 +108,7 @@ struct Instance<L> {
     services: Arc<Lock<Services>>,
 }
 
-/// The number of keys with a stack of their own, unless set.
+/// The default maximum number of keys with a stack of their own.
 const CAPACITY: usize = 1_000;
 
 impl<L> PerKeyLayer<ByHost, L> {
@@ -153,7 +154,7 @@ impl<K, L> PerKeyLayer<K, L> {
 }
 
 impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
-    /// Lists the stacks of all keys in `registry`, under the name of this layer.
+    /// Registers the stacks of all keys in `registry`, under the name of this layer.
     #[must_use]
     pub fn registry(self, registry: &Registry) -> Self {
         registry.join(&self.handle());
@@ -170,7 +171,7 @@ impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
 
 #[cfg(feature = "reqwest")]
 impl<K, L> PerKeyLayer<K, L> {
-    /// Returns the stack of the request's key. The key keeps it while the result is held.
+    /// Returns the stack of the request's key. The stack is not evicted while the result is held.
     pub(super) fn stack_of<R>(&self, request: &R) -> Arc<impl AsRef<StackLayer<L>> + use<K, L, R>>
     where
         K: KeyOf<R>,
@@ -189,12 +190,13 @@ impl<L> Family<L> {
     fn stack(&self, key: &str) -> Arc<Instance<L>> {
         let key = &*short_key(key);
         let shared = self.stacks.shared();
-        // Locked until a new key is listed, so that it gets each change exactly once.
+        // Locked until a new key is inserted, so that it gets each change exactly once.
         let mut changes = None;
         let stack = self.stacks.get(key, || {
             let name = Name::from(key).in_family(self.name.label());
             let layer = unsharded(|| (self.make)(name)).ok()?;
-            // A switch of all keys has had the changes, and maybe later ones by its handle.
+            // Skip a switch that all keys share. It already has these changes, and its own handle
+            // may have made later ones.
             let own = layer.handle().apart_from(shared.layer.handle());
             changes.insert(self.changes.lock()).replay(key, &own);
             layer.handle().share_settings(shared.layer.handle());
@@ -217,14 +219,14 @@ impl<L> Instance<L> {
         }
     }
 
-    /// Returns the service of this key around `inner`.
+    /// Returns `inner` wrapped in this key's stack. The service is built once and then cloned.
     fn service<S>(&self, inner: &Wrapped<S>) -> L::Service
     where
         S: Clone,
         L: Layer<S, Service: Clone + Send + 'static>,
     {
-        // The cache misses of all layers overlap here, instead of following each other. The gain is
-        // in `docs/decisions/telemetry.md`.
+        // Prefetch the state of all layers, so that their CPU cache misses overlap. The gain is in
+        // `docs/decisions/telemetry.md`.
         self.layer.handle().parts().iter().for_each(Part::preload);
         let mut services = self.services.lock();
         let known = services.get(inner.id.number());
@@ -348,7 +350,7 @@ where
 pub struct ResponseFuture<S: Service<Req>, Req, L> {
     #[pin]
     call: Oneshot<S, Req>,
-    /// Keeps the stack while the call runs.
+    /// Prevents the eviction of the stack while the call runs.
     _stack: Arc<Instance<L>>,
 }
 

@@ -1,4 +1,4 @@
-//! The open places of a client's stack, for layers that the builder has no setting for.
+//! Builder methods that insert custom layers into a client's stack.
 
 #![expect(clippy::type_complexity, reason = "the types of the layers")]
 
@@ -12,7 +12,8 @@ use super::StackBuilder;
 use super::client::{ClientBuilder, Inner, Outer};
 
 impl<Layers> StackBuilder<Layers> {
-    /// Lets `add` put a layer of mainstay into an open place. Such a layer makes no credential.
+    /// Lets `add` insert one of mainstay's layers where custom layers go. Unlike a custom layer, it
+    /// is known to add no credentials, which matters to a cache.
     #[doc(hidden)] // public for `mainstay-opentelemetry`
     pub fn known_layer<M>(self, add: impl FnOnce(Self) -> StackBuilder<M>) -> StackBuilder<M> {
         let has_own_layers = self.has_own_layers;
@@ -34,8 +35,8 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         In,
     >
 {
-    /// Adds a layer that sees each call once, outside of the deadline and the retries. This is the
-    /// place for a request id. A layer that is added later goes inside, as with tower's
+    /// Adds a layer that sees each call once, outside of the deadline and the retries. Use it to
+    /// add a request id, for example. A layer that is added later goes inside, as with tower's
     /// `ServiceBuilder`. The stack's fallback, switch and cache are outside of all such layers.
     ///
     /// ```
@@ -94,7 +95,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     }
 }
 
-// Fallback, switch and cache have their methods in their own folders.
+// The builder methods for fallback, switch and cache are in the modules of those layers.
 impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<
         Outer<Deadline, Bodies, Around>,
@@ -107,7 +108,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         In,
     >
 {
-    /// Changes the fallback, the switch and the cache. A part that is left out is `Identity`.
+    /// Changes the fallback, the switch and the cache. A layer that is left out is `Identity`.
     pub(crate) fn map_front<Fallback, Switch, Cache>(
         self,
         change: impl FnOnce(
@@ -141,8 +142,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Inner<Trace, Deadline, Last>,
     >
 {
-    /// Adds a layer that sees each attempt, next to the transport. This is the place for a
-    /// signature or a token that expires. A layer that is added later goes inside.
+    /// Adds a layer that sees each attempt, next to the transport. Use it to add a signature or a
+    /// token that expires. A layer that is added later goes inside.
     ///
     /// The layer's time counts towards the timeout, and the breaker and the retry classify its
     /// results. Its service must be `Clone`, and must keep the error type. Call
@@ -169,8 +170,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
     }
 }
 
-/// The outermost layers of a client that has any of these: the form of errors `A`, fallback, switch
-/// and cache. They take the place of `A` in [`Outer`].
+/// The outermost layers of a client that has a fallback, a switch or a cache: the error conversion
+/// `A`, and then those three. This tuple replaces `A` in [`Outer`].
 pub type Front<F = Identity, W = Identity, C = Identity, A = Identity> = (A, F, W, C);
 
 /// The layers outside of the deadline. Their [`Front`] stays outside of those of `around_call`.
@@ -186,7 +187,7 @@ pub trait HasFront {
     ) -> Self::With<F, W, C>;
 }
 
-/// The layer that gives errors the form that the caller expects.
+/// The outermost layer, which converts errors to the type that the caller expects.
 pub trait ErrorForm {}
 
 impl ErrorForm for Identity {}
@@ -239,7 +240,8 @@ impl<A: HasFront, N> HasFront for (A, N) {
     }
 }
 
-/// The layer next to the transport, which stays there when the layer `N` is added.
+/// The innermost layers of a client. The error adapter stays next to the transport when the layer
+/// `N` is added.
 #[doc(hidden)]
 pub trait Innermost<N> {
     /// Both layers, the outer one first.

@@ -11,7 +11,7 @@ use crate::value::Name;
 use super::{HttpClient, Outer, PartConfig, Stack, StackBuilder};
 
 /// Settings of a client for a common kind of call. A preset changes defaults: a setting that you
-/// set replaces that one setting, and the others [follow](super#defaults) it.
+/// set replaces that one setting, and dependent defaults are [derived](super#defaults) from it.
 ///
 /// | Preset | `deadline.total` | `timeout.limit` | `retry.attempts` | Source of the values |
 /// |---|---|---|---|---|
@@ -34,22 +34,22 @@ use super::{HttpClient, Outer, PartConfig, Stack, StackBuilder};
 pub enum Preset {
     /// A person waits for the response.
     Interactive,
-    /// The call must succeed if the service can do it at all, and its caller can wait a little:
-    /// payments.
+    /// For calls such as payments, which must succeed if at all possible, and whose caller can wait
+    /// a little.
     Critical,
-    /// A job that works through many items in the background. Its calls wait instead of failing:
-    /// for a permit, a circuit, a quota, a `Retry-After` of up to an hour, and the end of an
-    /// outage. See [batch mode](crate::retry#batch-mode).
+    /// For background work on many items. Calls wait instead of failing: for a permit, a circuit, a
+    /// quota, a `Retry-After` of up to an hour, and the end of an outage. See
+    /// [batch mode](crate::retry#batch-mode).
     ///
     /// Only a [deadline](super::ClientBuilder::deadline) limits the whole wait of a call. Up to
     /// 100,000 calls wait.
     Batch,
-    /// Calls to a language model, which can take minutes. The head of the response, the first token
-    /// and each pause in a stream may take 10 min.
+    /// Calls to a language model, which can take minutes. The response headers, the first token and
+    /// each pause in a stream may take 10 min.
     ///
     /// A POST is sent again after a 429, after a 529, and if no connection could be opened
-    /// ([`Resend::Rejected`]). A `Retry-After` may ask for up to a minute. For a job with many
-    /// prompts, take [`Batch`](Self::Batch), and set the timeout and `resend`.
+    /// ([`Resend::Rejected`]). A `Retry-After` may ask for up to a minute. For a batch of many
+    /// prompts, use [`Batch`](Self::Batch), and set the timeout and `resend`.
     LanguageModel,
 }
 

@@ -1,6 +1,7 @@
 //! Lets the retry layer read the errors of `send_with` and of a `FunctionStack`.
 //!
-//! `Error<E>` has no bound on `E`, so only a classifier can read it, and a closure does not.
+//! `Error<E>` has no bound on `E`, so the retry layer can read it only through its classifier. A
+//! closure that is used as a classifier cannot provide that, so [`Reader`] wraps it.
 
 use std::error::Error as StdError;
 
@@ -13,7 +14,7 @@ use crate::retry::RetryLayer;
 
 use super::Client;
 
-/// Layers whose retry can be given a [`Reader`].
+/// Layers whose retry classifier can be wrapped in a [`Reader`].
 pub trait Readable {
     type Layers;
 
@@ -53,7 +54,7 @@ impl Readable for Identity {
     }
 }
 
-/// Classifies as `K` does, and reads boxed errors.
+/// Classifies as `K` does, and gives the retry layer access to the client's boxed error.
 #[derive(Clone, Debug)]
 pub struct Reader<K>(K);
 

@@ -49,7 +49,7 @@ pub(crate) struct SourceState {
     pub(crate) applied: Option<Instant>,
     /// The error of the last load, and the time of the first of consecutive errors.
     pub(crate) rejected: Option<(String, Instant)>,
-    /// The first tables that no stack has used so far.
+    /// The first few tables of this source that no stack has used so far.
     pub(crate) unused: Vec<String>,
 }
 
@@ -59,8 +59,8 @@ impl Registry {
         Self::default()
     }
 
-    /// Lists layers that were made without [`Stack`](super::Stack), by their handles. If a stack has
-    /// the same name, a settings file has one table for both.
+    /// Registers layers that were made without [`Stack`](super::Stack), by their handles. If a
+    /// stack has the same name, a settings file has one table for both.
     ///
     /// ```
     /// use mainstay::breaker::{BreakerConfig, BreakerLayer};
@@ -106,7 +106,7 @@ impl Registry {
         self.sources.lock().states()
     }
 
-    /// Lists a stack, and applies the settings that were loaded for it.
+    /// Registers a stack, and applies the settings that were loaded for it.
     pub(super) fn join(&self, stack: &StackHandle) {
         let mut sources = self.sources.lock();
         self.list(stack);
@@ -116,7 +116,7 @@ impl Registry {
         }
     }
 
-    /// Stacks of one name are listed side by side.
+    /// Adds a stack to the list. It does not replace other stacks with the same name.
     fn list(&self, stack: &StackHandle) {
         if *self.is_shown.lock() {
             stack.show();

@@ -1,4 +1,5 @@
-//! Gives the layers of a client the same rules, in whichever order they were set.
+//! Shares the classifier and the retry rules among a client's layers, whatever the order of the
+//! builder calls.
 
 use tower::layer::util::Identity;
 
@@ -7,7 +8,7 @@ use crate::bulkhead::BulkheadLayer;
 use super::places::ErrorForm;
 use super::{Front, Outer};
 
-/// A part that uses the rules of the retry layer `R`.
+/// A layer that uses the classifier or other rules of the retry layer `R`: a hedge or a throttle.
 #[diagnostic::on_unimplemented(
     message = "the hedge and the throttle of a stack need its retry layer",
     note = "use `.retry(1)` instead of `.without_retry()`, or put the layer around the stack"
@@ -26,8 +27,8 @@ impl<R> WithRulesOf<R> for Identity {
     }
 }
 
-/// The outer layers of a client. Their fallback uses the rules of the retry layer `R`, or without
-/// one those of the breaker `C`.
+/// The outer layers of a client. Their fallback uses the rules of the retry layer `R`. Without a
+/// retry layer, it uses those of the breaker `C`.
 #[diagnostic::on_unimplemented(
     message = "the fallback of a stack needs its retry layer or its breaker",
     note = "keep one of them, or put a `FallbackLayer` around the stack"
@@ -74,7 +75,7 @@ impl<R, C, F: WithStackRules<R, C>, W, H, A> WithStackRules<R, C> for Front<F, W
     }
 }
 
-/// A part that takes the classifier `N`, or that is left out.
+/// A layer that takes the classifier `N`, or the `Identity` that replaces a removed layer.
 pub trait WithClassifier<N> {
     type Layer;
 

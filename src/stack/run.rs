@@ -29,10 +29,10 @@ impl<L> StackLayer<L> {
     }
 
     /// Runs `call` as [`FunctionStack::run_if`](super::FunctionStack::run_if) does. Use this method
-    /// if a part knows the type of the result, as a fallback does, or if `call` is not `Send`.
+    /// if a layer depends on the result type, as a fallback does, or if `call` is not `Send`.
     ///
     /// `E` has no bounds here. So the log shows only its type, and a rejection does not have it as
-    /// its source. Each place that calls this method compiles all layers again.
+    /// its source. Each call site of this method compiles all layers again.
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails.

@@ -62,7 +62,7 @@ where
     }
 }
 
-/// A server's stack that is not complete yet.
+/// The builder of a server's stack.
 pub type ServerBuilder<
     Respond,
     Trace,
@@ -169,7 +169,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
     ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
 {
     /// Puts a layer of your own around the handler, such as an authentication. It is outside of the
-    /// [idempotency](Self::idempotency) layer. [`part`](Self::part) lists its handle.
+    /// [idempotency](Self::idempotency) layer. [`part`](Self::part) registers its handle.
     ///
     /// For several layers, pass a tuple, the outermost first. A second call replaces the layer of
     /// the first, and logs a warning.
@@ -372,7 +372,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
         self.without("timeout").map_timeout(|_| Identity::new())
     }
 
-    /// Changes the layer that makes responses of rejections, for example their statuses.
+    /// Changes the layer that turns rejections into responses, for example their statuses.
     pub fn map_respond<New>(
         self,
         change: impl FnOnce(Respond) -> New,
@@ -435,7 +435,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
         })
     }
 
-    /// Changes the bulkhead layer, for example until when a request holds its permit.
+    /// Changes the bulkhead layer, for example how long a request holds its permit.
     pub fn map_bulkhead<New>(
         self,
         change: impl FnOnce(Bulkhead) -> New,

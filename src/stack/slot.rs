@@ -1,4 +1,4 @@
-//! The names by which settings address the parts of a stack.
+//! The ids by which settings refer to the layers of a stack.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,22 +6,22 @@ use std::fmt;
 
 use super::PartConfig;
 
-/// The place of a part among the parts of its kind. It prints as the name of the part's table:
-/// `rate` for the first rate limit, and `rate_2` for the second.
+/// Identifies a layer by its kind and its position among the layers of that kind. It prints as the
+/// name of the layer's table: `rate` for the first rate limit, and `rate_2` for the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot {
     pub(super) kind: &'static str,
-    /// From 1.
+    /// The position among the layers of this kind, counted from 1.
     pub(super) number: usize,
 }
 
 pub(super) type TableName = Cow<'static, str>;
 
-/// New settings for some parts of a stack.
+/// New settings for some layers of a stack.
 pub(super) type Configs = BTreeMap<Slot, PartConfig>;
 
 impl Slot {
-    /// Returns a function that gives each kind its next slot.
+    /// Returns a function that numbers the layers of each kind: each call returns the next id.
     pub(super) fn numbering() -> impl FnMut(&'static str) -> Self {
         let mut counts = BTreeMap::<_, usize>::new();
         move |kind| {

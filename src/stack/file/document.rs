@@ -1,4 +1,4 @@
-//! The parsed settings of one source, and the places of their errors.
+//! The parsed settings of one source, and the locations of errors in them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -48,21 +48,21 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The settings of one source. Each source is a text in TOML.
+/// The settings of one source. Every kind of source is converted to TOML text first.
 #[derive(Debug)]
 pub(super) struct Document {
     pub(super) origin: Origin,
     pub(super) text: String,
-    /// The environment variable of each line.
+    /// For the environment: the name of the variable behind each line of `text`.
     variables: Vec<String>,
     /// One table for each stack.
     pub(super) stacks: Table,
     pub(super) unused: Unused,
-    /// The tables of injected faults by their paths, each with the time of its last change.
+    /// The `chaos` tables by their paths, each with the time of its last change.
     pub(super) faults: BTreeMap<Vec<String>, (Value, Instant)>,
 }
 
-/// A key and its value, as they stand in the text.
+/// A key and its value, with their byte offsets in the text.
 #[derive(Default)]
 pub(super) struct Spot<'a> {
     /// The full name, such as `payments.retry.attempts`.
@@ -96,7 +96,8 @@ impl Document {
         Ok(document)
     }
 
-    /// Returns the name of a stack or a key as this source spells it.
+    /// Returns the name of a stack or a key as this source spells it. Environment variables use
+    /// lower case and `_`.
     pub(super) fn spell<'n>(&self, name: &'n str) -> Cow<'n, str> {
         match self.origin {
             Origin::Environment(_) => spelling(name).into(),
@@ -104,7 +105,8 @@ impl Document {
         }
     }
 
-    /// Follows `path` as far as the text has it. Parses the text again, so it is only for errors.
+    /// Locates `path` in the text, or the longest prefix of it that exists. This parses the text
+    /// again, so use it only for errors.
     pub(super) fn find(&self, path: &[&str]) -> Spot<'_> {
         let Ok(root) = DeTable::parse(&self.text) else {
             return Spot::default();
@@ -127,7 +129,8 @@ impl Document {
             } else {
                 position.and_then(|position| outer.as_array()?.get(position))
             };
-            // The text can have one value in the place of a list or of a table.
+            // Skip a missing step: the text may have a single value as shorthand for a list or a
+            // table.
             if let Some(value) = value {
                 spot.value = self.text.get(value.span()).unwrap_or_default();
                 spot.value_start = value.span().start;
@@ -138,7 +141,7 @@ impl Document {
         spot
     }
 
-    /// Adds the place to an error: the line of a file, or the name of a variable.
+    /// Adds the location to an error: the line of a file, or the name of a variable.
     pub(super) fn at(&self, start: usize, error: SettingsError) -> SettingsError {
         let before = self.text.get(..start).unwrap_or_default();
         match &self.origin {
@@ -176,7 +179,7 @@ impl Document {
     }
 }
 
-/// Returns the probable cause of an error in the syntax, if the parser's message hides it.
+/// Returns the probable cause of a syntax error, if the parser's message hides it.
 fn hint(before: &str, after: &str) -> &'static str {
     let is_end = |letter| matches!(letter, '\r' | '\n');
     let start = before.rsplit(is_end).next();

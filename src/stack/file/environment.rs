@@ -1,4 +1,4 @@
-//! Writes environment variables as a text of settings, with one line for each variable.
+//! Converts environment variables to TOML text, with one line for each variable.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::value::spelling;
 use super::SettingsError;
 use super::document::{Document, Origin};
 
-/// Stands between the prefix, the stack, the part and the setting.
+/// Separates the prefix, the stack, the layer and the setting in a variable's name.
 const SEPARATOR: &str = "__";
 
 /// Reads the variables that start with `prefix`.
@@ -56,7 +56,8 @@ fn names_a_part(name: &str, stacks: &[StackHandle]) -> bool {
     })
 }
 
-/// Returns a value in TOML, on one line. Text needs no quotes in a variable.
+/// Formats a variable's value as one line of TOML. Quotes the value if it is not valid TOML
+/// already.
 fn written(value: &str) -> String {
     let value = value.trim().replace(['\r', '\n'], " ");
     if value.parse::<Value>().is_ok() {

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// The most characters of a name or a value that a message quotes.
+/// The maximum number of characters of a name or a value that a message quotes.
 const QUOTED: usize = 100;
 
-/// The most known names that a message lists.
+/// The maximum number of known names that a message lists.
 const LISTED: usize = 24;
 
 /// Settings that were rejected, from a file or another source. Nothing has changed then.
@@ -49,13 +49,13 @@ struct Place {
 enum Problem {
     /// The source as a whole cannot be read.
     Unreadable(String),
-    /// A value is wrong.
+    /// A value is invalid.
     Value {
         field: String,
         value: String,
         allowed: String,
     },
-    /// There is no stack, part or setting with this name.
+    /// There is no stack, layer or setting with this name.
     Name {
         field: String,
         missing: &'static str,
@@ -64,12 +64,12 @@ enum Problem {
     },
 }
 
-/// Returns a name or a value of a source as a message may quote it.
+/// Truncates and escapes a name or a value, so that a message can quote it.
 pub(super) fn short(text: &str) -> String {
     printable(text, QUOTED)
 }
 
-/// Returns at most `most` characters. Line breaks and signs that steer a terminal are escaped.
+/// Returns at most `most` characters. Line breaks and terminal control characters are escaped.
 fn printable(text: &str, most: usize) -> String {
     let mut shown = String::new();
     for letter in text.chars().take(most) {
@@ -171,7 +171,7 @@ impl SettingsError {
         self.place.map(|place| place.column)
     }
 
-    /// Returns the stack, part or setting, such as `payments.retry.attempts`.
+    /// Returns the stack, layer or setting, such as `payments.retry.attempts`.
     pub fn field(&self) -> Option<&str> {
         match &self.details.problem {
             Problem::Unreadable(_) => None,
@@ -179,7 +179,8 @@ impl SettingsError {
         }
     }
 
-    /// Returns the rejected value, as it stands in the file: at most the start of its first line.
+    /// Returns the rejected value, as it is written in the file: at most the start of its first
+    /// line.
     pub fn value(&self) -> Option<&str> {
         match &self.details.problem {
             Problem::Value { value, .. } => Some(value),

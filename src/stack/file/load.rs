@@ -17,16 +17,16 @@ use super::{FileWatch, SettingsError, environment};
 impl Registry {
     /// Applies a TOML file to the listed stacks, and to those that are built later.
     ///
-    /// Each table has the name of a stack, and contains a table for each part.
+    /// Each table has the name of a stack, and contains a table for each layer.
     /// [`guide::stack_settings`](crate::guide::stack_settings) has every setting with its default.
     /// [`guide::operations`](crate::guide::operations) explains the file.
     ///
     /// - **A setting that the file leaves out has its value from the code.** When a setting is
-    ///   removed from the file, that value returns. Settings that are set nowhere
-    ///   [follow](crate::stack#defaults) those of the file. The exception is a layer that two
+    ///   removed from the file, that value returns. Settings that are set nowhere are
+    ///   [derived](crate::stack#defaults) from those of the file. The exception is a layer that two
     ///   stacks share: if both of their tables configure it, a removed value can stay in effect.
-    /// - **Files add up.** If two have the same setting, the file that was first loaded later wins.
-    ///   Another load of the same path replaces the settings of that file.
+    /// - **Files are merged.** If two have the same setting, the file that was first loaded later
+    ///   wins. Another load of the same path replaces the settings of that file.
     /// - The whole file is checked before anything changes. Then the settings change in place:
     ///   calls in flight continue, and no state is reset.
     /// - A table for a stack that does not exist is kept, with a warning. If its name is almost
@@ -34,17 +34,17 @@ impl Registry {
     ///   off. If a later stack contradicts its table, the stack keeps the settings of its code, and
     ///   the source is reported as rejected.
     /// - `preset` replaces the code's settings of timeout, retry, breaker and deadline. Retries
-    ///   that the code turned off stay off, and its `resend` and a breaker's `trial` stay, unless
-    ///   the file sets them.
-    /// - `"off"` is `enabled = false`, so a later source turns the part on only with
-    ///   `enabled = true`. For a switch, `"off"` is `on = false`, which rejects all calls. A share
-    ///   in the place of a switch sets `share` and `on = true`.
+    ///   that the code turned off stay off, and its `resend` and a breaker's dry run (`trial`)
+    ///   stay, unless the file sets them.
+    /// - `"off"` is `enabled = false`, so a later source turns the layer on only with
+    ///   `enabled = true`. For a switch, `"off"` is `on = false`, which rejects all calls. A
+    ///   percentage as the value of `switch` sets `share` and `on = true`.
     /// - The second rate limit of a server has the table `rate_2`.
-    /// - If a source names a part, the next load for that stack undoes a change that a handle made
-    ///   to the part. For a switch and for injected faults, only a change of their own table does.
-    /// - `keys` has tables for single keys of a [`PerKeyLayer`](crate::stack::PerKeyLayer). Such a
-    ///   table counts as unused until the first call of its key. A key without room shares the
-    ///   stack of all such keys, without its table.
+    /// - If a source names a layer, the next load for that stack undoes a change that a handle made
+    ///   to the layer. For a switch and for injected faults, only a change of their own table does.
+    /// - `keys` has tables for individual keys of a [`PerKeyLayer`](crate::stack::PerKeyLayer).
+    ///   Such a table counts as unused until the first call of its key. A key beyond the layer's
+    ///   capacity uses the shared overflow stack, and its table does not apply.
     ///
     /// ```
     /// use mainstay::stack::{Registry, Stack};
@@ -68,7 +68,7 @@ impl Registry {
     /// ```
     ///
     /// # Errors
-    /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
+    /// If the file cannot be read, or if a setting is invalid. Then nothing has changed.
     pub fn load(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         self.load_file(path.as_ref(), Phase::Running)
     }
@@ -79,12 +79,12 @@ impl Registry {
     /// errors are still logged, and so are the later changes of a [watched](Self::watch) file.
     ///
     /// # Errors
-    /// If the file cannot be read, or if a setting is wrong. Then nothing has changed.
+    /// If the file cannot be read, or if a setting is invalid. Then nothing has changed.
     pub fn load_quietly(&self, path: impl AsRef<Path>) -> Result<(), SettingsError> {
         self.load_file(path.as_ref(), Phase::Building)
     }
 
-    /// Applies the text of a settings file from another place, such as a key in etcd. `text` is
+    /// Applies the text of a settings file from another source, such as a key in etcd. `text` is
     /// its bytes, or the reason why they cannot be read.
     ///
     /// Call it after each read, also if the text is the same: a rejected text may fit a stack that
@@ -132,7 +132,7 @@ impl Registry {
     /// They override the same settings of files and texts, and replace those of the last call.
     ///
     /// # Errors
-    /// If a setting is wrong. Then nothing has changed.
+    /// If a setting is invalid. Then nothing has changed.
     pub fn apply(&self, settings: impl Serialize) -> Result<(), SettingsError> {
         let text = toml::to_string(&settings).map_err(|error| {
             let why = "these settings have no form in TOML; write \"off\" instead of null";
@@ -149,7 +149,8 @@ impl Registry {
     /// override the same settings of all other sources.
     ///
     /// Two underscores stand for each dot of the file. In the name of a stack or a key, one
-    /// underscore stands for all other signs. With the prefix `STACKS`:
+    /// underscore stands for each sequence of characters other than letters and digits. With the
+    /// prefix `STACKS`:
     ///
     /// ```sh
     /// STACKS__PAYMENTS__RETRY__ATTEMPTS=4
@@ -157,7 +158,7 @@ impl Registry {
     /// ```
     ///
     /// # Errors
-    /// If a setting is wrong. The error names the variable, and nothing has changed.
+    /// If a setting is invalid. The error names the variable, and nothing has changed.
     pub fn load_env(&self, prefix: &str) -> Result<(), SettingsError> {
         let prefix = prefix.trim_end_matches('_');
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
@@ -173,7 +174,8 @@ impl Registry {
     /// `mainstay_settings_rejected` show it until a change is applied.
     ///
     /// A file that has lost the line break at its end is rejected, because its writer may have
-    /// stopped. A cut between two lines cannot be seen, so write a new file and rename it.
+    /// stopped. A file that is truncated between two lines cannot be detected, so write a new file
+    /// and rename it.
     ///
     /// ```no_run
     /// # fn main() -> Result<(), mainstay::stack::SettingsError> {

@@ -1,12 +1,12 @@
 //! Settings of stacks from files, from values and from environment variables.
 //!
-//! A change takes these steps, and the first error ends it before anything has changed:
+//! A load has these steps. The first error aborts it before any setting has changed:
 //!
-//! 1. `text` reads a file and decodes it. `environment` writes variables as such a text.
+//! 1. `text` reads a file and decodes it. `environment` writes variables as TOML text.
 //! 2. `document` parses the text, and finds the line and the field of an error.
-//! 3. `tables` checks the names of stacks and parts.
-//! 4. `plan` puts the `section`s of all sources over the code's settings, and checks each stack.
-//!    `reader` reads the values as people type them.
+//! 3. `tables` checks the names of stacks and layers.
+//! 4. `plan` merges the `section`s of all sources into the code's settings, and checks each stack.
+//!    `reader` parses the values leniently.
 //! 5. `sources` applies the plan and keeps the document, and `report` logs the result.
 
 mod document;

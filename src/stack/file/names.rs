@@ -1,9 +1,9 @@
-//! Finds the setting that a wrong name was meant to be.
+//! Suggests the intended name for a misspelled one.
 
 /// The longest name, in bytes, that is compared with others.
 const LONGEST: usize = 128;
 
-/// Returns the known name that `wrong` is probably a slip of.
+/// Returns the known name of which `wrong` is probably a misspelling.
 pub(super) fn nearest<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
     within(
         wrong.chars().count().div_ceil(3),
@@ -12,8 +12,8 @@ pub(super) fn nearest<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
     )
 }
 
-/// The same for the name of a stack, which may also be that of a stack that is built later. It
-/// must be closer, and `shard-2` is not a slip of `shard-1`.
+/// As [`nearest`], but stricter, because an unknown stack name may belong to a stack that is built
+/// later. The names must be closer and have the same digits: `shard-2` is not a typo of `shard-1`.
 pub(super) fn misspelled<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
     let digits = |name: &str| name.matches(char::is_numeric).collect::<String>();
     let own = digits(wrong);
@@ -34,9 +34,10 @@ fn within<'a>(slips: usize, wrong: &str, known: impl Iterator<Item = &'a str>) -
     (distance <= slips).then_some(nearest)
 }
 
-/// Returns how many letters must be added, removed or replaced to make `b` of `a` (Levenshtein).
+/// Returns the Levenshtein distance: the number of letters to add, remove or replace to turn `a`
+/// into `b`.
 fn distance(a: &str, b: &str) -> usize {
-    // From the letters of `a` so far to each beginning of `b`.
+    // The distances from the prefix of `a` that was read so far to each prefix of `b`.
     let mut distances: Vec<usize> = (0..=b.chars().count()).collect();
     for from in a.chars() {
         let mut last = distances.first().map_or(0, |first| first.saturating_add(1));

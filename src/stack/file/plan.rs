@@ -15,13 +15,13 @@ use super::document::Document;
 use super::report::Differences;
 use super::section::{KEYS, PRESET, Section, written};
 
-/// New settings for one stack, and for the stacks of its keys. They were checked.
+/// Validated new settings for one stack, and for the stacks of its keys.
 pub(super) struct Plan {
     stack: StackHandle,
     basis: Basis,
 }
 
-/// The input of a plan. It is kept for the keys that come later.
+/// The input of a plan. It is kept to configure keys that are added later.
 struct Basis {
     name: Name,
     /// The documents that have a table with this name, in their order.
@@ -31,7 +31,7 @@ struct Basis {
     change: Change,
 }
 
-/// The settings of a stack before any file.
+/// A stack's settings as its code set them, without any overrides from sources.
 struct Code {
     sources: Sources,
     parts: Vec<CodePart>,
@@ -50,7 +50,7 @@ struct Change {
 }
 
 impl Plan {
-    /// Puts the documents over the code's settings of `stack`.
+    /// Merges the documents into the code's settings of `stack`.
     ///
     /// # Errors
     /// If a setting is not allowed.
@@ -67,7 +67,8 @@ impl Plan {
             change: Change::default(),
         };
         basis.change = basis.checked(stack, None)?;
-        // The settings of a key are not known before it is used, so those of "other keys" stand in.
+        // A key's own settings are unknown until its first call. So check its table against the
+        // overflow stack's settings.
         for section in basis.sections(None).iter().filter(|_| stack.keys.is_some()) {
             for (key, _) in section.get(KEYS).into_iter().flat_map(|keys| keys.entries) {
                 basis.checked(stack, Some(key))?;
@@ -133,13 +134,15 @@ impl Basis {
             .rev()
             .find_map(|each| each.out_of_range(&table, &error, &allowed));
         let from_code = || Some(sections.last()?.contradicts(&table, &error, &allowed));
-        // Without a section the code's settings return, which a handle has made contradictory.
+        // No section is left, so the code's settings return. They contradict a change that was made
+        // through a handle.
         let unnamed = || SettingsError::unreadable(format!("{}.{error}", self.name));
         Err(in_section.or_else(from_code).unwrap_or_else(unnamed))
     }
 
-    /// No key can reject a source, because the result would depend on which keys are in use. If a
-    /// part is out of range with the key's own settings, the key gets those that were checked.
+    /// Plans the change for one key. A key never causes a source to be rejected, because the result
+    /// would then depend on which keys are in use. If a layer's merged settings are out of range
+    /// for this key, it gets the settings that were checked for the overflow stack.
     fn for_key(&self, key: &str, stack: &StackHandle) -> Option<Change> {
         let sections = self.sections(Some(key));
         let has_key_table = sections.len() > self.documents.len();
@@ -173,7 +176,8 @@ impl Basis {
         Some(change)
     }
 
-    /// Returns the parts that keep their settings because their own tables are unchanged.
+    /// Applies `change` to `stack`. Returns the switches and chaos layers that keep their settings,
+    /// because their own tables are unchanged.
     fn store(
         &self,
         mut change: Change,
@@ -236,8 +240,8 @@ impl Code {
         Self { sources, parts }
     }
 
-    /// Returns the change that puts these sections over the code's settings. `known` has the
-    /// results for parts that need not be read again.
+    /// Merges these sections into the code's settings, and returns the change. `known` returns the
+    /// result for a layer whose table need not be parsed again.
     fn under(
         &self,
         sections: &[Section<'_>],
@@ -273,14 +277,15 @@ impl Code {
                 configs.insert(*slot, known(*slot, code).map_or_else(read, Ok)?);
                 sources.before_file.insert(*slot, code.clone());
             } else if last_file.contains_key(slot) {
-                // No source names this part any more.
+                // No source names this layer any more.
                 configs.insert(*slot, code.clone());
             }
         }
         Ok(Change { configs, sources })
     }
 
-    /// Returns the range of an error. If it names a setting from the code, the value is added.
+    /// Returns the error's text on the allowed range. If that text names another setting, and the
+    /// code has set it, adds that setting's value.
     fn explain(&self, error: &ConfigError, sections: &[Section<'_>]) -> String {
         let other = error.allowed().split('`').nth(1).unwrap_or_default();
         let value = other.split_once('.').and_then(|(kind, name)| {

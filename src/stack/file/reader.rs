@@ -1,5 +1,5 @@
-//! Reads values as people type them: `"250"` for a number, `"CRITICAL"` for a choice, and one item
-//! for a list.
+//! A lenient deserializer: it accepts `"250"` for a number, `"CRITICAL"` for an enum variant, and a
+//! single item for a list.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ pub(super) fn read<T: for<'de> Deserialize<'de>>(value: &Value) -> Result<T, Mis
     T::deserialize(Reader { value, step })
 }
 
-/// Reads a switch: `true` or `false`, also as text, `"on"` or `"off"`.
+/// Reads a boolean: `true` or `false`, also as text, `"on"` or `"off"`.
 pub(super) fn switch(value: &Value) -> Option<bool> {
     match value {
         Value::Boolean(is_on) => Some(*is_on),
@@ -50,7 +50,7 @@ pub(super) fn switch(value: &Value) -> Option<bool> {
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     value: &'a Value,
-    /// The way from the enclosing value to this one.
+    /// The key or the list position of this value within its parent.
     step: Option<Step<'a>>,
 }
 
@@ -260,7 +260,7 @@ impl Misread {
         self
     }
 
-    /// Puts the names that serde has for types into plain words.
+    /// Rewrites serde's names of expected types, such as `u32`, in plain words.
     fn expected(expected: &dyn Expected) -> Self {
         let expected = expected.to_string();
         let whole = |least, most: u64| format!("a whole number from {least} to {most}");

@@ -14,7 +14,7 @@ use super::document::Origin;
 use super::error::short;
 use super::section::{KEYS, Section, written};
 
-/// The most changes or tables that a report names.
+/// The maximum number of changes or tables that a report names.
 const NAMED: usize = 20;
 
 /// The keys that lead to a table, such as `payments` and `retry`.
@@ -24,7 +24,7 @@ pub(super) type Path = Vec<String>;
 #[derive(Debug)]
 pub(super) struct Applied {
     pub(super) differences: Differences,
-    /// The tables for stacks and parts that do not exist.
+    /// The tables for stacks and layers that do not exist.
     pub(super) unused: Vec<String>,
     pub(super) phase: Phase,
 }
@@ -42,7 +42,7 @@ pub(super) fn report(
             &[("outcome", outcome)],
         )
     };
-    // Both, so that each has a series from the start.
+    // Register both counters, so that both series exist from the first load.
     let applied = count("applied");
     let rejected = count("rejected");
     let Applied {
@@ -181,7 +181,8 @@ impl Unused {
         self.0.lock().paths.contains(&owned(path))
     }
 
-    /// Returns the first names. The table of a key is unused until the first call of that key.
+    /// Returns the names of the first few unused tables. A key's table is unused until the first
+    /// call with that key, so it is included only if `with_keys` is true.
     pub(super) fn names(&self, with_keys: bool) -> Vec<String> {
         let all = self.0.lock();
         let is_key = |path: &Path| path.get(1).is_some_and(|name| name == KEYS);

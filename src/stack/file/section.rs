@@ -17,12 +17,12 @@ use super::names::nearest;
 use super::reader::{Misread, Why, read, switch};
 use super::report::owned;
 
-/// The keys that a section can have beside the names of parts.
+/// The keys that a section can have beside the names of layers.
 pub(super) const PRESET: &str = "preset";
 pub(super) const OPTIONAL: &str = "optional";
 pub(super) const KEYS: &str = "keys";
 
-/// A table of a balancer. Each of its entries is a setting of its own.
+/// The balancer's table of weights. Its entries are merged one by one, like separate settings.
 const WEIGHTS: &str = "weights";
 
 /// The setting that a single value stands for, as in `timeout = "5s"`.
@@ -76,7 +76,7 @@ impl<'a> Section<'a> {
         })
     }
 
-    /// The same for a key that must have a table.
+    /// As [`get`](Self::get), but returns an error if `name` is not a table.
     pub(super) fn table(&self, name: &str) -> Result<Self, SettingsError> {
         let allowed = format!(
             "a table, such as [{}]",
@@ -93,7 +93,7 @@ impl<'a> Section<'a> {
         [&self.path, inner].concat()
     }
 
-    /// Records that a stack with these parts has got the settings of this section.
+    /// Records that a stack has used this section's tables with these names.
     pub(super) fn mark_as_used(&self, tables: &[TableName]) {
         for table in tables
             .iter()
@@ -103,18 +103,18 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Returns the time since which a table of faults has had its contents.
+    /// Returns when a `chaos` table last changed.
     pub(super) fn since(&self, table: &str) -> Option<Instant> {
         let path = owned(&self.path_to(&[table]));
         let (_, since) = self.document.faults.get(&path)?;
         Some(*since)
     }
 
-    /// Returns the tables of faults in this section and below it, with their paths.
+    /// Returns the `chaos` tables in this section and below it, with their paths.
     pub(super) fn faults(&self) -> Vec<(Vec<String>, Value)> {
         let mut found = Vec::new();
         for (name, value) in self.entries {
-            // The names of parts are in the table of a stack, or in that of a key.
+            // Layers are named in a stack's table (depth 1), or in a key's table (depth 3).
             if matches!(self.path.len(), 1 | 3) && name.starts_with("chaos") {
                 found.push((owned(&self.path_to(&[name])), value.clone()));
             } else if let Some(inner) = self.get(name).filter(|_| self.path.len() < 3) {
@@ -139,7 +139,8 @@ impl<'a> Section<'a> {
         switch(value).ok_or_else(|| self.wrong_value(&[OPTIONAL], "true or false"))
     }
 
-    /// Returns the settings in the table of a part, under their present names.
+    /// Returns the settings in a layer's table. Former names of settings are replaced by the
+    /// current ones.
     pub(super) fn settings(&self, table: &str, kind: &str) -> Result<Table, SettingsError> {
         let main = MAIN_SETTINGS.iter().find(|(each, _)| *each == kind);
         let one = |name: &str, value: Value| Ok(Table::from_iter([(name.to_owned(), value)]));
@@ -147,7 +148,8 @@ impl<'a> Section<'a> {
             None => return Ok(Table::new()),
             Some(Value::Table(keys)) => keys,
             Some(value) => match (switch(value), main) {
-                // Each form sets both settings, so that it has the same effect with any code.
+                // Set both `on` and `share`, so that the effect does not depend on the code's
+                // settings.
                 (is_on, _) if kind == "switch" => {
                     let share = is_on.map_or_else(|| value.clone(), |_| "100%".into());
                     let on = Value::from(is_on.unwrap_or(true));
@@ -173,10 +175,10 @@ impl<'a> Section<'a> {
         Ok(with_present_names(keys.clone()))
     }
 
-    /// Returns the settings of a part: those of this section, over those of `base`.
+    /// Returns `base` with this section's settings for the layer merged into it.
     pub(super) fn over(&self, base: &PartConfig, table: &str) -> Result<PartConfig, SettingsError> {
         let mut keys = written(base);
-        // These stay unset, so that they follow the settings of the section.
+        // Unset settings stay unset, so that they are derived from this section's settings.
         let unset = base.unset();
         keys.retain(|name, _| !unset.contains(&name));
         let mut own = self.settings(table, base.kind())?;
@@ -256,12 +258,13 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Reads the settings of a part.
+/// Reads the settings of a layer.
 pub(super) fn config(kind: &str, keys: Table) -> Result<PartConfig, Misread> {
     read(&Table::from_iter([(kind.to_owned(), keys.into())]).into())
 }
 
-/// Returns the settings of a part under their present names. Some defaults are left out.
+/// Serializes a layer's settings to a table, with the current names of the settings. Some defaults
+/// are left out.
 pub(super) fn written(config: &PartConfig) -> Table {
     match Table::try_from(config).map(|mut root| root.remove(config.kind())) {
         Ok(Some(Value::Table(keys))) => with_present_names(keys),

@@ -16,8 +16,9 @@ use super::section::Section;
 use super::text::{self, Contents};
 use super::{SettingsError, tables};
 
-/// Files in the order of their first load, then texts in that order, then the applied value, then
-/// environment variables.
+/// The sources from the lowest priority to the highest: files, texts, the value of
+/// `Registry::apply`, and environment variables. Files and texts are each in the order of their
+/// first load.
 #[derive(Debug, Default)]
 pub(in crate::stack) struct SourceList(Vec<Source>);
 
@@ -25,18 +26,19 @@ pub(in crate::stack) struct SourceList(Vec<Source>);
 struct Source {
     origin: Origin,
     id: Id,
-    /// The settings in force, and the time of their load.
+    /// The settings that currently apply, and the time of their load.
     good: Option<(Arc<Document>, Instant)>,
     /// The error of the last change, and the time of the first of consecutive errors.
     rejected: Option<(SettingsError, Instant)>,
     gauge: Level,
     /// The last contents of a file.
     seen: Option<Contents>,
-    /// True if a new stack, or a change of another source, may have ended the rejection.
+    /// True if the rejected contents should be tried again. A new stack, or a change of another
+    /// source, may have made them valid.
     is_due: bool,
 }
 
-/// The rank of a source, and its name among those of that rank.
+/// The priority of a source's kind, and its name among the sources of that kind.
 #[derive(Debug, PartialEq, Eq)]
 struct Id {
     rank: u8,
@@ -46,7 +48,7 @@ struct Id {
 impl Origin {
     fn id(&self) -> Id {
         let (rank, name) = match self {
-            // Links are not followed, because Kubernetes exchanges them.
+            // Symbolic links are not resolved, because Kubernetes replaces them on each update.
             Self::File(path) => (0, path::absolute(path).unwrap_or_else(|_| path.clone())),
             Self::Text(name) => (1, name.into()),
             Self::Applied => (2, PathBuf::new()),
@@ -124,7 +126,7 @@ impl SourceList {
         Ok(applied)
     }
 
-    /// Gives a file its place in the order, before it is read.
+    /// Reserves a file's position in the order of sources, before the file is read.
     pub(super) fn reserve(&mut self, origin: &Origin) {
         self.entry(origin);
     }
@@ -144,7 +146,8 @@ impl SourceList {
     }
 
     /// Applies all sources to a new stack. If they contradict its code, it keeps the settings of
-    /// the code. Returns the report of that, to be run without the lock.
+    /// the code. In that case, returns a closure that reports the error. Call it after releasing
+    /// the lock.
     pub(in crate::stack) fn welcome(
         &mut self,
         stack: &StackHandle,
@@ -239,7 +242,8 @@ impl SourceList {
         })
     }
 
-    /// Lets the next read of a source try again, if one of its settings did not fit.
+    /// Marks each source that was rejected because of a setting or a name, so that its next read
+    /// tries again.
     fn retry_rejected(&mut self) {
         for source in &mut self.0 {
             let error = source.rejected.as_ref();
@@ -301,8 +305,8 @@ impl Source {
         self.gauge.set(error.is_some().into());
     }
 
-    /// Rejects the text of a watched file if it was probably cut. The first text is read as `load`
-    /// reads it.
+    /// Rejects the text of a watched file if it was probably truncated. The first text is accepted
+    /// without this check, as in `load`.
     fn check_end(&self, text: &str, contents: &Contents) -> Result<(), SettingsError> {
         let is_first = self.seen.as_ref().is_none_or(|seen| seen == contents);
         match self.document() {
@@ -313,7 +317,8 @@ impl Source {
     }
 }
 
-/// Dates the tables of injected faults, so that their end is the same for stacks that come later.
+/// Records when each `chaos` table last changed, so that its faults end at the same time in stacks
+/// that are built later.
 fn with_dates(mut new: Document, last: Option<&Document>) -> Document {
     for (path, table) in Section::root(&new).faults() {
         let since = match last.and_then(|last| last.faults.get(&path)) {

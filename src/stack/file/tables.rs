@@ -1,7 +1,7 @@
-//! Checks the names of stacks, keys and parts in a source.
+//! Checks the names of stacks, keys and layers in a source.
 //!
 //! A table may be for a stack that does not exist now. Only a name that is new in its source can be
-//! rejected for that, so a stack that ends never blocks a later change.
+//! rejected for that, so a stack that was dropped never blocks a later change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,8 @@ use super::reader::{Misread, Why};
 use super::report::Path;
 use super::section::{KEYS, OPTIONAL, PRESET, Section, config};
 
-/// The most names that are compared with those of all stacks. It keeps a load linear.
+/// The maximum number of unknown names that are checked for typos. It keeps the time of a load
+/// linear.
 const COMPARED: usize = 32;
 
 /// Checks a document, and returns the tables that no stack has used so far. `last` is the previous
@@ -60,7 +61,7 @@ pub(super) fn check(
     Ok(unused)
 }
 
-/// The check of the table of one name.
+/// Checks the top-level table with one stack name.
 struct Check<'a> {
     /// The stacks with this name.
     stacks: &'a [&'a StackHandle],
@@ -84,7 +85,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Checks all entries of a section but the `others`.
+    /// Checks each layer's table in a section. Skips the entries that are named in `others`.
     fn parts(&mut self, section: &Section<'_>, others: &[&str]) -> Result<(), SettingsError> {
         section.preset()?;
         let own: Vec<_> = self
@@ -134,7 +135,7 @@ impl Check<'_> {
             [] => all.clone(),
             _ => own.iter().map(AsRef::as_ref).collect(),
         };
-        // `trace` is not a slip of `rate`, even if the stack has only a rate limit.
+        // `trace` is not a typo of `rate`, even if the stack has only a rate limit.
         let nearest = nearest(table, &[&all[..], &[KEYS, OPTIONAL]].concat())
             .filter(|name| kind_of(table).is_none() && *name != table)
             .filter(|name| known.contains(name) || !all.contains(name));
@@ -153,8 +154,9 @@ impl Check<'_> {
     }
 }
 
-/// Checks the table of a part that no stack has now. Most ranges depend on the code's settings, and
-/// are checked when the stack is built. A zero that is out of range is so in every stack.
+/// Checks the table of a layer that no stack has yet. Most ranges depend on the code's settings,
+/// and are checked when the stack is built. Only an invalid zero is rejected here, because it is
+/// invalid in every stack.
 fn check_alone(section: &Section<'_>, table: &str, kind: &str) -> Result<(), SettingsError> {
     let Ok(default) = config(kind, Table::new()) else {
         let allowed = "left out, because the program was built without the feature of this part";
@@ -172,7 +174,7 @@ fn check_alone(section: &Section<'_>, table: &str, kind: &str) -> Result<(), Set
     }
 }
 
-/// Returns the kind of the part that a table is for: `rate` for `rate` and `rate_2`.
+/// Returns the kind of the layer that a table is for: `rate` for `rate` and `rate_2`.
 fn kind_of(table: &str) -> Option<&'static str> {
     let name = match table.rsplit_once('_') {
         Some((kind, number)) if number.parse().is_ok_and(|number: u8| number > 1) => kind,
@@ -181,7 +183,7 @@ fn kind_of(table: &str) -> Option<&'static str> {
     kinds().iter().copied().find(|kind| *kind == name)
 }
 
-/// Returns the kinds of all parts. Serde names them when it meets another one.
+/// Returns all kinds of layers. They are taken from the deserializer's error for an unknown kind.
 fn kinds() -> &'static [&'static str] {
     match config("", Table::new()) {
         Err(Misread {

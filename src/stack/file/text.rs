@@ -1,4 +1,4 @@
-//! Reads a file as people save it: in UTF-8 or UTF-16, with or without a byte-order mark.
+//! Reads a settings file in UTF-8 or UTF-16, with or without a byte-order mark.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -76,9 +76,11 @@ pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
     })
 }
 
-/// Checks that a watched file was not cut within a line. `last` is its text that is in force.
+/// Checks that a watched file was not truncated within a line. `last` is the file's text that
+/// currently applies.
 ///
-/// A file that never had a line break at its end is only compared with that text.
+/// If `last` has no final line break, the new text is rejected only if it is a prefix of `last` and
+/// has none either.
 pub(super) fn check_end(text: &str, last: &str) -> Result<(), SettingsError> {
     let has_end = |text: &str| text.trim_end_matches([' ', '\t']).ends_with('\n');
     let is_start_of_last = last.strip_prefix(text).is_some_and(|rest| !rest.is_empty());

@@ -1,4 +1,4 @@
-//! Looks for changes of a settings file.
+//! Polls a settings file for changes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::time::runtime;
 use super::document::Origin;
 use super::text::{self, Contents};
 
-/// The time between two looks at the file.
+/// The time between two reads of the file.
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// The time for which a changed file must stay the same. Some programs empty a file, and then write

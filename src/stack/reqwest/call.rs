@@ -37,14 +37,15 @@ pub(super) type Sent<'a> = BoxFuture<'a, Result<Response, BoxError>>;
 /// Sends one request, with a client or with the rest of a middleware chain.
 pub(super) type Sender<'a> = dyn Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a;
 
-/// The longest recording of a stream, in bytes.
+/// The maximum size of a streamed body that is recorded for retries, in bytes.
 const STREAM_MAX: usize = 64 << 10;
 
-/// The same for a multipart body of a known length. reqwest streams it even if it is in memory.
+/// The same maximum for a multipart body of a known length. reqwest streams it even if it is in
+/// memory.
 const MULTIPART_MAX: usize = 64 << 20;
 
-/// The longest body in memory that `while_uploading` leaves whole, in bytes. The buffers of a
-/// connection take about as much at once, so its chunks would show no progress.
+/// The largest in-memory body that `while_uploading` sends as one chunk, in bytes. A connection's
+/// buffers take about as much at once, so smaller chunks would not show any progress.
 const WHOLE_UPLOAD_MAX: usize = 256 << 10;
 
 /// Converts the caller's request, so that the layers can copy it.
@@ -119,8 +120,8 @@ impl Original {
         }
     }
 
-    /// Converts the head of an attempt. reqwest's conversion prints and parses the URL, which takes
-    /// 7,600 instructions (`benches/server`, table `reqwest`).
+    /// Converts the method, URL and headers of an attempt. reqwest's conversion prints and parses
+    /// the URL, which takes 7,600 instructions (`benches/server`, table `reqwest`).
     fn restore(&self, head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
         let convert = |head| reqwest::Request::try_from(http::Request::from_parts(head, ""));
         if head.uri != self.url.as_str() {
@@ -152,13 +153,13 @@ fn in_memory(body: &dyn Any) -> Option<&Bytes> {
 /// A request that is ready to be sent.
 pub(super) struct Outgoing {
     request: reqwest::Request,
-    /// `None` for a second request of one attempt.
+    /// `None` if this is the second request of one attempt, which only a cache's fetch can send.
     witness: Option<Witness>,
 }
 
 impl Outgoing {
-    /// Converts the request of one attempt. A body in memory stays one: reqwest follows a 307 only
-    /// with such a body, and a middleware that signs requests reads it.
+    /// Converts the request of one attempt. An in-memory body is not turned into a stream: reqwest
+    /// follows a 307 only with such a body, and a middleware that signs requests reads it.
     fn new<B>(request: http::Request<B>, original: &Original) -> reqwest::Result<Self>
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
@@ -248,9 +249,9 @@ impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeout
 
 /// The attempts of one call.
 struct Attempts<F: ?Sized> {
-    /// The attempts that have started, without those that are known to have stayed here.
+    /// The number of attempts that have started, minus those that provably were not sent.
     sent: Lock<u32>,
-    /// The end of the request's own timeout, if a cache's fetch runs without it.
+    /// When the request's own timeout expires, if that timeout was removed for a cache's fetch.
     lifted: Lock<Option<Deadline>>,
     origin: Origin,
     original: Original,
@@ -324,7 +325,8 @@ impl<'a> Transport<'a> {
             .timeout
             .and_then(|_| *self.attempts.lifted.lock());
         let response = Response::from(response.map(|body| match lifted {
-            // A cache passes a stream on to its caller, whose timeout covers the body too.
+            // A cache may forward a streamed body to the caller, so the caller's timeout must still
+            // limit that body.
             Some(end) => {
                 let body = TimedBody::new(body, BodyLimits::until(end), "request");
                 Body::wrap(ShowsTimeouts { body })
@@ -337,8 +339,9 @@ impl<'a> Transport<'a> {
         response
     }
 
-    /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
-    /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
+    /// Removes one caller's timeout from a cache's fetch, which the stack's own limits bound. It
+    /// sets `Duration::MAX`, because with `None` the client's timeout would apply, and that may be
+    /// shorter.
     fn lift_timeout(&self, fetch: &mut reqwest::Request) {
         let timeout = self.attempts.original.timeout;
         *self.attempts.lifted.lock() = timeout.map(Deadline::within);
@@ -391,7 +394,7 @@ where
 pub struct AttemptFuture<'a> {
     transport: Transport<'a>,
     sent: Sent<'a>,
-    /// Only for the fetch of a cache.
+    /// A copy to send if the request is redirected and gets a 304. Only a cache's fetch has one.
     spare: Option<UnconditionalCopy>,
     /// True from the first poll, which sends the request.
     is_counted: bool,

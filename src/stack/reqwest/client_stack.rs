@@ -1,4 +1,4 @@
-//! One type for all stacks of HTTP clients.
+//! A type-erased stack for HTTP clients.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::stack::{PerKeyLayer, StackHandle, StackLayer};
 use super::call::{Request, Transport};
 use super::{HttpStack, Sending};
 
-/// Any stack of [`Stack::client`](crate::stack::Stack::client), whichever parts it has, or a
+/// Any stack of [`Stack::client`](crate::stack::Stack::client), whichever layers it has, or a
 /// [`PerKeyLayer`] of such stacks. Its clones share all state.
 ///
 /// It works with [`send_with`](super::SendWith::send_with), and as a middleware of
@@ -45,7 +45,7 @@ struct Parts<S: ?Sized> {
 }
 
 impl ClientStack {
-    /// Returns a handle that reads and changes the settings of all parts, and of all keys.
+    /// Returns a handle that reads and changes the settings of all layers, and of all keys.
     pub fn handle(&self) -> &StackHandle {
         &self.parts.handle
     }

@@ -46,7 +46,7 @@ where
     }
 }
 
-/// The same with a stack for each key.
+/// Sends each request through the stack of its key, as the middleware of [`StackLayer`] does.
 #[async_trait]
 impl<K: 'static, L: 'static> Middleware for PerKeyLayer<K, L>
 where
@@ -64,7 +64,8 @@ where
     }
 }
 
-/// The same for a stack of any type. If it has a cache, each call fails: use [`BuildWith`].
+/// Sends each request as the middleware of [`StackLayer`] does. If the stack has a cache, each call
+/// fails: use [`BuildWith`].
 #[async_trait]
 impl Middleware for ClientStack {
     async fn handle(
@@ -107,7 +108,8 @@ fn send_next<'a>(
     next: &Next<'a>,
     extensions: &'a Lock<&mut Extensions>,
 ) -> Sent<'a> {
-    // A hedge runs beside another attempt, so each attempt has a copy and writes it back.
+    // A hedge runs concurrently with another attempt. So each attempt works on a copy of the
+    // extensions, and writes it back.
     let next = next.clone();
     outgoing.send(move |request| async move {
         let mut own = extensions.lock().clone();
@@ -141,14 +143,15 @@ impl BuildWith for ClientBuilder {
         let last = Last {
             stack: Box::new(stack),
             client: attempts(Self::new(outer.as_ref().clone())).build(),
-            // Each `RandomState` has other keys.
+            // A random id: each `RandomState` has different hash keys.
             id: RandomState::new().hash_one(()),
         };
         Self::from_client(outer).with(last).build()
     }
 }
 
-/// The end of a chain. It owns the chain of the attempts.
+/// The last middleware of the outer chain. It owns the stack, and the chain that runs for each
+/// attempt.
 struct Last {
     stack: Box<dyn HttpStack>,
     client: ClientWithMiddleware,
@@ -192,7 +195,7 @@ fn to_http(request: Request, extensions: &Extensions) -> reqwest::Result<call::R
     Ok(request)
 }
 
-/// The classifier reads reqwest's error only if nothing wraps it.
+/// Unwraps reqwest's error, because the classifier does not recognise it inside a wrapper.
 fn from_theirs(error: TheirError) -> BoxError {
     match error {
         TheirError::Reqwest(error) => error.into(),
@@ -210,12 +213,13 @@ fn to_theirs(error: Error<BoxError>) -> TheirError {
     }
 }
 
-/// A stack that can send with the rest of a chain, which it only borrows.
+/// A stack that can send its attempts through the borrowed rest of a middleware chain.
 pub trait InChain: Send + Sync {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a>;
 }
 
-/// Turns an error about lifetimes into one that shows the bound [`InChain`] and its comment.
+/// Layers that include no cache. This bound turns a compiler error about lifetimes into one that
+/// shows the bound [`InChain`] and its comment.
 pub trait WithoutCache {}
 
 impl<A, D, B, R, M, K, C, Y, T, I> WithoutCache for Client<(A, D, B), R, M, K, C, Y, T, I> where
@@ -247,7 +251,7 @@ where
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
         let stack = self.stack_of(&request);
-        // The key keeps its stack while this future holds it.
+        // The key's stack is not evicted while this future holds it.
         Box::pin(async move { InChain::send((*stack).as_ref(), transport, request).await })
     }
 }

@@ -53,12 +53,12 @@ pub trait SendWith {
     /// | Body | Can be sent again |
     /// |---|---|
     /// | in memory: JSON, a form, bytes, text | at any size, without a copy |
-    /// | multipart of a known length | up to 64 MiB and 1024 pieces: about 250 parts, or 4 MiB of a file |
+    /// | multipart of a known length | up to 64 MiB and 1024 chunks: about 250 parts, or 4 MiB of a file |
     /// | any other stream | up to 64 KiB |
     ///
     /// A longer body is sent once.
     ///
-    /// # A POST without a key
+    /// # A POST without an idempotency key
     /// It is sent again if the TCP connection to its own address failed. It is not sent again after
     /// a failure of DNS, TLS or a proxy, or after the client's connect timeout: reqwest's error
     /// does not show whether a redirect came first. If the client follows no redirects,
@@ -132,7 +132,7 @@ fn start(
     Ok((attempts, sending))
 }
 
-/// The questions that callers ask of reqwest's own error. [`inner`](Self::inner) has the others.
+/// Shortcuts for common checks of reqwest's error. For the others, use [`inner`](Self::inner).
 impl CallError<reqwest::Error> {
     /// Returns true if the last attempt failed to connect.
     pub fn is_connect(&self) -> bool {
@@ -228,7 +228,7 @@ where
 {
     fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
         let stack = self.stack_of(&request);
-        // The key keeps its stack while this future holds it.
+        // The key's stack is not evicted while this future holds it.
         Box::pin(async move { (*stack).as_ref().send(transport, request).await })
     }
 }

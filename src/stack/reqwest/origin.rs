@@ -1,4 +1,5 @@
-//! Describes the client of a request to a cache and a switch, which cannot see its headers.
+//! Describes a request's reqwest client to the cache and the switch, which cannot see the client's
+//! default headers.
 
 use std::time::Duration;
 
@@ -14,13 +15,13 @@ use super::call::Request;
 #[derive(Default)]
 pub(super) struct Origin {
     client: Option<Client>,
-    /// `None` if only its text identifies the client.
+    /// `None` if only its `Debug` text identifies the client.
     id: Option<u64>,
     timeout: Option<Duration>,
 }
 
 impl Origin {
-    /// For a request that any client may have made.
+    /// Describes a request whose client has no id, as with `send_with`.
     pub(super) fn any(client: &Client, request: Option<&reqwest::Request>) -> Self {
         Self {
             client: Some(client.clone()),
@@ -29,7 +30,7 @@ impl Origin {
         }
     }
 
-    /// For a request of the one client with this `id`.
+    /// Describes a request of the client with this `id`.
     pub(super) fn known(id: u64, client: &Client, request: &reqwest::Request) -> Self {
         Self {
             client: Some(client.clone()),
@@ -38,7 +39,8 @@ impl Origin {
         }
     }
 
-    /// Adds the default headers in which a switch finds its user. The client would add them later.
+    /// Adds the client's default headers from which a switch reads the user. reqwest would add them
+    /// only after the switch.
     pub(super) fn add_users(&self, stack: &StackHandle, request: &mut Request) {
         let names = stack.parts().iter().flat_map(|part| match part {
             Part::Switch(switch) => switch.user_headers(),
@@ -55,7 +57,7 @@ impl Origin {
         self.client.as_ref().map(ClientText::of).unwrap_or_default()
     }
 
-    /// Adds the description to `request`, if `stack` has a cache.
+    /// Adds a description of the client to the extensions of `request`, if `stack` has a cache.
     #[cfg(feature = "cache")]
     pub(super) fn describe(&self, stack: &StackHandle, request: &mut Request) {
         if stack.parts().iter().any(|part| part.kind() == "cache") {
@@ -86,7 +88,7 @@ fn add_default(text: &ClientText, name: HeaderName, request: &mut Request) {
     let Some(value) = text.default_header(&name) else {
         return;
     };
-    // A full map of headers stays as it is.
+    // If the header map is full, the header is left out.
     if let Ok(entry) = request.headers_mut().try_entry(name) {
         let _ = entry.or_try_insert(value);
     }

@@ -1,4 +1,4 @@
-//! Finds out whether the request of an attempt never left.
+//! Finds out whether an attempt's request was never sent, or was redirected.
 //!
 //! reqwest follows redirects, and its error has the first URL, whichever request failed. So a POST
 //! may have run before a connection was refused. Both of these must hold to rule that out:
@@ -26,14 +26,14 @@ use crate::guess::reqwest::{BodyMark, Marked, is_placeholder};
 use crate::http::Redirected;
 use crate::transport::Unsent;
 
-/// Watches one attempt.
+/// Checks one attempt for signs of a redirect.
 #[derive(Default)]
 pub(super) struct Witness {
     /// `None` for a safe request without a body.
     body: Option<BodyMark>,
     /// The URL of a request with a body.
     url: Option<Url>,
-    /// reqwest drops a stream once it is sent, so its mark shows no redirect.
+    /// reqwest drops a stream once it is sent, so a dropped stream is not a sign of a redirect.
     is_stream: bool,
     redirects: Option<RedirectWatch>,
 }
@@ -46,7 +46,7 @@ impl Witness {
         body
     }
 
-    /// Notes the request that is about to be sent.
+    /// Records the URL and the kind of body of the request that is about to be sent.
     pub(super) fn note(&mut self, request: &Request) {
         let Some(body) = request.body() else {
             return;
@@ -56,8 +56,8 @@ impl Witness {
         self.redirects = Some(RedirectWatch::default());
     }
 
-    /// Runs the attempt. If its request never left, the error is an [`Unsent`]. A
-    /// response after a redirect is marked as [`Redirected`].
+    /// Runs the attempt. If its request was never sent, the error is an [`Unsent`]. A response
+    /// after a redirect is marked as [`Redirected`].
     pub(super) async fn watch<F>(&mut self, mut attempt: Pin<&mut F>) -> Result<Response, BoxError>
     where
         F: Future<Output = Result<Response, BoxError>>,
@@ -99,8 +99,8 @@ impl Witness {
     }
 }
 
-/// Returns whether the address that `error` failed to connect to is one of its URL. Returns `None`
-/// if either is unknown.
+/// Returns whether the address that `error` failed to connect to belongs to the request's own URL.
+/// Returns `None` if either address is unknown.
 async fn failed_at_own_address(error: &reqwest::Error) -> Option<bool> {
     let failed = failed_address(error)?;
     let url = error.url()?.clone();
