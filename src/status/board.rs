@@ -1,4 +1,4 @@
-//! Renders the page once for all readers.
+//! Caches the rendered page and JSON, so that all clients share one rendering.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,11 +17,12 @@ use super::overview::Overview;
 use super::page;
 use super::survey::Survey;
 
-/// The histories of the stacks, and the last renderings. Calls take none of its locks.
+/// The histories of the stacks, and the last renderings. Calls through the stacks never take these
+/// locks.
 #[derive(Debug)]
 pub(super) struct Board {
     survey: Lock<Survey>,
-    /// The number of stacks at the last survey. `None` before the first.
+    /// The number of stacks at the collector's last run. `None` before the first run.
     stacks: Lock<Option<usize>>,
     page: Lock<Option<Arc<Rendered>>>,
     json: Lock<Option<Arc<Rendered>>>,
@@ -37,7 +38,7 @@ pub(super) enum Form {
 #[derive(Debug)]
 pub(super) struct Rendered {
     pub(super) at: Instant,
-    /// As HTML.
+    /// The page's title, escaped for HTML.
     pub(super) title: String,
     pub(super) text: Bytes,
 }
@@ -93,7 +94,8 @@ impl Board {
     }
 }
 
-/// Returns a rendering that is younger than `age_max`, or as young as the number of stacks allows.
+/// Returns a rendering that is younger than `age_max`. With many stacks, it may be older; see
+/// `rendering_lasts`.
 pub(super) async fn rendered(shared: &Arc<Shared>, form: Form, age_max: Duration) -> Arc<Rendered> {
     let now = time::now();
     match shared.board.fresh(form, age_max, now) {
@@ -105,7 +107,7 @@ pub(super) async fn rendered(shared: &Arc<Shared>, form: Form, age_max: Duration
 fn render(shared: &Shared, form: Form, age_max: Duration, now: Instant) -> Arc<Rendered> {
     let (board, degraded_at) = (&shared.board, *shared.degraded_at.lock());
     let mut survey = board.survey.lock();
-    // Another reader may have rendered it in the meantime.
+    // Another request may have rendered it in the meantime.
     if let Some(fresh) = board.fresh(form, age_max, now) {
         return fresh;
     }
@@ -125,7 +127,7 @@ fn render(shared: &Shared, form: Form, age_max: Duration, now: Instant) -> Arc<R
     new
 }
 
-/// Completes each slot of the histories, also while the page has no reader.
+/// Runs the collector at the end of each time slot, even while no client has the page open.
 pub(super) async fn survey_often(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let now = time::now();
@@ -142,7 +144,8 @@ pub(super) async fn survey_often(shared: Weak<Shared>) {
     }
 }
 
-/// Runs work on all stacks. With many stacks, it would delay the other tasks of this thread.
+/// Runs `work`. With many stacks it runs on a blocking thread, because it would delay the other
+/// tasks of this thread.
 async fn compute<T: Send + 'static>(
     shared: &Arc<Shared>,
     work: impl Fn(&Shared) -> T + Copy + Send + 'static,

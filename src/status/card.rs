@@ -47,7 +47,7 @@ impl Display for StackView {
 }
 
 impl StackView {
-    /// Writes a box for each part that is in trial.
+    /// Writes a box for each layer that is in a dry run.
     fn trials(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for part in &self.parts {
             let Some(TrialCounts {
@@ -74,14 +74,14 @@ impl StackView {
         Ok(())
     }
 
-    /// Writes a row for the reasons of failures, and one for each part.
+    /// Writes a row for the reasons of failures, and one for each layer.
     fn rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("<dl>")?;
         let traffic = self.recent.as_ref();
         if let Some(traffic) = traffic.filter(|traffic| !traffic.reasons.is_empty()) {
             write!(f, "<dt>reasons</dt><dd>{}</dd>", Reasons(traffic))?;
         }
-        // The parts of a `PerKeyLayer` are those of the keys without room.
+        // The layers that are listed for a `PerKeyLayer` are those of its overflow stack.
         if self.keys.is_none() {
             for row in self.figures() {
                 write!(f, "<dt>{}</dt><dd>{}", row.label, Escaped(&row.text))?;
@@ -101,7 +101,7 @@ impl StackView {
         f.write_str("</dl>")
     }
 
-    /// Writes the figures of all parts on one line.
+    /// Writes the stats of all layers on one line.
     fn line(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (at, figures) in self.figures().into_iter().enumerate() {
             write!(f, "{}{figures}", if at == 0 { "" } else { "; " })?;
@@ -109,7 +109,7 @@ impl StackView {
         Ok(())
     }
 
-    /// Returns the figures of the parts, by name: the circuit is first.
+    /// Returns the stats of the layers, sorted by label, which puts the circuit first.
     fn figures(&self) -> Vec<&Figures> {
         let parts = self.parts.iter();
         let mut all: Vec<_> = parts.filter_map(|part| part.figures.as_ref()).collect();
@@ -118,7 +118,7 @@ impl StackView {
     }
 }
 
-/// Writes the row of a part that has only settings: its time limits.
+/// Writes the row of a layer that has no stats. The row shows the layer's time limits.
 fn limits(f: &mut Formatter<'_>, part: &PartView, attempt_p99: Option<Latency>) -> fmt::Result {
     let (label, names, otherwise): (_, &[_], _) = match part.kind {
         "timeout" => ("timeout", &["limit"], "no limit"),
@@ -180,7 +180,7 @@ impl Display for Traffic {
     }
 }
 
-/// Writes the first degraded keys. The reader can open a list of the others.
+/// Writes the first few degraded keys, and an expandable list of the others.
 fn key_lists(f: &mut Formatter<'_>, keys: &Keys, id: &Escaped<'_>) -> fmt::Result {
     let shown = keys.degraded.min(KEYS_MAX);
     key_list(f, keys.listed.iter().take(shown))?;
@@ -225,7 +225,7 @@ impl Display for Figures {
     }
 }
 
-/// Writes settings with dotted names, as they may stand in a settings file.
+/// Writes settings with dotted names, as they can be written in a settings file.
 fn settings(f: &mut Formatter<'_>, name: &str, value: &Value) -> fmt::Result {
     let Value::Object(fields) = value else {
         let line = format!("{name} = {value}");

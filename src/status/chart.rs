@@ -9,7 +9,7 @@ pub(super) struct Charts<'a>(pub(super) &'a [Point]);
 
 const HEIGHT: f64 = 30.0;
 
-/// The class of a row of bars, and its value in a slot.
+/// A series of bars: its CSS class, and a function that returns its value for a time slot.
 type Bars = (&'static str, fn(&Point) -> f64);
 
 impl Display for Charts<'_> {
@@ -37,7 +37,7 @@ impl Display for Charts<'_> {
 }
 
 impl Charts<'_> {
-    /// Starts a figure. The second row of bars is in front of the first.
+    /// Opens a `<figure>` and writes its chart. The second series of bars is in front of the first.
     fn chart(&self, f: &mut Formatter<'_>, rows: [Bars; 2], top: f64) -> fmt::Result {
         write!(f, r#"<figure><svg viewBox="0 0 {CHART_SLOTS} {HEIGHT}" "#)?;
         f.write_str(r#"preserveAspectRatio="none" aria-hidden="true">"#)?;

@@ -25,7 +25,8 @@ use super::text::Text;
 /// returns an error, panics or passes its [time limit](Self::timeout).
 ///
 /// The first pass counts at once. Until then, an essential check runs every second, so an instance
-/// is ready soon after it is warm. Later, only two equal results of three change the health.
+/// is ready soon after it is warm. Later, its health state changes only if two of the last three
+/// results agree.
 ///
 /// The status page and the log show the text of the error, without passwords, tokens and the paths
 /// and queries of URLs. The id in a text such as `the oldest is saga "…"` stays.
@@ -128,7 +129,7 @@ impl fmt::Debug for Check {
     }
 }
 
-/// A check that runs, and its results.
+/// A running check, and its results.
 #[derive(Debug)]
 pub(super) struct Watched {
     pub(super) name: Text,
@@ -180,7 +181,8 @@ pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
 /// Runs a check once, in a task of its own: a panic ends only that task.
 async fn run(check: &Check, runs: &mut JoinSet<Result<(), BoxError>>) -> Result<(), Text> {
     while runs.try_join_next().is_some() {}
-    // Each further run would block one more thread.
+    // The last run has not ended, although it was aborted. Each further run would block one more
+    // thread.
     if !runs.is_empty() {
         return Err(Text::new("an earlier run still blocks its thread"));
     }

@@ -1,4 +1,4 @@
-//! The calls of a span of time, by reason and by duration.
+//! Counts the calls in a time span, by failure reason and by latency.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use crate::stack::Meters;
 use crate::telemetry::{Bucket, Reason, Recent};
 use crate::value::Ratio;
 
-/// Counts wrap around, as the counters of the layers do. Their differences are exact.
+/// Call counts by failure reason and by latency. They wrap around, as the layers' counters do, so
+/// their differences stay exact.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     pub(super) calls: u32,
@@ -158,7 +159,7 @@ impl Reader {
 
 #[cfg(test)]
 impl Counts {
-    /// Returns groups of equal calls: their number, their reason and their milliseconds.
+    /// Builds the counts from groups of equal calls: `(calls, failure reason, latency in ms)`.
     pub(super) fn of_groups(groups: &[(u32, Option<Reason>, u64)]) -> Self {
         let recent = Recent::new();
         for &(calls, reason, millis) in groups {

@@ -1,4 +1,4 @@
-//! Streams the status page to a reader, as server-sent events.
+//! Streams the status page to a client, as server-sent events.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -18,10 +18,10 @@ use super::board::{Form, rendered};
 use super::health::Shared;
 use super::places::{Place, STREAM_MAX};
 
-/// The time between two events. A reader that is slower gets fewer of them.
+/// The time between two events. A slow client gets fewer of them.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The events for one reader. Dropping it releases everything.
+/// The response body that streams events to one client. Dropping it frees the client's slot.
 pub(super) struct Events {
     next: Pin<Box<dyn Future<Output = Next> + Send>>,
 }
@@ -29,11 +29,12 @@ pub(super) struct Events {
 /// An event, or `None` after the last one.
 type Next = Option<(Bytes, Reader)>;
 
-/// It keeps no copy of the page, so a reader that stops reading holds only a few words.
+/// The state of one client's stream. It keeps no copy of the page, so a client that stops reading
+/// holds very little memory.
 struct Reader {
     shared: Arc<Shared>,
     ends: Option<Instant>,
-    /// The time at which the last page that it got was rendered.
+    /// When the last page that was sent to this client was rendered.
     sent: Option<Instant>,
     _place: Arc<Place>,
 }
@@ -57,8 +58,8 @@ impl Reader {
     async fn next(mut self) -> Next {
         loop {
             if self.sent.is_some() {
-                // A graceful shutdown waits for all streams. So browsers then connect for each
-                // event.
+                // A graceful shutdown waits for all streams. So while draining, a stream ends after
+                // one event, and browsers reconnect for the next.
                 let is_over = self.ends.is_some_and(|ends| time::now() >= ends);
                 if is_over || self.shared.is_draining() {
                     return None;

@@ -96,7 +96,7 @@ impl health_server::Health for Reporter {
     }
 }
 
-/// The present status, and then each change until the instance drains.
+/// Streams the current status, and then each change until the instance drains.
 struct Changes {
     health: Health,
     is_known: bool,
@@ -111,7 +111,8 @@ impl Stream for Changes {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             ready!(self.ticks.poll_tick(cx));
-            // The end waits for a tick too, because a client may watch again at once.
+            // The stream also waits for a tick before it ends, because a client may call `Watch`
+            // again at once.
             if self.has_drained {
                 return Poll::Ready(None);
             }

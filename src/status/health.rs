@@ -136,8 +136,8 @@ impl Health {
         self.check(name, check)
     }
 
-    /// Makes the instance not ready, for good. It waits for nothing: `shutdown::Shutdown` calls it,
-    /// and then stops the servers and their work.
+    /// Makes the instance permanently not ready. It waits for nothing: `shutdown::Shutdown` calls
+    /// it, and then stops the servers and their work.
     pub fn drain(&self) {
         let was_draining = std::mem::replace(&mut *self.shared.is_draining.lock(), true);
         if !was_draining {
@@ -159,7 +159,7 @@ impl Health {
         routes::probes(self)
     }
 
-    /// Returns all routes: the probes, the status page at `/`, and the same as `/state.json`. Nest
+    /// Returns all routes: the probes, the status page at `/`, and its data as `/state.json`. Nest
     /// the router under any path, behind authentication.
     ///
     /// From now on, the stacks of the registry count and time their calls for the page.

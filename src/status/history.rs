@@ -12,25 +12,25 @@ use crate::value::Ratio;
 use super::counts::StackCounts;
 
 pub(super) const SLOT: Duration = Duration::from_secs(5);
-/// The figures and the verdict are those of the last minute.
+/// The number of slots in one minute. The stats and the health state cover this window.
 pub(super) const WINDOW_SLOTS: u32 = 12;
 pub(super) const CHART_SLOTS: u32 = 60;
 
-/// Fewer failures in the time of the chart are not a problem.
+/// A stack is failing only if it has at least this many failures in the chart's five minutes.
 const FAILURES_MIN: u64 = 3;
 const SLOW_CALLS_MIN: u32 = 10;
-/// A median that is less than this above the usual p99 is not slow.
+/// A stack is slow only if its median exceeds the baseline p99 by more than this.
 const SLOWER_MIN: Duration = Duration::from_millis(100);
-/// After 15 minutes, slow calls become the usual ones.
+/// After this many slow slots (15 minutes), the higher latency becomes the new baseline.
 const SLOW_SLOTS_MAX: u32 = 180;
 
 #[derive(Debug, Default)]
 pub(super) struct History {
     window: VecDeque<(u32, StackCounts)>,
     points: VecDeque<Point>,
-    /// The first slot that was not compared with the usual durations yet.
+    /// The first slot that was not compared with the baseline latency yet.
     compared_until: u32,
-    /// The p99 of healthy slots, smoothed.
+    /// The baseline latency: a moving average of the p99 of healthy slots.
     usual: Option<Duration>,
     slow: Option<Slow>,
     failing_since: Option<u32>,
@@ -48,7 +48,7 @@ pub(super) struct Point {
     pub(super) p99: Option<Duration>,
 }
 
-/// Consecutive slots with a median above twice the usual p99.
+/// Consecutive slots with a median above twice the baseline p99.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slow {
     pub(super) since: u32,
@@ -86,7 +86,8 @@ impl History {
         }
     }
 
-    /// Forgets old slots, and renews the verdicts. `now` is the slot that is not complete yet.
+    /// Removes old slots, and decides again whether the stack is failing or slow. `now` is the
+    /// current, incomplete slot.
     pub(super) fn advance(&mut self, now: u32, degraded_at: Ratio) {
         let age = |slot: u32| now.saturating_sub(slot);
         self.window.retain(|(slot, _)| age(*slot) <= WINDOW_SLOTS);
@@ -125,7 +126,7 @@ impl History {
         )
     }
 
-    /// Compares a complete slot with the usual durations.
+    /// Compares a complete slot with the baseline latency.
     fn compare(&mut self, point: Point) {
         let (Some(median), Some(p99)) = (point.p50, point.p99) else {
             return;
@@ -143,10 +144,11 @@ impl History {
             median,
             usual_p99,
         });
-        // Failures are often fast. Healthy calls would then seem slow.
+        // Failures are often fast. If they lowered the baseline, healthy calls would later seem
+        // slow.
         if self.slow.is_none() && point.failed <= point.calls / 10 {
             let usual = self.usual.unwrap_or(p99);
-            // The slot in which calls become slow must not raise it much.
+            // The slot in which calls become slow must not raise the baseline much.
             let new = p99.min(usual.saturating_mul(2));
             self.usual = usual.saturating_mul(7).saturating_add(new).checked_div(8);
         }
@@ -160,7 +162,7 @@ impl History {
         self.slow.filter(|slow| slow.calls >= SLOW_CALLS_MIN)
     }
 
-    /// Returns the most frequent failure of the last attempts that failed.
+    /// Returns the most frequent failure reason of the latest update that had failed attempts.
     pub(super) const fn last_attempt_failure(&self) -> Option<Reason> {
         self.last_attempt_failure
     }
@@ -176,9 +178,10 @@ impl History {
     }
 }
 
-/// Returns the number of calls without a good result, and the number of all calls.
+/// Returns the number of unsuccessful calls, and the number of all calls.
 ///
-/// Some callers always leave early. If most do, they have waited in vain.
+/// Cancelled calls count as unsuccessful only if they are more than half, because some callers
+/// always cancel early.
 fn unanswered<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
     let (mut calls, mut failed, mut cancelled) = (0_u64, 0_u64, 0_u64);
     for point in points {

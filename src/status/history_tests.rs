@@ -11,7 +11,8 @@ struct Run {
 }
 
 impl Run {
-    /// Runs slots with the same groups of calls: their number, reason and milliseconds.
+    /// Simulates `slots` time slots, each with these groups:
+    /// `(calls, failure reason, latency in ms)`.
     fn slots(&mut self, slots: u32, groups: &[(u32, Option<Reason>, u64)]) -> &History {
         let counts = StackCounts {
             calls: Counts::of_groups(groups),

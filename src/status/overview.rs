@@ -21,7 +21,8 @@ use super::text::Text;
 use super::traffic::Traffic;
 use super::units::{Date, Since};
 
-/// Serialized for programs. Its `Display` is the content of the status page.
+/// The state of this instance. It serializes as `/state.json`, and its `Display` is the content of
+/// the status page.
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
     pub(super) status: Readiness,
@@ -48,7 +49,7 @@ pub(super) struct CheckView {
     pub(super) turned: Option<Since>,
     #[serde(rename = "checked_seconds_ago")]
     pub(super) checked: Option<Age>,
-    /// Only if the check fails.
+    /// The last error. `None` unless the check is failing.
     pub(super) error: Option<Text>,
 }
 
@@ -70,7 +71,7 @@ pub(super) struct StackView {
     pub(super) degraded: bool,
     #[serde(skip)]
     pub(super) state: State,
-    /// `server` or `client`, if the parts show it.
+    /// `server` or `client`, if that can be inferred from the layers.
     pub(super) role: Option<&'static str>,
     pub(super) recent: Option<Traffic>,
     pub(super) parts: Vec<PartView>,
@@ -78,17 +79,17 @@ pub(super) struct StackView {
     pub(super) keys: Option<Keys>,
 }
 
-/// The verdict on a stack, the worst first.
+/// The health state of a stack, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     /// Too many calls fail, or the circuit is open.
     Failing,
-    /// Calls are slow, a part is at its limit, or a key has a problem.
+    /// Calls are slow, a layer is at its limit, or a key has a problem.
     Degraded,
     Healthy,
 }
 
-/// The stacks of single keys.
+/// The stacks of a `PerKeyLayer`'s keys.
 #[derive(Debug, Serialize)]
 pub(super) struct Keys {
     pub(super) total: usize,
@@ -143,7 +144,7 @@ impl Overview {
     }
 }
 
-/// Makes the views of the last survey.
+/// Builds the views from the collector's last run.
 struct Moment<'a> {
     survey: &'a Survey,
     date: Date,
@@ -227,7 +228,8 @@ impl Moment<'_> {
         }
     }
 
-    /// Adds up the trials of one part in a stack and in its keys. Keys can share a layer.
+    /// Adds up one layer's dry-run counts over a stack and its keys. A layer that several keys
+    /// share is counted once.
     fn trial(&self, stack: &Listed, slot: Slot) -> Option<TrialCounts> {
         let mut seen = HashSet::new();
         iter::once(stack)

@@ -24,7 +24,8 @@ pub(super) fn page(rendered: &Rendered, base: &str, nonce: &str) -> String {
     let event = String::from_utf8_lossy(&rendered.text);
     let content = event.trim_start_matches(EVENT_START).trim_end();
     let frame = TEMPLATE.replace("{nonce}", nonce);
-    // Names may contain these marks. Each one is the first of its kind when it is replaced.
+    // A name in the content may look like a placeholder. In this order, the first match is always
+    // the template's own placeholder.
     frame
         .replacen("{base}", &Escaped(base).to_string(), 1)
         .replacen("{content}", content, 1)

@@ -17,10 +17,11 @@ pub(super) struct PartView {
     pub(super) degraded: bool,
     #[serde(flatten)]
     pub(super) figures: Option<Figures>,
-    /// Only during a trial. For a `PerKeyLayer`, these are the counts of all its keys.
+    /// The counts of a dry run, if one is active. For a `PerKeyLayer`, these are the counts of all
+    /// its keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) trial: Option<TrialCounts>,
-    /// As they stand in settings files. Null for the stacks of single keys.
+    /// The layer's settings, as they are written in settings files. Null for the stack of a key.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub(super) settings: Value,
 }
@@ -49,7 +50,7 @@ impl PartView {
     }
 
     pub(super) fn with_settings(mut self, part: &Part) -> Self {
-        // A table with one key: the kind of the layer.
+        // A config serializes as an object with one key: the kind of the layer.
         let mut settings = to_value(part.config()).unwrap_or_default();
         let settings = settings.get_mut(self.kind).map(Value::take);
         self.settings = settings.map(with_present_names).unwrap_or_default();
@@ -57,7 +58,7 @@ impl PartView {
     }
 }
 
-/// Replaces the former names that the configs are written with.
+/// Replaces the former names of settings, which configs still serialize, by the current names.
 fn with_present_names(settings: Value) -> Value {
     let Value::Object(fields) = settings else {
         return settings;

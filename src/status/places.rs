@@ -8,22 +8,23 @@ use crate::time::Instant;
 
 pub(super) const READERS_MAX: usize = 32;
 
-/// How long a stream lasts. Browsers then connect again, and readers that vanished do not.
+/// The maximum duration of a stream. Browsers then reconnect, and clients that are gone lose their
+/// slots.
 pub(super) const STREAM_MAX: Duration = Duration::from_secs(20);
 
-/// The places of all readers.
+/// The permits of all open event streams, each with the time at which it was taken.
 #[derive(Debug, Default)]
 pub(super) struct Places(Lock<Vec<(Instant, Weak<Place>)>>);
 
-/// The place of one reader. Dropping it frees the place.
+/// Allows one event stream. Dropping it frees the stream's slot.
 #[derive(Debug)]
 pub(super) struct Place;
 
 impl Places {
-    /// Returns a place, or `None` if all are taken.
+    /// Returns a permit, or `None` if all are taken.
     ///
-    /// A place also becomes free after [`STREAM_MAX`]. The connection of a reader that vanished may
-    /// be open for much longer.
+    /// A permit also expires after [`STREAM_MAX`], because the connection of a client that is gone
+    /// may stay open much longer.
     pub(super) fn take(&self, now: Instant) -> Option<Arc<Place>> {
         let mut places = self.0.lock();
         places.retain(|(taken, place)| {

@@ -61,7 +61,7 @@ fn explain(f: &mut Formatter<'_>, stack: &StackView) -> fmt::Result {
     for part in stack.parts.iter().filter(|part| part.degraded) {
         is_open |= part.kind == "breaker";
         match &part.figures {
-            // Its counts are on the card.
+            // Show only the circuit's state. Its counts are on the stack's card.
             Some(circuit) if part.kind == "breaker" => {
                 let state = circuit.text.split([',', ';']).next().unwrap_or_default();
                 write!(f, " circuit {}.", Escaped(state))?;
@@ -71,7 +71,7 @@ fn explain(f: &mut Formatter<'_>, stack: &StackView) -> fmt::Result {
         }
     }
     let keys = stack.keys.as_ref().filter(|keys| keys.degraded > 0);
-    // The calls of a failing key are among those of all keys.
+    // The stack's totals include the calls of a failing key, so do not report those failures twice.
     let worst_key = keys.and_then(|keys| keys.listed.first());
     let is_explained = worst_key.is_some_and(|key| key.state == State::Failing);
     if let Some(traffic) = stack.recent.as_ref().filter(|_| !is_explained) {

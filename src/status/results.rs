@@ -1,8 +1,8 @@
 //! Decides from its last results whether a check passes.
 //!
-//! 1. The first result decides, and so does the first pass.
-//! 2. Later, the verdict changes after two equal results of three.
-//! 3. Without a result for three runs and for [`STALE_AFTER`], a check fails.
+//! 1. The first result sets the health state at once, and so does the first pass.
+//! 2. Later, the state changes only if two of the last three results agree.
+//! 3. A check fails if it has had no result for three runs, and for at least [`STALE_AFTER`].
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::time::Instant;
 
 use super::text::Text;
 
-/// A runtime that is busy for a shorter time does not make a check fail.
+/// The shortest time without a result after which a check fails. A briefly busy runtime must not
+/// fail it.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -30,7 +31,7 @@ pub(super) struct Results {
     stale_after: Duration,
     has_passed: bool,
     passes: Option<bool>,
-    /// The two results before the next one. Empty after a change of the verdict.
+    /// The last two results. Cleared when the health state changes.
     recent: [Option<bool>; 2],
     checked: Option<Instant>,
     turned: Option<Instant>,
@@ -50,7 +51,7 @@ impl Results {
         self.has_passed
     }
 
-    /// Adds a result. Returns true if the verdict has changed.
+    /// Adds a result. Returns true if the health state has changed.
     pub(super) fn add(&mut self, result: Result<(), Text>, now: Instant) -> bool {
         let passed = result.is_ok();
         self.checked = Some(now);
@@ -89,7 +90,7 @@ impl Results {
         self.checked
     }
 
-    /// Returns when the verdict last changed, or `None` if the check has always passed.
+    /// Returns when the health state last changed, or `None` if the check has always passed.
     pub(super) const fn turned(&self) -> Option<Instant> {
         self.turned
     }
@@ -105,7 +106,8 @@ mod tests {
     use super::*;
     use crate::time;
 
-    /// Adds results, `+` and `-`, and returns the verdict after each.
+    /// Adds each result, `+` for a pass and `-` for a failure, and returns the health state after
+    /// each.
     fn verdicts(course: &str) -> String {
         let (mut results, now) = (Results::new(Duration::ZERO), time::now());
         let step = |result| {

@@ -98,7 +98,7 @@ async fn status(
 }
 
 /// Returns the path from the page to the other routes. A browser resolves it from the last slash,
-/// which a nested page does not end with.
+/// and a nested page's path has no trailing slash.
 fn base(page: &Uri) -> String {
     match page.path().rsplit_once('/') {
         None | Some((_, "")) => "./".to_owned(),
@@ -114,7 +114,7 @@ async fn events(State(Health { shared }): State<Health>) -> Response {
     };
     let headers = [
         (CONTENT_TYPE, "text/event-stream"),
-        // nginx would collect events before it sends them.
+        // nginx would otherwise buffer events before it sends them.
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
     let events = Body::new(Events::new(Arc::clone(&shared), place));

@@ -23,12 +23,12 @@ pub(super) struct Survey {
 /// The address of a stack's counters. Its record keeps the address from being used again.
 type Id = usize;
 
-/// The history of a stack. That of a `PerKeyLayer` has the calls of all its keys.
+/// The history of a stack. A `PerKeyLayer`'s history includes the calls of all its keys.
 #[derive(Debug)]
 pub(super) struct Record {
     reader: StackReader,
     pub(super) history: History,
-    /// The stack was made after this time, or its counting started then.
+    /// The start of this history: the collector's start, or its last run before it found the stack.
     pub(super) began: Instant,
     is_listed: bool,
 }
@@ -39,7 +39,7 @@ pub(super) struct Listed {
     pub(super) name: Arc<str>,
     pub(super) stack: StackHandle,
     pub(super) keys: Vec<Self>,
-    /// `None` if no part sees calls.
+    /// `None` if no layer of the stack counts calls.
     id: Option<Id>,
 }
 
@@ -81,7 +81,8 @@ impl Survey {
         stacks
     }
 
-    /// Returns a stack, and its new calls with those of its keys.
+    /// Reads a stack's counters into its history. Returns the stack and its new calls, including
+    /// those of its keys.
     fn read(&mut self, name: Arc<str>, stack: StackHandle) -> (Listed, StackCounts) {
         let (mut new, mut keys) = (StackCounts::default(), Vec::new());
         for (key, stack) in stack.keys() {

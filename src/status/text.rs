@@ -17,17 +17,17 @@ const MESSAGE_LETTERS_MAX: usize = 500;
 const CAUSES_MAX: usize = 16;
 
 impl Text {
-    /// Takes a name. Secrets are removed first: a shortened URL may end before its `@`.
+    /// Sanitizes a name. Secrets are removed first: a shortened URL may end before its `@`.
     pub(super) fn new(raw: &str) -> Self {
         Self::shortened(&without_url_secrets(raw, Paths::Keep), NAME_LETTERS_MAX)
     }
 
-    /// Takes a message of this crate, which can quote a settings file.
+    /// Sanitizes a message of this crate, which can quote a settings file.
     pub(super) fn of_message(raw: &str) -> Self {
         Self::shortened(&without_url_secrets(raw, Paths::Keep), MESSAGE_LETTERS_MAX)
     }
 
-    /// Takes an error and its causes.
+    /// Sanitizes an error and its causes.
     pub(super) fn of_error(error: &(dyn Error + 'static)) -> Self {
         let causes = std::iter::successors(Some(error), |&error| error.source());
         let public = |cause: &dyn Error| public_text(&cause.to_string());
@@ -77,7 +77,7 @@ const fn turns_text(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Isolated, so that the direction of its letters does not affect the text around it.
+/// Wraps the text in `<bdi>`, so that its writing direction does not affect the text around it.
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "<bdi>{}</bdi>", Escaped(&self.0))

@@ -16,7 +16,7 @@ pub(super) struct Traffic {
     pub(super) calls_per_second: f64,
     /// The calls that failed or were rejected.
     pub(super) failed: u32,
-    /// The most frequent first.
+    /// The number of calls for each failure reason, the most frequent first.
     #[serde(serialize_with = "as_map")]
     pub(super) reasons: Vec<(Why, u32)>,
     #[serde(rename = "p50_seconds")]
@@ -29,7 +29,7 @@ pub(super) struct Traffic {
     #[serde(rename = "failing_for_seconds")]
     pub(super) failing: Option<Since>,
     pub(super) slow: Option<Slowdown>,
-    /// The time without a failure, if there were calls in it.
+    /// How long no call has failed. `None` if there were no calls in that time.
     #[serde(skip)]
     pub(super) recovered: Option<Age>,
     /// The complete slots. The oldest slot of the chart has the number 0.

@@ -1,4 +1,4 @@
-//! Times, rates, shares and reasons, as people and programs read them.
+//! Formats times, rates, percentages and failure reasons for the page and for JSON.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -47,7 +47,7 @@ impl Serialize for Date {
     }
 }
 
-/// The start of a state. Programs get its age in seconds.
+/// The start of a state. It serializes as its age in seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Since(Date, pub(super) Age);
 
@@ -68,7 +68,7 @@ impl Serialize for Since {
     }
 }
 
-/// The duration of calls. Programs get seconds.
+/// The duration of calls. It serializes as seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Latency(pub(super) Duration);
 
@@ -87,7 +87,7 @@ impl Serialize for Latency {
     }
 }
 
-/// A number with at least two digits that count.
+/// A number that is printed with about two significant digits, and at most two decimals.
 pub(super) struct Amount(pub(super) f64);
 
 impl Display for Amount {
@@ -101,7 +101,7 @@ impl Display for Amount {
     }
 }
 
-/// A part of a whole, in percent. Only none is 0 %, and only all is 100 %.
+/// A count and a total, printed as a percentage. Rounding never gives 0 % or 100 %.
 pub(super) struct Share(pub(super) u32, pub(super) u32);
 
 impl Display for Share {
@@ -117,7 +117,7 @@ impl Display for Share {
     }
 }
 
-/// The reason of a failure as a label: `circuit_open`, `status_500`. People read it with spaces.
+/// The reason of a failure as a label: `circuit_open`, `status_500`. The page shows it with spaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Why(pub(super) Reason);
 
