@@ -27,9 +27,9 @@ impl Default for ShutdownConfig {
 }
 
 impl ShutdownConfig {
-    /// The time from the signal to the end, with the notice. Keep it below the time after which
-    /// the supervisor kills the process: 30 s in Kubernetes, 10 s in Docker. Default: 25 s. Range:
-    /// above zero.
+    /// The time from the signal to the end, including the notice period. Keep it below the time
+    /// after which the supervisor kills the process: 30 s in Kubernetes, 10 s in Docker. Default:
+    /// 25 s. Range: above zero.
     pub const fn limit(mut self, limit: Duration) -> Self {
         self.limit = limit;
         self

@@ -8,7 +8,7 @@ use tower::BoxError;
 use crate::telemetry::Cause;
 use crate::value::Name;
 
-/// A shutdown had to cut work, or one of its tasks failed. The source is the first failure.
+/// A shutdown had to abort work, or one of its tasks failed. The source is the first failure.
 pub struct ShutdownError {
     pub(super) failed: Vec<(Name, BoxError)>,
     pub(super) cut: Vec<Name>,
@@ -21,13 +21,14 @@ impl ShutdownError {
         &self.failed
     }
 
-    /// Returns the servers, workers and leaders that had not ended in time.
+    /// Returns the servers, workers and leaders that were aborted because they had not ended in
+    /// time.
     pub fn cut(&self) -> &[Name] {
         &self.cut
     }
 
-    /// Returns each stack with keyed handlers that had not ended in time, and their number. The
-    /// outcome of these requests is unknown.
+    /// Returns each stack whose requests with an idempotency key had not ended in time, with the
+    /// number of those requests. Their outcome is unknown.
     pub fn cut_handlers(&self) -> &[(Name, u32)] {
         &self.cut_handlers
     }

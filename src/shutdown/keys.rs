@@ -1,4 +1,4 @@
-//! The keyed handlers of the stacks in registries.
+//! Waits for running requests with an idempotency key, in the stacks of the shutdown's registries.
 
 use crate::stack::{Registry, StackHandle};
 use crate::value::Name;
@@ -6,12 +6,13 @@ use crate::value::Name;
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     pub(super) registries: Vec<Registry>,
-    /// A registry keeps no stack alive, and a server drops its stacks while their handlers run.
+    /// Strong references to the stacks. A registry keeps no stack alive, and a stopping server
+    /// drops its stacks while their handlers still run.
     stacks: Vec<StackHandle>,
 }
 
 impl Keys {
-    /// Keeps the stacks that exist now.
+    /// Takes strong references to the stacks that exist now.
     pub(super) fn hold(&mut self) {
         let stacks = self.registries.iter().flat_map(Registry::stacks);
         self.stacks = stacks.collect();
@@ -20,28 +21,29 @@ impl Keys {
 
 #[cfg(feature = "idempotency")]
 impl Keys {
-    /// Waits until each layer has had a moment without handlers.
+    /// Waits until each idempotency layer has been idle once, with no handler running.
     pub(super) async fn idle(&self) {
         for (_, layer) in self.layers() {
             layer.idle().await;
         }
     }
 
-    /// Rejects new handlers from now on.
+    /// Makes each idempotency layer reject new keys from now on.
     pub(super) fn close(&self) {
         for (_, layer) in self.layers() {
             layer.close();
         }
     }
 
-    /// Returns each stack with handlers that run or are not stored yet, and their number.
+    /// Returns each stack with handlers that still run or whose results are not stored yet, and
+    /// their number.
     pub(super) fn running(&self) -> Vec<(Name, u32)> {
         let layers = self.layers().into_iter();
         let counts = layers.map(|(name, layer)| (name, layer.snapshot().executing()));
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Returns each layer once, also if several stacks or registries have it.
+    /// Returns each idempotency layer once, also if several stacks or registries have it.
     fn layers(&self) -> Vec<(Name, crate::idempotency::AnyStoreHandle)> {
         let (mut layers, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
         for stack in &self.stacks {

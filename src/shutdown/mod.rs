@@ -1,7 +1,8 @@
 //! Ends a process in order and within one time limit, on SIGTERM or Ctrl-C.
 //!
-//! **Use it** in every process that has keyed handlers, sagas, an outbox or a leader lock. Without
-//! it, each deployment is a crash for them. **Do not use it** in a library: a process has one.
+//! **Use it** in every process that has idempotency keys, sagas, an outbox or a leader lock.
+//! Without it, each deployment is a crash for them. **Do not use it** in a library: a process has
+//! one.
 //!
 //! ```no_run
 //! use axum::{Router, routing::get};
@@ -39,21 +40,22 @@
 //! # The order
 //! | Step | Ends |
 //! |---|---|
-//! | 1. Readiness fails. The servers still accept requests, and [move their clients](#clients-and-proxies) | after the [notice](ShutdownConfig::notice) |
-//! | 2. The [servers](Shutdown::server) stop accepting. Calls in flight and keyed handlers finish | when they have finished, or after three quarters of the [limit](ShutdownConfig::limit) |
+//! | 1. Readiness fails. The servers still accept requests, and [ask their clients to reconnect](#clients-and-proxies) | after the [notice](ShutdownConfig::notice) |
+//! | 2. The [servers](Shutdown::server) stop accepting. Calls in flight and [keyed handlers](#keyed-handlers) finish | when they have finished, or after three quarters of the [limit](ShutdownConfig::limit) |
 //! | 3. [Workers](Shutdown::worker) stop and hand their work over. Leaders release their leases | when all tasks have ended |
 //! | 4. Idempotency layers reject new keys, and store their last results | when they are stored |
 //!
-//! The last quarter of the limit belongs to the workers, so an endless download cannot keep a lease
-//! from being released. Calls in flight may still finish during that time.
+//! The last quarter of the limit is reserved for the workers, so an endless download cannot keep a
+//! lease from being released. Calls in flight may still finish during that time.
 //!
-//! At the limit, or at a Ctrl-C during the shutdown, the remaining tasks are cut. The
+//! At the limit, or at a Ctrl-C during the shutdown, the remaining tasks are aborted. The
 //! [`ShutdownError`] names them. A second SIGTERM has no effect.
 //!
-//! An event stream keeps its server until the limit: end it with a clone of the server's [`Stop`].
+//! An event stream keeps its server running until the limit: end it with a clone of the server's
+//! [`Stop`].
 //!
 //! The shutdown also begins if a server ends, or if any task fails or panics. A process that has
-//! lost one of its parts then stops taking requests, and its supervisor can restart it.
+//! lost one of its tasks then stops taking requests, and its supervisor can restart it.
 //!
 //! # Work that the shutdown cannot see
 //! axum waits neither for a WebSocket nor for a task that a handler spawns. They are dropped at the
@@ -69,23 +71,24 @@
 //! connection makes a new one, which the balancer gives to another instance. HTTP/2 clients move in
 //! step 2, when the server sends `GOAWAY`.
 //!
-//! This applies to the whole process. Only if the shutdown has registries does it leave out the
-//! stacks of other registries.
+//! This applies to the whole process. If the shutdown has registries, stacks in other registries
+//! are exempt.
 //!
-//! A client that watches tonic's own health service keeps its server until the limit. In the future
-//! of [`Shutdown::readiness`], call the reporter's `set_service_status` with `NotServing` for each
-//! name, and then `clear_service_status`, which ends the streams.
+//! A client that watches tonic's own health service keeps its server running until the limit. In
+//! the future of [`Shutdown::readiness`], call the reporter's `set_service_status` with
+//! `NotServing` for each name, and then `clear_service_status`, which ends the streams.
 //!
-//! A client that stalls in the head of its request also keeps its server. A proxy in front forwards
-//! only complete heads.
+//! A client that stalls while it sends its request headers also keeps its server running. A proxy
+//! in front prevents this, because it forwards only complete headers.
 //!
-//! Behind nginx, a request can meet a connection that the server is closing. If every POST has a
-//! key, set `proxy_next_upstream error non_idempotent`.
+//! Behind nginx, a request can meet a connection that the server is closing. If every POST has an
+//! idempotency key, set `proxy_next_upstream error non_idempotent`.
 //!
 //! # Keyed handlers
-//! A handler behind an idempotency layer continues when its client leaves, so no server waits for
-//! it. The shutdown does, **if its stack is in the registry** of [`Shutdown::registry`] or
-//! `Shutdown::health`. List a single layer with [`Registry::add`](crate::stack::Registry::add).
+//! A *keyed handler* is a handler that runs behind an idempotency layer. It continues when its
+//! client disconnects, so no server waits for it. The shutdown does, **if its stack is in the
+//! registry** of [`Shutdown::registry`] or `Shutdown::health`. Register an individual layer with
+//! [`Registry::add`](crate::stack::Registry::add).
 //!
 //! # Defaults
 //! | Setting | Default | Range |
@@ -94,7 +97,8 @@
 //! | [`notice`](ShutdownConfig::notice) | a fifth of the limit, at most 5 s; zero without `health` or `readiness` | below three quarters of the limit |
 //!
 //! # Telemetry
-//! The start and the end are logged at level info, and a task that fails or is cut as a warning.
+//! The start and the end are logged at level info, and a task that fails or is aborted as a
+//! warning.
 
 mod config;
 mod error;

@@ -24,10 +24,11 @@ use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
 #[must_use = "the tasks are aborted unless `run` is awaited"]
 pub struct Shutdown {
     config: ShutdownConfig,
-    /// Makes `begin` ready at the signal. Ends if the shutdown should not wait any longer.
+    /// Makes `begin` ready at the signal. Completes at a Ctrl-C during the shutdown, which aborts
+    /// the remaining work.
     signals: Pin<Box<dyn Future<Output = ()> + Send>>,
     begin: Stop,
-    /// Each of these ends a readiness.
+    /// Called when the shutdown begins. Each makes one readiness probe fail.
     drains: Vec<Box<dyn FnOnce() + Send>>,
     keys: Keys,
     servers: (Trigger, Stop),
@@ -89,7 +90,8 @@ impl Shutdown {
         }
     }
 
-    /// Ends the readiness first, and waits for the keyed handlers of the registry of `health`.
+    /// Makes the readiness probe of `health` fail when the shutdown begins. Also waits for the
+    /// [keyed handlers](super#keyed-handlers) of its registry.
     #[cfg(feature = "status")]
     pub fn health(mut self, health: &crate::status::Health) -> Self {
         let drained = health.clone();
@@ -97,9 +99,9 @@ impl Shutdown {
         self.registry(health.registry())
     }
 
-    /// Runs `end` when the shutdown begins, to end a readiness other than that of a `Health`: the
-    /// health service of gRPC, or an entry in a registry of services. The servers accept requests
-    /// during the [notice](ShutdownConfig::notice), whether `end` has finished or not.
+    /// Runs `end` when the shutdown begins, to withdraw this instance where a `Health` cannot: from
+    /// gRPC's health service, or from service discovery. The servers accept requests during the
+    /// [notice](ShutdownConfig::notice), whether `end` has finished or not.
     pub fn readiness<F>(mut self, name: impl Into<Name>, end: F) -> Self
     where
         F: Future<Output: TaskOutput> + Send + 'static,
@@ -112,7 +114,8 @@ impl Shutdown {
         })
     }
 
-    /// Waits for the keyed handlers of the stacks in `registry`, also if their clients have left.
+    /// Waits for running requests with an idempotency key in the stacks of `registry`, even if
+    /// their clients have disconnected.
     pub fn registry(mut self, registry: &Registry) -> Self {
         self.keys.registries.push(registry.clone());
         self
@@ -130,7 +133,7 @@ impl Shutdown {
     }
 
     /// Starts a task that requests may depend on, such as a saga runner or an outbox relay. It gets
-    /// its `stop` after the servers and the keyed handlers have ended.
+    /// its `stop` after the servers and the requests with an idempotency key have ended.
     pub fn worker<F>(mut self, name: impl Into<Name>, worker: impl FnOnce(Stop) -> F) -> Self
     where
         F: IntoFuture<Output: TaskOutput, IntoFuture: Send + 'static>,
@@ -172,8 +175,9 @@ impl Shutdown {
     /// Waits for the signal, and then stops everything. Return from `main` after it.
     ///
     /// # Errors
-    /// If a task failed, or if work had to be cut. It sees only the tasks that were added here, and
-    /// keyed handlers: [other tasks](super#work-that-the-shutdown-cannot-see) need a worker.
+    /// If a task failed, or if work had to be aborted. It sees only the tasks that were added here,
+    /// and requests with an idempotency key: [other tasks](super#work-that-the-shutdown-cannot-see)
+    /// need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
         let (config, mut keys, mut tasks) = (self.config, self.keys, self.tasks);
         let scope = Scope::new("shutdown", "process".into());
@@ -197,7 +201,8 @@ impl Shutdown {
             drop(self.servers);
             let requests = async {
                 tasks.ended(Role::Server).await;
-                // Still open, because workers may call keyed layers too.
+                // The idempotency layers still accept new keys here, because workers may call them
+                // too.
                 keys.idle().await;
             };
             first(requests, workers_stop).await;
