@@ -1,33 +1,35 @@
 //! Finds the rejection of an [`Error`](super::Error) that was boxed, as tower's `buffer`, `timeout`
 //! and `load_shed` box the errors of their inner service.
 //!
-//! A box can be downcast only to a whole type, and the `E` of `Error<E>` is unknown. The only other
-//! way into a box is `source()`, but programs rely on its result being the rejection's cause. So
-//! `Error::source` returns the rejection itself only while [`boxed_rejection`] asks for it.
+//! A box can be downcast only to a concrete type, and the `E` of `Error<E>` is unknown. The only
+//! other access to a boxed error is `source()`, but programs rely on it returning the rejection's
+//! cause. So `Error::source` returns the rejection itself only while [`boxed_rejection`] has set a
+//! flag.
 
 use std::cell::Cell;
 
 use super::{Rejection, StackError};
 
 thread_local! {
-    /// True from the question of [`boxed_rejection`] until an `Error` answers it.
+    /// Set by [`boxed_rejection`] to make the next `Error::source` return its rejection. That call
+    /// clears it.
     static IS_ASKED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Returns the rejection if `error` is a boxed `Error::Rejected`.
 ///
 /// A handler's `?` boxes the error of its own client in the same way. So `Executed::No` of the
-/// result is no proof by itself.
+/// result does not prove that nothing ran.
 pub(crate) fn boxed_rejection<E: StackError>(error: &E) -> Option<&Rejection> {
     let boxed = error.service_error()?;
     IS_ASKED.set(true);
     let source = boxed.source();
-    // An error of any other type leaves the question open, and returns its ordinary source.
+    // An error of any other type leaves the flag set, and returns its ordinary source.
     let is_unanswered = take_question();
     source.filter(|_| !is_unanswered)?.downcast_ref()
 }
 
-/// Returns true if [`boxed_rejection`] is asking, and closes the question.
+/// Returns true if [`boxed_rejection`] has set the flag, and clears the flag.
 pub(super) fn take_question() -> bool {
     IS_ASKED.replace(false)
 }

@@ -1,4 +1,4 @@
-//! The reasons for a rejection, and all that depends on the reason. A new kind is one entry.
+//! The reasons for a rejection, with their statuses and messages. A new kind needs only one entry.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(crate) enum Class {
     Final,
 }
 
-/// All that depends on the kind of a rejection.
+/// The properties of one kind of rejection.
 pub(crate) struct Entry {
     label: &'static str,
     /// The default status of an HTTP response.
@@ -65,7 +65,7 @@ kinds! {
     /// The call took longer than the layer's own limit.
     Timeout: "timeout", 504, DEADLINE_EXCEEDED, Failure,
         "the call took too long", "The request took too long.";
-    /// The caller's deadline passed before the response was there.
+    /// The caller's deadline passed before the response arrived.
     DeadlineExceeded: "deadline_exceeded", 504, DEADLINE_EXCEEDED, Final,
         "the deadline has passed", "The deadline of the request has passed.";
     /// The circuit breaker admits no calls, or no more probes.
@@ -127,7 +127,7 @@ kinds! {
     StoreUnavailable: "store_unavailable", 503, UNAVAILABLE, Final,
         "the store of idempotency keys is unavailable",
         "The service cannot process the Idempotency-Key now.";
-    /// The store of idempotency keys has no room for another key.
+    /// The store of idempotency keys is full.
     StoreFull: "store_full", 503, UNAVAILABLE, Final,
         "the store of idempotency keys is full",
         "The service cannot process the Idempotency-Key now.";
@@ -177,7 +177,7 @@ kinds! {
     /// A chaos layer has injected a fault.
     Injected: "injected", 502, UNAVAILABLE, Failure,
         "the call failed by an injected fault", "The request failed.";
-    /// The call waited for the fetch of an equal call, and that fetch failed.
+    /// The call waited for the result of an identical call, and that call failed.
     SharedCallFailed: "shared_call_failed", 502, UNAVAILABLE, Failure,
         "the call that this one shared has failed", "The service cannot take the request now.";
     /// The request did not run at the first service. The second service of a fallback got it, and

@@ -32,10 +32,12 @@ pub struct Rejection {
     detail: Detail,
     /// Replaces the kind's message. A thin reference keeps rejections small.
     message: Option<&'static &'static str>,
-    /// In milliseconds, to keep rejections small.
+    /// How long no data had arrived when the limit expired. In milliseconds, to keep rejections
+    /// small.
     silent: u32,
     is_of_response: bool,
-    /// A stack inside the service has created it, for a call of its own.
+    /// True if a stack inside the inner service created the rejection, for one of that service's
+    /// own calls.
     is_forwarded: bool,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
@@ -99,7 +101,7 @@ impl Rejection {
         self
     }
 
-    /// Sets for how long no data had arrived when the limit passed.
+    /// Sets for how long no data had arrived when the limit expired.
     #[must_use]
     pub(crate) fn silent(mut self, silent: Duration) -> Self {
         self.silent = u32::try_from(silent.as_millis()).unwrap_or(u32::MAX);
@@ -150,9 +152,10 @@ impl Rejection {
     }
 }
 
-/// The rejection of a `CallError`, after `?` has boxed that error.
+/// Lets outer layers find the rejection of a `CallError` after `?` has boxed that error.
 impl Rejection {
-    /// Prepares the rejection that a `CallError` has as its source.
+    /// Attaches the copy that outer layers read; see [`Forwarded`]. Called when a `CallError` is
+    /// created.
     pub(crate) fn of_call(self) -> Self {
         let mut forwarded = self.clone().may_have_run();
         forwarded.is_forwarded = true;
@@ -165,14 +168,14 @@ impl Rejection {
         Some(forwarded)
     }
 
-    /// Returns true if it was found in a boxed `CallError`.
+    /// Returns true if this rejection was found in a boxed `CallError`.
     pub(crate) const fn is_forwarded(&self) -> bool {
         self.is_forwarded
     }
 }
 
-/// A copy of a rejection that does not prove that nothing ran. It takes the place of the source of
-/// the original, which keeps rejections small. It appears in no chain of sources.
+/// A copy of a rejection, with `Executed::Unknown`. It is stored in the original's `source` field,
+/// which keeps rejections small. It never appears in a chain of sources.
 struct Forwarded(Rejection);
 
 impl fmt::Debug for Forwarded {

@@ -89,7 +89,7 @@ pub trait StackError: From<Rejection> {
     }
 }
 
-/// The most sources in which a rejection is searched. An error may name itself as its source.
+/// The maximum number of sources to search for a rejection. An error may name itself as its source.
 const DEPTH: usize = 16;
 
 /// Finds a boxed rejection, and the rejection of a `stack::CallError` that `?` has boxed, also

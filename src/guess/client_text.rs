@@ -16,7 +16,8 @@ const FIELDS: [&str; 7] = [
     "reqwest::config::TotalTimeout",
 ];
 
-/// A client has no identity. Only its text shows its default headers and its proxies.
+/// The `Debug` text of a client. A client has no id, and only this text shows its default headers
+/// and its proxies.
 #[derive(Debug, Default)]
 pub(crate) struct ClientText(pub(crate) String);
 
@@ -65,7 +66,7 @@ impl ClientText {
         headers.is_some_and(|(headers, _)| headers.chars().all(|letter| ":, ".contains(letter)))
     }
 
-    /// Returns the fields without their parts in quotes.
+    /// Returns the text of the client's fields, with all quoted strings removed.
     fn fields(&self) -> Option<String> {
         let fields = self.0.strip_prefix("Client { ")?.strip_suffix(" }")?;
         // A header's text escapes a quote but not a backslash, so the end of such a value is

@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::iter::successors;
 use std::net::SocketAddr;
 
-/// The errors of a connection that belonged to another caller.
+/// The error texts for a connection attempt that another caller started and then abandoned.
 const LOST_CONNECTION: [&str; 2] = ["request was canceled", "checked out connection was closed"];
 
 /// Prefixes of the errors that `HttpConnector` and `hyper-rustls` return for an invalid URL.

@@ -1,4 +1,4 @@
-//! All guesses about private details of other crates.
+//! All code that relies on undocumented details of other crates. Each such assumption is a *guess*.
 //!
 //! Any release of such a crate can make a guess wrong. So each guess has a test against the real
 //! crate, and `.ci/run newest` runs these tests with the newest versions.
@@ -6,27 +6,28 @@
 //! The table shows the result of a guess that no longer matches. The rows in **bold** can also fail
 //! to the unsafe side:
 //!
-//! - The names of layers do not show their behaviour. A layer of tower-http that runs an effect of
-//!   the user, or a new one that sends a request twice, still lets a rejection free its key.
+//! - The names of layers do not show their behaviour. A layer of tower-http that runs user code
+//!   with side effects, or a new one that sends a request twice, still lets a rejection release its
+//!   idempotency key.
 //! - If neither name of octocrab's body matches, a retry sends an empty body.
 //! - If the text of an error keeps its words and changes its meaning, a POST can be sent again.
-//! - If reqwest hides an identity in a new place, a cache can give one user another user's
+//! - If reqwest stores a credential in a new location, a cache can give one user another user's
 //!   response.
 //! - If no sign shows a redirect, a POST that has run can be sent again.
 //!
 //! | Guess | It decides | If it no longer matches | Test |
 //! |---|---|---|---|
-//! | **the names of tower's and tower-http's layers** | whether a rejection frees an idempotency key | the key stays claimed | `type_names` |
+//! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `sdks/tests` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
 //! | **the texts of hyper's and hyper-util's errors** | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
-//! | **the text of a connector's error** | whether a POST never left | the POST is not sent again | `error_texts` |
+//! | **the text of a connector's error** | whether a POST was never sent | the POST is not sent again | `error_texts` |
 //! | **the text of reqwest's client** | the user of a cache or a switch | the cache is bypassed, and the switch sees no user | `client_text`, `tests/cache/clients.rs` |
 //! | reqwest keeps a timeout in one extension | whether a request has a hidden identity | the cache is bypassed | `reqwest` |
 //! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
 //! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
 //! | **reqwest drops a body when it follows a 301, 302 or 303** | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/calls/send_with.rs`, `tests/balance/failover.rs` |
-//! | **reqwest wakes its own task when it follows a redirect** | the same, if the body does not show it | the same | `tests/calls/redirects.rs` |
+//! | **reqwest wakes its own task when it follows a redirect** | whether a POST was redirected, if the body does not show it | as in the row above | `tests/calls/redirects.rs` |
 
 #[cfg(all(feature = "reqwest", feature = "stack"))]
 pub(crate) mod client_text;

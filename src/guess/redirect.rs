@@ -1,5 +1,5 @@
-//! Recognises a redirect that leaves no other sign: one to the same URL, of a request whose body is
-//! a stream, or is still held by a middleware or by the connection.
+//! Detects a redirect that leaves no other sign. Such a redirect leads to the same URL, and the
+//! request's body is a stream, or is still held by a middleware or by the connection.
 //!
 //! When reqwest follows a redirect, it wakes its own task by reference and returns `Pending`. Its
 //! other wakes come from another thread, between two polls, or by value.
@@ -37,7 +37,8 @@ impl RedirectWatch {
         });
         *relay.phase.lock() = Phase::PolledBy(thread::current().id());
         let waker = Waker::from(Arc::clone(relay));
-        // In `main`, tokio wakes a task in the same way when it has used up its budget.
+        // Turn off tokio's cooperative budget. In `main`, a task that has used it up wakes itself
+        // in the same way.
         let request = pin!(unconstrained(request));
         let output = request.poll(&mut Context::from_waker(&waker));
         let phase = std::mem::replace(&mut *relay.phase.lock(), Phase::Idle);
@@ -46,13 +47,13 @@ impl RedirectWatch {
     }
 
     /// Returns true if the request may have been redirected. A middleware that yields outside of
-    /// tokio's workers wakes itself in the same way. That costs only a further attempt.
+    /// tokio's workers wakes itself in the same way. Such a false positive only loses a retry.
     pub(crate) const fn has_seen_redirect(&self) -> bool {
         self.has_seen_redirect
     }
 }
 
-/// Passes wakes on to the task.
+/// A waker that forwards to the task's waker, and records whether the request woke itself.
 #[derive(Debug)]
 struct Relay {
     task: Waker,

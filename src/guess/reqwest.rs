@@ -11,7 +11,7 @@ use pin_project::pin_project;
 use reqwest::{Body, Request, Url};
 use tower::BoxError;
 
-/// Returns the URL that has answered, from the extensions of a converted response.
+/// Returns the final URL after any redirects, from the extensions of a converted response.
 pub(crate) fn answered(extensions: &Extensions) -> Option<Url> {
     let mut probe = http::Response::new(Bytes::new());
     *probe.extensions_mut() = extensions.clone();
@@ -25,7 +25,8 @@ pub(crate) fn is_placeholder(url: &Url) -> bool {
     url.host_str() == Some("no.url.provided.local")
 }
 
-/// Converts a head with all its extensions. Only the shortest URL is parsed, and then replaced.
+/// Converts request parts to a reqwest request, with all their extensions. To avoid parsing `url`,
+/// it converts with a minimal URL and then replaces that.
 pub(crate) fn request_at(mut head: http::request::Parts, url: &Url) -> reqwest::Result<Request> {
     head.uri = http::Uri::from_static("a:1");
     let mut request = Request::try_from(http::Request::from_parts(head, ""))?;
@@ -125,7 +126,7 @@ impl<B: http_body::Body> http_body::Body for Marked<B> {
 }
 
 /// Returns true if reqwest keeps the timeout of a request in exactly one extension. Otherwise the
-/// cache must not take an unknown extension for it.
+/// cache must not assume that an unknown extension is the timeout.
 pub(crate) fn keeps_timeout_in_one_extension() -> bool {
     static COUNT: std::sync::LazyLock<Option<usize>> = std::sync::LazyLock::new(|| {
         let mut request = Request::new(http::Method::GET, "http://a".parse().ok()?);

@@ -1,4 +1,4 @@
-//! Recognises types by their names, where no bound can.
+//! Recognises types by their names, where a trait bound cannot be used.
 
 use std::any::type_name;
 
@@ -44,7 +44,8 @@ pub(crate) fn is_above_error_layer<S>() -> bool {
 }
 
 /// Returns true for a request type whose clones are known to read from one body, so that a retry
-/// would send an empty one. Either the paths or the body's public name are enough.
+/// would send an empty one. That is a request with octocrab's body, recognised by its crate or by
+/// its type name.
 #[inline]
 pub(crate) fn clones_share_a_stream<Req>() -> bool {
     let name = type_name::<Req>();
@@ -84,7 +85,7 @@ mod tests {
 
     #[test]
     fn error_layer_elsewhere_is_ignored() {
-        // Inside the client of a handler. A type of another crate stands for the
+        // The layer is inside a handler's own client. A type of another crate stands for the
         // handler.
         type Handler<C> = std::cell::Cell<C>;
         assert!(!is_above_error_layer::<Handler<Wrapped>>());

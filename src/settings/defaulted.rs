@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Clone, Copy)]
 pub(crate) struct Defaulted<T> {
     value: T,
-    /// The default before it followed other settings. `None` if the user has set the value.
+    /// The default from which `value` is derived. `None` if the user has set the value.
     default: Option<T>,
 }
 
@@ -46,7 +46,7 @@ impl<T: Copy> Defaulted<T> {
         self == other && self.default == other.default
     }
 
-    /// Takes the value that a preset has set as the default.
+    /// Uses the preset's value as the new default, if the preset sets one and the user has not.
     pub(crate) const fn inherit(&mut self, preset: &Self) {
         if !self.is_set() && preset.is_set() {
             *self = Self::unset(preset.value);
@@ -121,8 +121,8 @@ impl<T: Copy> Defaulted<T> {
 
 #[cfg(feature = "serde")]
 impl<T: Copy + Default + PartialEq> Defaulted<T> {
-    /// Leaves a newer setting that is not in use out of files, so that earlier releases can read
-    /// them.
+    /// For `skip_serializing_if`: omits a newer setting that is not in use, so that earlier
+    /// releases can read the file.
     pub(crate) fn is_unused(&self) -> bool {
         !self.is_set() && self.value == T::default()
     }

@@ -69,7 +69,8 @@ impl<'de> Visitor<'de> for Text {
     }
 }
 
-/// Checks the sum of the terms first, because the parser can panic if that is too long.
+/// Parses a duration. It checks the sum of the terms first, because humantime can panic if the sum
+/// overflows.
 fn parse(text: &str) -> Option<Duration> {
     let (mut rest, mut sum) = (text, Duration::ZERO);
     while !rest.is_empty() {

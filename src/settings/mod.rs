@@ -1,6 +1,6 @@
 //! Settings as people write them in files: `"250ms"`, `"20%"`, `"off"`.
 //!
-//! Formats that are not for people keep serde's own forms, which are shorter.
+//! Formats that are not human-readable keep serde's own forms, which are shorter.
 
 mod defaulted;
 #[cfg(feature = "serde")]
@@ -12,7 +12,8 @@ mod setters;
 pub(crate) use defaulted::Defaulted;
 pub(crate) use setters::setters;
 
-/// Leaves a switch that is on out of files, so that earlier releases can read them.
+/// For `skip_serializing_if`: omits a flag that is true, so that earlier releases can read the
+/// file.
 #[cfg(feature = "serde")]
 #[expect(
     clippy::trivially_copy_pass_by_ref,
@@ -22,7 +23,8 @@ pub(crate) const fn is_true(switch: &bool) -> bool {
     *switch
 }
 
-/// Leaves a switch that is off out of files, so that earlier releases can read them.
+/// For `skip_serializing_if`: omits a flag that is false, so that earlier releases can read the
+/// file.
 #[cfg(feature = "serde")]
 #[expect(
     clippy::trivially_copy_pass_by_ref,

@@ -13,7 +13,7 @@ use super::duration;
 
 const OFF: &str = "off";
 
-/// A value with a form for people.
+/// A value that a settings file can replace by `"off"`, with its human-readable form.
 pub(crate) trait Value: Serialize + for<'de> Deserialize<'de> {
     const EXPECTED: &'static str;
 

@@ -1,9 +1,9 @@
 //! The setters of configs.
 
-/// Writes setters that store their argument in the field of their own name.
+/// Generates setters that store their argument in the field of their own name.
 ///
-/// With `= Defaulted::set` after a signature, the field gets the result of that function.
-/// With `=> follow` after that, the setter then calls this method of the config.
+/// With `= Defaulted::set` after a signature, the field gets the result of that function. With
+/// `=> method` after that, the setter then calls this method of the config.
 macro_rules! setters {
     ($(
         $(#[$doc:meta])*

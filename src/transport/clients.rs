@@ -204,7 +204,8 @@ mod tonic {
         stack::inner::<Error>(error)
     }
 
-    /// An error without a source is a mistake in the endpoint, such as a URI without a host.
+    /// An error without a source is a mistake in the endpoint's configuration, such as a URI
+    /// without a host.
     fn of_channel(error: &Error) -> Outcome {
         match error.source() {
             None => Outcome::Ignored,

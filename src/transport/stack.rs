@@ -28,7 +28,8 @@ pub(crate) fn of_error<E: StackError + 'static>(error: &E) -> Outcome {
     }
 }
 
-/// Adjusts the outcome of the last request to a call of several requests: the earlier requests ran.
+/// Adjusts the outcome for a client that follows redirects. The error is about the last request
+/// only, and earlier requests may have run.
 fn of_last_request(outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::Failure(failure) => {

@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-/// The request never left, and no redirect came before it.
+/// The request was never sent, and no redirect came before it.
 #[derive(Debug)]
 pub(crate) struct Unsent(pub(crate) reqwest::Error);
 

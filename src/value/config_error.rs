@@ -7,14 +7,15 @@ use std::fmt;
 /// Layers return it when they are made or reconfigured. A call never does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The part of a stack that the setting belongs to, or empty.
+    /// The kind of the stack's layer that the setting belongs to, or empty.
     part: &'static str,
     field: &'static str,
     value: String,
     allowed: &'static str,
 }
 
-/// Former names of settings, which files and [`ConfigError::field`] keep, and the present ones.
+/// Renamed settings, as `(former name, current name)`. Serialized settings and
+/// [`ConfigError::field`] still use the former names.
 const RENAMED: &[(&str, &str)] = &[
     ("base", "base_delay"),
     ("delay_max", "max_delay"),
@@ -23,7 +24,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("wait_max", "max_wait"),
 ];
 
-/// Returns the present name of a setting.
+/// Returns the current name of a setting.
 pub(crate) fn present_name(name: &str) -> &str {
     let renamed = RENAMED.iter().find(|(former, _)| *former == name);
     renamed.map_or(name, |(_, present)| present)
@@ -40,7 +41,7 @@ impl ConfigError {
         }
     }
 
-    /// The same for a duration.
+    /// As [`new`](Self::new), for a value that is a duration.
     pub(crate) fn duration(
         field: &'static str,
         value: std::time::Duration,
@@ -54,15 +55,15 @@ impl ConfigError {
         }
     }
 
-    /// Names the part of a stack that the setting belongs to.
+    /// Names the layer of a stack that the setting belongs to.
     #[cfg(feature = "stack")]
     pub(crate) fn of(mut self, part: &'static str) -> Self {
         self.part = part;
         self
     }
 
-    /// Returns the part of a stack that the setting belongs to, such as `retry`. `None` for a
-    /// single layer.
+    /// Returns the layer of a stack that the setting belongs to, such as `retry`. `None` for a
+    /// layer outside a stack.
     pub fn part(&self) -> Option<&'static str> {
         (!self.part.is_empty()).then_some(self.part)
     }

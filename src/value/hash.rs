@@ -12,7 +12,7 @@ pub(crate) fn mix(name: u64, key: u64) -> u64 {
     hash(&(u128::from(key) << 64 | u128::from(name)).to_le_bytes())
 }
 
-/// Converts a hash to a number between 0 and 1, without both ends.
+/// Converts a hash to a number between 0 and 1, excluding both.
 pub(crate) fn fraction(hash: u64) -> f64 {
     (f64::from((hash >> 32) as u32) + 0.5) / 2_f64.powi(32)
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[cfg_attr(feature = "serde", serde(from = "String", into = "String"))]
 pub struct Name(Arc<Parts>);
 
-/// Behind one thin pointer, so that rejections stay small.
+/// The contents of a [`Name`]. They are behind one thin pointer, so that rejections stay small.
 #[derive(PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Parts {
     name: Arc<str>,
@@ -141,7 +141,7 @@ impl fmt::Debug for Name {
     }
 }
 
-/// Returns a name in lower case, with one `_` for all signs between its words.
+/// Normalizes a name: lower case, with one `_` between words in place of any other characters.
 #[cfg(any(feature = "balance", feature = "stack-file"))]
 pub(crate) fn spelling(name: &str) -> String {
     let words = name.split(|letter: char| !letter.is_alphanumeric());

@@ -57,8 +57,9 @@ impl Quantiles {
         u64::from(self.current).saturating_add(self.previous.into())
     }
 
-    /// Returns a duration that at most this share of the recorded ones reach. Returns `None` if
-    /// nothing was recorded, or if the duration is too long for the histogram.
+    /// Returns an upper quantile: at most `share` of the recorded durations are this long or
+    /// longer. Returns `None` if nothing was recorded, or if the quantile is too long for the
+    /// histogram.
     pub(crate) fn reached_by(&self, share: Ratio) -> Option<Duration> {
         let allowed = share.of(self.count());
         let mut longer = 0_u64;

@@ -1,11 +1,11 @@
-//! A number of units in a time, for rate limits and quotas.
+//! A number of units per period, for rate limits and quotas.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::ConfigError;
 
-/// A number of units in a time, such as 10 a second.
+/// A number of units per period, such as 10 a second.
 ///
 /// In a settings file, write `"10/s"`, `"600 per minute"` or `"50/5s"`. A [burst](Self::burst)
 /// needs a table: `{ count = 600, period = "1m", burst = 20 }`.
@@ -27,7 +27,8 @@ pub struct Rate {
     burst: Option<u32>,
 }
 
-/// The longest time in which a used-up limit fills again. Sums of instants then stay in range.
+/// The longest time that a used-up limit may take to refill. It keeps sums of instants from
+/// overflowing.
 const LONGEST_REFILL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 impl Rate {
@@ -62,8 +63,9 @@ impl Rate {
 
     /// The most units that can pass at once, after a pause. Default: the count. Range: at least 1.
     ///
-    /// In any time `t`, at most the burst and the units of `t` pass. So after a pause, up to twice
-    /// the count can pass within one period. With a burst of 1, requests pass one by one.
+    /// In any time span, at most the burst plus the units that are refilled in that span pass. So
+    /// after a pause, up to twice the count can pass within one period. With a burst of 1, requests
+    /// pass one by one.
     pub const fn burst(mut self, burst: u32) -> Self {
         self.burst = Some(burst);
         self
@@ -84,20 +86,20 @@ impl Rate {
         u64::try_from(interval).unwrap_or(u64::MAX)
     }
 
-    /// Returns the time in which all [`units`](Self::units) come back, in whole seconds, rounded
+    /// Returns the time in which all [`units`](Self::units) are refilled, in whole seconds, rounded
     /// up.
     pub(crate) fn window(&self) -> u64 {
         self.seconds_for(self.units())
     }
 
-    /// The same for any number of units.
+    /// Returns the time in which `units` are refilled, in whole seconds, rounded up.
     pub(crate) fn seconds_for(&self, units: u32) -> u64 {
         let nanos = self.period.as_nanos().saturating_mul(units.into());
         let second = u128::from(self.count.max(1)).saturating_mul(1_000_000_000);
         u64::try_from(nanos.div_ceil(second)).unwrap_or(u64::MAX)
     }
 
-    /// Returns the units that come back in `seconds`, rounded down.
+    /// Returns the units that are refilled in `seconds`, rounded down.
     pub(crate) fn units_in(&self, seconds: u64) -> u64 {
         let nanos = Duration::from_secs(seconds).as_nanos();
         let units = nanos.saturating_mul(self.count.into());
@@ -111,7 +113,8 @@ impl Rate {
         all.iter().filter(is_below).count()
     }
 
-    /// Returns the place in `old` of the limit that passes its used units to this limit of `new`.
+    /// After a reconfiguration from `old` to `new`, returns the index in `old` of the limit whose
+    /// used units this limit inherits.
     ///
     /// That is the limit with the same period, or else the removed limit with the nearest period. A
     /// limit that is only added has none.

@@ -15,7 +15,7 @@ use crate::time::nanos;
 #[cfg(not(feature = "random"))]
 use plain::draw;
 
-/// A random source. Clones of a seeded source draw from the same sequence.
+/// A random source. Clones of a seeded source share the same sequence.
 #[derive(Clone, Default)]
 pub struct Rng {
     seeded: Option<Arc<Lock<Xoshiro256PlusPlus>>>,
@@ -28,8 +28,8 @@ impl Rng {
         Self::default()
     }
 
-    /// Returns a generator (Xoshiro256++) whose draws depend only on `seed` and on the number of
-    /// earlier draws. They are the same on every platform.
+    /// Returns a generator (Xoshiro256++) whose values depend only on `seed` and on the number of
+    /// earlier values. They are the same on every platform.
     pub fn seeded(seed: u64) -> Self {
         Self {
             seeded: Some(Arc::new(Lock::new(Xoshiro256PlusPlus::seed_from_u64(seed)))),
@@ -75,7 +75,7 @@ impl fmt::Debug for Rng {
     }
 }
 
-/// Draws from the generator of the current thread.
+/// Calls the closure with the generator of the current thread.
 #[cfg(feature = "random")]
 #[inline]
 fn draw<T>(draw: impl FnOnce(&mut rand::rngs::ThreadRng) -> T) -> T {
