@@ -8,10 +8,10 @@ use crate::time::{self, Instant};
 use super::ledger::Ledger;
 use super::policy::{Arrivals, Decision, Limits, Payment, Remaining, Usage};
 
-/// The state of one key. It follows a change of the limits when it is next used.
+/// The state of one key. If the limits change, the state is converted on its next use.
 #[derive(Debug)]
 pub(super) struct Bucket {
-    /// The clock of the arrival times.
+    /// The origin of the arrival times.
     start: Instant,
     state: Lock<State>,
 }
@@ -51,7 +51,7 @@ impl Bucket {
         Self { start, state }
     }
 
-    /// Returns the time on the clock of the arrival times.
+    /// Converts an instant to nanoseconds since `start`, the unit of the arrival times.
     pub(super) fn nanos(&self, at: Instant) -> u64 {
         time::nanos(at.saturating_duration_since(self.start))
     }
@@ -97,7 +97,7 @@ impl Bucket {
         payment.undo(&mut self.state.lock().arrivals);
     }
 
-    /// Returns the units of a call that has passed, also if other calls have paid since.
+    /// Refunds the units of a call that has passed, even if other calls have been charged since.
     pub(super) fn refund(&self, cost: u32) {
         let state = &mut *self.state.lock();
         state.limits.refund(&mut state.arrivals, cost);

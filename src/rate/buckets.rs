@@ -1,4 +1,4 @@
-//! Finds the bucket of a request, and reports requests without a key or without room.
+//! Finds the bucket of a request, and reports requests that have no key or find the table full.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::bucket::Bucket;
 use super::policy::{Limits, Usage};
 use super::table::Table;
 
-/// A warning is repeated only after this time without its cause.
+/// A warning is logged again only after its cause has been absent for this long.
 const QUIET: Duration = Duration::from_secs(10 * 60);
 
 /// The buckets of all keys of a layer.
@@ -37,7 +37,7 @@ pub(super) enum Owner {
     AllKeys,
 }
 
-/// Counts calls that show a wrong setup, and warns of them.
+/// Counts calls that point to a configuration problem, and logs a warning about them.
 #[derive(Debug)]
 pub(super) struct Mishap {
     counter: Counter,
@@ -109,7 +109,7 @@ impl Buckets {
         known.unwrap_or_else(|| Arc::new(Bucket::new(self.start, limits)))
     }
 
-    /// Returns the time on the clock of the arrival times.
+    /// Converts an instant to nanoseconds since `start`, the unit of the arrival times.
     pub(super) fn nanos(&self, at: Instant) -> u64 {
         self.unkeyed.nanos(at)
     }

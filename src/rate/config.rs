@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::error::ConfigError;
 use crate::value::Rate;
 
-/// The most limits that a layer can have. Each key has an instant for each of them.
+/// The maximum number of limits in a layer. Each key stores one arrival time for each limit.
 pub(super) const LIMITS_MAX: usize = 4;
 
 const QUEUE: u32 = 10_000;
@@ -79,7 +79,7 @@ impl RateConfig {
         /// long before it runs.
         pub const fn max_wait(max_wait: Duration);
 
-        /// The most calls of all keys that wait for their turn. A further call that would have to
+        /// The maximum number of waiting calls, across all keys. A further call that would have to
         /// wait is rejected. Default: 10,000. Range: at least 1; needs a
         /// [`max_wait`](Self::max_wait).
         pub const fn queue(queue: u32);
@@ -93,9 +93,9 @@ impl RateConfig {
         /// there. Default: `true`.
         pub const fn enabled(enabled: bool);
 
-        /// Puts the layer on [trial](super#a-trial): it decides as usual, but a call that it would
-        /// reject passes and is counted. Default: `false`. Range: `true` needs a
-        /// [`max_wait`](Self::max_wait) of zero.
+        /// Turns on a [dry run](super#a-trial), also known as shadow mode. The layer decides as
+        /// usual, but a call that it would reject passes and is counted. Default: `false`. Range:
+        /// `true` needs a [`max_wait`](Self::max_wait) of zero.
         pub const fn trial(trial: bool);
     }
 
@@ -130,7 +130,7 @@ impl RateConfig {
         Ok(())
     }
 
-    /// Returns true if the layer is in trial. A layer that is off decides nothing.
+    /// Returns true if the layer is in a dry run. A layer that is off decides nothing.
     pub(super) const fn is_trial(&self) -> bool {
         self.enabled && self.trial
     }

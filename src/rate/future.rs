@@ -26,7 +26,7 @@ use super::{RateExceeded, Report};
 /// The response future of a [`RateLimit`](super::RateLimit).
 ///
 /// # Cancel safety
-/// Can be dropped at any time. A call that still waits for its turn gives its price back, unless
+/// Can be dropped at any time. A call that still waits for its turn gets its units refunded, unless
 /// another call waits behind it. The call counts as cancelled.
 #[pin_project]
 pub struct ResponseFuture<S: Service<Req>, Req, R> {
@@ -77,19 +77,19 @@ impl<S: Service<Req>, Req, R> fmt::Debug for ResponseFuture<S, Req, R> {
     }
 }
 
-/// A call that has paid, or that asks a store.
+/// A call that has been charged, or that waits for the store of a shared limit.
 pub(super) struct Admitted {
     pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
-    /// Only if the layer reports, or may have to refund.
+    /// Set only if the layer reports the remaining units, or may have to refund them.
     pub(super) bucket: Option<Arc<Bucket>>,
-    /// The units to return if an inner rate limit rejects the call.
+    /// The units to refund if an inner rate limit rejects the call.
     pub(super) refund: u32,
-    /// True if the layer was in trial when the call arrived. The response then stays as it is.
+    /// True if the call arrived during a dry run. The response then stays unchanged.
     pub(super) is_trial: bool,
 }
 
 impl Admitted {
-    /// Charges the call to a limit of this process. Returns its turn if it must wait.
+    /// Charges the call to a local limit. Returns its turn if it must wait.
     #[inline]
     pub(super) fn pay(
         &mut self,
@@ -120,7 +120,7 @@ impl Admitted {
         }))
     }
 
-    /// Records a payment, if an inner rate limit may reject the call.
+    /// Remembers the charge for a refund, if an inner rate limit may reject the call.
     #[inline]
     pub(super) fn keep_for_refund(&mut self, bucket: &Arc<Bucket>, cost: u32) {
         if self.tally.has_inner_limit.is_on() {
@@ -172,7 +172,8 @@ impl Claim for Admitted {
     }
 }
 
-/// The time at which a waiting call may pass. If it is dropped before, the price is given back.
+/// The time at which a waiting call may pass. Dropping it before that time refunds the call's
+/// units.
 pub(super) struct Turn {
     at: Option<Instant>,
     bucket: Arc<Bucket>,
@@ -206,13 +207,13 @@ impl Drop for Turn {
     }
 }
 
-/// The right of one call to wait. It is released on drop.
+/// One call's slot in the queue of waiting calls. It is released on drop.
 pub(super) struct Place {
     shared: ShardedRef<Shared>,
 }
 
 impl Place {
-    /// Returns a place, unless `queue` calls have one.
+    /// Takes a slot, unless `queue` slots are already taken.
     pub(super) fn take(shared: &ShardedRef<Shared>, queue: u32) -> Option<Self> {
         let mut places = shared.places.lock();
         *places = places.checked_add(1).filter(|taken| *taken <= queue)?;

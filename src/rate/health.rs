@@ -1,4 +1,4 @@
-//! The health of the store of a shared limit: when to ask it, when to probe it, and how long.
+//! Tracks the health of a shared limit's store, and decides when to probe a store that fails.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use super::Sharing;
 
 /// The shortest pause between a failed request and the next probe.
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
-/// The pause is this many times as long as the failed request took. So a caller with one call after
-/// the other spends at most a fifth of its time on probes.
+/// The pause before a probe is this multiple of the failed request's duration. So a caller that
+/// sends sequential calls spends at most a fifth of its time on probes.
 const PAUSE_PER_WAIT: u32 = 4;
-/// Until the store has failed for this time, a call that the share would reject goes to the
-/// store. It covers a fork, a slow command, and a TCP retransmission after 200 ms or two.
+/// The grace period. Until the store has failed for this long, a call that the local share would
+/// reject goes to the store. That outlasts a fork of the store's process, a slow command, or one or
+/// two TCP retransmissions after 200 ms.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// The most requests that go on after their calls. A store with replies after 200 ms then follows
-/// 20,000 calls a second.
+/// The maximum number of store requests that continue in the background. With a latency of 200 ms,
+/// that is enough for 20,000 calls a second.
 const LATE_REQUESTS: usize = 4096;
 
 /// The store of a layer, and its health.
@@ -28,12 +29,12 @@ pub(super) struct Remote {
     pub(super) sharing: Sharing,
     outages: OutageLog,
     next_probe: Lock<Option<Instant>>,
-    /// The end of the grace of the last outage. Only a failure after that time clears it, because
+    /// The end of the last outage's grace period. Only a failure after that time clears it, because
     /// the store may have recovered while there were no calls.
     grace: Lock<Option<Instant>>,
     /// Until this time, the store counts as slow and not as failing.
     slow_until: Lock<Option<Instant>>,
-    /// Each request that goes on after its call has a clone.
+    /// Each background request holds a clone, so the reference count is their number.
     late_requests: Arc<()>,
     pub(super) local_calls: Counter,
 }
@@ -54,7 +55,8 @@ impl Remote {
         }
     }
 
-    /// Returns true if the last request failed, and no late response has arrived within the grace.
+    /// Returns true if the last request failed, and no late response has arrived within the grace
+    /// period.
     pub(super) fn is_failing(&self) -> bool {
         let has_passed = |until| until <= time::now();
         self.outages.is_failing() && self.slow_until.lock().is_none_or(has_passed)
@@ -65,19 +67,19 @@ impl Remote {
         let mut next_probe = self.next_probe.lock();
         let is_probe = next_probe.is_none_or(|next| next <= now);
         if is_probe {
-            // For a probe whose caller leaves.
+            // Allows the next probe even if this one is cancelled and never records a result.
             *next_probe = time::after(now, self.sharing.timeout.saturating_add(PROBE_PAUSE));
         }
         is_probe
     }
 
-    /// Returns the end of the store's grace, unless it is over.
+    /// Returns the end of the store's grace period, unless it is over.
     pub(super) fn grace(&self) -> Option<Instant> {
         *self.grace.lock()
     }
 
-    /// Returns the permit for a request to go on after its call, unless too many do. Half of
-    /// the permits are only for calls that have passed.
+    /// Returns a permit for a request to continue in the background, unless too many do. Half of
+    /// the permits are reserved for calls that were admitted.
     pub(super) fn permit_late_request(&self, has_passed: bool) -> Option<Arc<()>> {
         let most = if has_passed {
             LATE_REQUESTS

@@ -1,4 +1,4 @@
-//! The keys of requests: each key has limits of its own.
+//! The key and the cost of a request. Each key has its own limits.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
@@ -7,16 +7,16 @@ use std::sync::LazyLock;
 
 /// The key of a request, such as its tenant. Two requests with equal keys share their limits.
 ///
-/// It is a hash that differs between processes. So keys of any length take the same memory, and
-/// none can be read from it. For a [shared](super::RateLayer::shared) limit, it has a second hash
-/// that is the same in all processes.
+/// It is a hash that differs between processes. So keys of any length take the same memory, and the
+/// original value cannot be read from it. For a [shared](super::RateLayer::shared) limit, it has a
+/// second hash that is the same in all processes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RateKey {
     own: u64,
     common: u64,
 }
 
-/// The bits of an IPv6 address that name a customer, unless set.
+/// The default length of the IPv6 prefix that identifies a customer.
 pub(crate) const IPV6_PREFIX: u8 = 56;
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
@@ -55,7 +55,7 @@ impl RateKey {
     }
 
     /// Returns the key for an IPv4 address, or for the first `ipv6_prefix` bits of an IPv6 address.
-    /// From 128, all bits count.
+    /// With 128 or more, all bits count.
     ///
     /// An IPv6 address that wraps an IPv4 client counts as that client: a mapped address, NAT64
     /// with a well-known prefix, 6to4 and Teredo.
@@ -77,7 +77,7 @@ fn client(address: Ipv6Addr, prefix: u8) -> IpAddr {
         | [0x2002, high, low, ..] => v4(high, low),
         // Teredo (RFC 4380) inverts the bits.
         [0x2001, 0, .., high, low] => v4(!high, !low),
-        // A local NAT64 with a shorter prefix has the client in another place.
+        // A local NAT64 with a shorter prefix has the client in other bits.
         [0x64, 0xff9b, 1, ..] => address.into(),
         _ => {
             let host = u128::MAX.checked_shr(prefix.into()).unwrap_or(0);

@@ -40,9 +40,9 @@ pub(super) struct Shared {
     pub(super) settings: Settings<Current>,
     pub(super) buckets: Buckets,
     pub(super) waiting: Gauge,
-    /// The number of calls that have the right to wait.
+    /// The number of queue slots in use.
     pub(super) places: Lock<u32>,
-    /// Is on if the server has a further rate limit inside this one.
+    /// On if the server has another rate limit inside this one.
     pub(super) has_inner_limit: Toggle,
     /// Only for a limit that several processes share.
     pub(super) remote: Option<Arc<Remote>>,
@@ -50,7 +50,7 @@ pub(super) struct Shared {
     calls: Calls,
 }
 
-/// The current settings, and the limits that follow from them.
+/// The current settings, and the limits derived from them.
 #[derive(Debug)]
 pub(super) struct Current {
     pub(super) config: RateConfig,
@@ -233,7 +233,7 @@ impl RateHandle {
             .remaining(&self.shared.buckets.peek(key, limits))
     }
 
-    /// Lets a call get its units back if a rate limit inside this one rejects it.
+    /// Makes this layer refund a call if an inner rate limit rejects it.
     pub(crate) fn set_has_inner_limit(&self) {
         self.shared.has_inner_limit.turn(true);
     }
@@ -280,7 +280,8 @@ impl Steer for RateHandle {
 
     fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
         let limits = &self.shared.settings.get().limits;
-        // The counts of a trial must not keep another key from getting a stack.
+        // The usage recorded in a dry run must not keep this stack from being evicted for another
+        // key.
         self.shared.trial.is_on() || self.shared.buckets.are_at_rest(limits, now)
     }
 

@@ -1,4 +1,5 @@
-//! The use of a key that the store of a shared limit has confirmed, and the use that it lacks.
+//! A key's usage under a shared limit: the part that the store has confirmed, and the part that it
+//! has not been sent yet.
 
 use std::time::Duration;
 
@@ -8,17 +9,18 @@ use super::Meter;
 use super::config::LIMITS_MAX;
 use super::policy::{Arrivals, Limits};
 
-/// Credit ends after this time, so that it cannot add to a later burst.
+/// Credit expires after this time, so that it cannot add to a later burst.
 const CREDIT_LIFE: Duration = Duration::from_secs(1);
 
-/// The record of one key, beside the arrival times from which the local share is served.
+/// The store's view of one key. It complements the arrival times that the local share uses.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The last response of the store.
+    /// The arrival times from the store's last response.
     confirmed: Arrivals,
-    /// The prices of the calls that passed without the store.
+    /// For each limit, the cost of the calls that passed without the store, in nanoseconds.
     unreported: [u64; LIMITS_MAX],
-    /// Counts the units that pass without the store. A response lacks those since its request.
+    /// The total units that the local share has admitted. A response does not include the units
+    /// admitted after its request was sent.
     passed: u64,
     /// The units that the store has charged for calls that the share had rejected.
     credit: u32,
@@ -32,8 +34,8 @@ impl Ledger {
         self.unreported = new.carry_from(0, old, Arrivals(self.unreported)).0;
     }
 
-    /// Returns the request for a call, and counts the local calls as reported. The confirmed use is
-    /// that at `known_at`.
+    /// Builds the store request for a call, and marks the locally admitted calls as reported. The
+    /// request contains the confirmed usage as of `known_at`.
     pub(super) fn meters(
         &mut self,
         limits: &Limits,
@@ -46,7 +48,7 @@ impl Ledger {
         let meters = limits.list().iter().zip(times);
         let meters = meters.map(|(limit, ((confirmed, share), unreported))| {
             let most = Duration::from_nanos(limit.capacity).saturating_add(limits.max_wait());
-            // Units that have come back to the share are no longer owed.
+            // Units that the local share has already refilled need not be reported.
             let in_share = share.saturating_sub(call.now);
             let owed = in_share.checked_div(call.processes.into()).unwrap_or(0);
             Meter {
@@ -102,7 +104,7 @@ impl Ledger {
         self.credit = self.credit.saturating_add(cost);
     }
 
-    /// Pays a call from the credit. Returns false if there is too little.
+    /// Deducts a call's cost from the credit. Returns false if there is too little.
     pub(super) fn spend_credit(&mut self, cost: u32, now: u64) -> bool {
         let rest = self
             .credit
@@ -112,7 +114,7 @@ impl Ledger {
         rest.is_some()
     }
 
-    /// Takes back the report of a request that has failed.
+    /// Marks the usage in a failed request as unreported again.
     pub(super) fn owe_again(&mut self, meters: &[Meter]) {
         for (owed, meter) in self.unreported.iter_mut().zip(meters) {
             *owed = owed.saturating_add(time::nanos(meter.unreported));
@@ -120,7 +122,7 @@ impl Ledger {
     }
 }
 
-/// A call in one of `processes` processes.
+/// A call, as the store request and its response need it. `processes` share the limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
     pub(super) cost: u32,

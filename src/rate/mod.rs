@@ -1,16 +1,16 @@
-//! Limits the rate of calls: of all together, or of each client.
+//! Limits the rate of calls, in total or for each client.
 //!
 //! Use it on a server
 //!
 //! - to give each client a fair share, so that one of them cannot take the capacity of the others.
-//! - to keep the promises of a price list, such as 1,000 requests an hour.
+//! - to enforce the limits of a pricing plan, such as 1,000 requests an hour.
 //!
 //! Do **not** use it
 //!
-//! - to protect a service from overload: how many calls a second it can handle changes with each
-//!   call. A [`bulkhead`](crate::bulkhead) limits the calls in flight instead.
+//! - to protect a service from overload: the rate that it can handle depends on the calls. A
+//!   [`bulkhead`](crate::bulkhead) limits the calls in flight instead.
 //! - to share one limit between several processes without a [store](RateLayer::shared): each
-//!   process then counts for itself.
+//!   process then counts separately.
 //!
 //! ```
 //! use mainstay::rate::{Rate, RateLayer};
@@ -68,14 +68,14 @@
 //! ```
 //!
 //! # Limits
-//! A limit fills continuously: with 10 a second, there is one more unit after 100 ms. In any time
-//! `t`, at most a [burst](Rate::burst) and the units of `t` pass.
+//! A limit refills continuously: with 10 a second, there is one more unit after 100 ms. In any time
+//! `t`, at most one [burst](Rate::burst) passes, plus the units that refill in `t`.
 //!
-//! A call pays all limits of its key or none. So a call that exceeds the limit of an hour takes
-//! nothing from the limit of a second, and a rejected call costs nothing.
+//! A call is charged to all limits of its key or to none. So a call that exceeds the limit of an
+//! hour takes nothing from the limit of a second, and a rejected call costs nothing.
 //!
 //! With [`max_wait`](RateConfig::max_wait), calls wait for their turn, in order. A caller that
-//! leaves before its turn gives its units back, unless another call waits behind it. At most
+//! leaves before its turn gets its units refunded, unless another call waits behind it. At most
 //! [`queue`](RateConfig::queue) calls wait.
 //!
 //! # Changing the limits
@@ -84,13 +84,13 @@
 //! - Each key keeps its used units, up to the new burst. A used-up limit of 1,000 a day that is
 //!   raised to 1,500 has 500 left.
 //! - A limit with the same or a higher rate has at least as many units left, up to its burst.
-//! - A limit is known by its period, and not by its place in the list. A limit with a new period
-//!   takes over from the removed limit with the nearest period. A limit that is only added starts
-//!   unused.
+//! - A limit is identified by its period, and not by its position in the list. A limit with a new
+//!   period takes over from the removed limit with the nearest period. A limit that is only added
+//!   starts unused.
 //!
 //! # Keys
 //! Choose a key that a client cannot change at will. With a new key for each request, it would
-//! never meet its limit.
+//! never reach its limit.
 //!
 //! | Key | Risk |
 //! |---|---|
@@ -111,7 +111,7 @@
 //! - A key that has used more than half of a burst stays, so a flood of new keys does not free it.
 //! - If almost all keys have used that much, they stay, and new keys replace each other in a
 //!   reserve. It has an eighth of `keys`, and at least 64.
-//! - The layer logs a warning, and the status page shows the calls without room.
+//! - The layer logs a warning, and the status page shows the calls that found the table full.
 //!
 //! A limit for each key does not bound a flood of new keys. Add a limit for all calls for that.
 //!
@@ -121,21 +121,20 @@
 //!
 //! - While the store fails, each process admits its share: the limits divided by the number of
 //!   processes. A share admits at least one call, so ten processes admit ten calls of a limit of 5.
-//! - Until the store has failed for a second, a call that the share would reject waits for it. So a
-//!   late reply rejects no call that is within its limit, also after a quiet time.
+//! - Until the store has failed for a second, a call that the share would reject waits for the
+//!   store. So a late response rejects no call that is within its limit, also after a quiet time.
 //! - Other calls do not wait then, except for one probe at a time. The pause before a probe is four
 //!   times as long as the failed request took, and at least 100 ms.
 //! - When the store is back, a process reports the calls of its share with its next call of the
 //!   same key. Until then, other processes can use these units again.
 //! - A store that is late, but responds within a second, is still asked for each call. The request
-//!   goes on in a task. If the store rejects a call that the share has admitted, the process
-//!   reports that call too. If the store charges a call that the share has rejected, the next call
-//!   gets its units. So the rate holds, but one burst can be up to twice as large.
+//!   continues in a background task. If the store rejects a call that the share has admitted, the
+//!   process reports that call too. If the store charges a call that the share has rejected, the
+//!   next call gets its units. So the rate holds, but one burst can be up to twice as large.
 //! - A request without a response within a second, or within a longer timeout, counts as charged.
-//!   While a store stands still again and again, for most of the time, less than half of the limit
-//!   may pass.
+//!   If a store stalls repeatedly, and for most of the time, less than half of the limit may pass.
 //! - A limit keeps its used units also while the processes have different settings. A new period
-//!   starts with the use that the calling process knows of.
+//!   starts with the usage that the calling process has last seen.
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
 //! - A caller that leaves does not get its units back from the store.
 //! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
@@ -143,18 +142,20 @@
 //!   process. The store keeps each key until its limits are full again, so limit its memory too.
 //!
 //! # A trial
-//! With [`trial`](RateConfig::trial), the layer decides as usual, but rejects no call. It counts
-//! each call that it would have rejected, and logs it at level debug.
-//! [`guide::limits`](crate::guide::limits) shows a rollout.
+//! [`trial`](RateConfig::trial) turns on a dry run, also known as shadow mode. The layer decides as
+//! usual, but rejects no call. It counts each call that it would have rejected, and logs it at
+//! level debug. [`guide::limits`](crate::guide::limits) shows a rollout.
 //!
-//! - A call that passes only because of the trial costs nothing, as a rejected call does. So the
-//!   counts are those of an enforcing layer, and each key keeps its used units when the trial ends.
+//! - A call that passes only because of the dry run costs nothing, as a rejected call does. So the
+//!   counts are those of an enforcing layer, and each key keeps its used units when the dry run
+//!   ends.
 //! - No call waits, and no response gets a [report](RateLayer::report).
 //! - A shared limit asks its store in a task, while the call runs. If 2,048 requests to the store
-//!   are on their way, the share of the process decides further calls.
-//! - A shared limit in trial has keys of its own in the store, so it uses no units of an enforced
-//!   limit. When the trial ends, each process brings along the use that it last saw for a key.
-//! - The key does not limit the calls of one key in a bulkhead, unless that bulkhead has a
+//!   are in flight, the local share decides further calls.
+//! - In a dry run, a shared limit has separate keys in the store, so it uses no units of an
+//!   enforced limit. When the dry run ends, each process carries over the usage that it last saw
+//!   for a key.
+//! - The layer's key does not turn on a bulkhead's per-client limit, unless that bulkhead has a
 //!   `key_concurrency`.
 //!
 //! # Rejections
@@ -166,14 +167,14 @@
 //!
 //! `http::RespondLayer` turns the first into a 429 with `Retry-After`, `grpc::RespondLayer` into
 //! `RESOURCE_EXHAUSTED`. A client with the [`retry`](crate::retry) of this crate then waits for
-//! that time, and its breaker does not count the response. With
-//! `http::RateLimitFields`, responses also say how much remains.
+//! that time, and its breaker does not count the response. With `http::RateLimitFields`, responses
+//! also show how much remains.
 //!
 //! # Defaults
 //! | Setting | Default | Range |
 //! |---|---|---|
 //! | [`limits`](RateConfig::limits) | 1,000 a second | 1 to 4 limits |
-//! | [`burst`](Rate::burst) of a limit | its count | at least 1; must come back within ten years |
+//! | [`burst`](Rate::burst) of a limit | its count | at least 1; must refill within ten years |
 //! | [`max_wait`](RateConfig::max_wait) | zero: reject at once | any; [`Duration::MAX`](std::time::Duration::MAX) means no limit |
 //! | [`queue`](RateConfig::queue) | 10,000 | at least 1; another value needs a `max_wait` |
 //! | [`keys`](RateConfig::keys) | 100,000 | any; with 0, all keys share their limits, and a warning is logged |
@@ -188,7 +189,7 @@
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
-//! | `mainstay_trial_rejections_total` | calls that a trial would have rejected, by `kind` |
+//! | `mainstay_trial_rejections_total` | calls that a dry run would have rejected, by `kind` |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
 //! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or was late |
 //! | `mainstay_keys_without_room_total` | calls whose key found the table full |

@@ -1,14 +1,14 @@
 //! Decides when a call may pass: the generic cell rate algorithm (GCRA).
 //!
-//! Each limit of a key has one instant: the arrival time at which the limit is full again. A call
-//! moves it by its cost.
+//! Each limit of a key stores one instant, its arrival time. That is the time at which the limit is
+//! full again. A call moves it forward by its cost.
 //!
 //! # Invariants
-//! - I1: in any time `t`, at most the burst and the units of `t` pass, for each limit.
-//! - I2: a call pays all limits or none. A rejected call changes nothing.
-//! - I3: a call that comes again after its wait passes, if no other call of its key came.
+//! - I1: in any time `t`, each limit passes at most its burst plus the units that refill in `t`.
+//! - I2: a call is charged to all limits or to none. A rejected call changes nothing.
+//! - I3: a rejected call passes if it is retried after its wait, and no other call of its key came.
 //! - I4: calls that wait pass in the order in which they came.
-//! - I5: a key whose instants have passed is like a new one.
+//! - I5: a key whose arrival times have passed is like a new one.
 //! - I6: after a change, a limit has the used units of its predecessor, up to its burst. A limit
 //!   that is not slower has at least as many units left, up to its burst.
 
@@ -30,7 +30,7 @@ pub(super) struct Arrivals(pub(super) [u64; LIMITS_MAX]);
 pub(super) struct Usage(u128);
 
 impl Usage {
-    /// A new key would be treated in the same way.
+    /// The limits are full, as those of a new key are.
     pub(super) const NONE: Self = Self(0);
     /// No whole unit is left.
     const ALL: Self = Self(1_000_000);
@@ -41,7 +41,7 @@ impl Usage {
     }
 }
 
-/// The arrival times before and after a call has paid.
+/// The arrival times before and after a call was charged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Payment {
     pub(super) before: Arrivals,
@@ -49,8 +49,8 @@ pub(super) struct Payment {
 }
 
 impl Payment {
-    /// Gives the price of a call back that will not run. If another call has paid since, the price
-    /// is lost: that call already has a time that depends on it.
+    /// Refunds a call that will not run. If another call was charged since, there is no refund: the
+    /// turn of that call already depends on this charge.
     pub(super) fn undo(self, arrivals: &mut Arrivals) {
         if *arrivals == self.after {
             *arrivals = self.before;
@@ -61,11 +61,11 @@ impl Payment {
 /// One limit, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Limit {
-    /// The name of the limit in a store. It stays when the count or the burst changes.
+    /// The id of the limit in a store. It stays the same when the count or the burst changes.
     pub(super) id: u64,
-    /// The time for one unit.
+    /// The time in which one unit refills.
     pub(super) interval: u64,
-    /// The time for a burst.
+    /// The time in which a whole burst refills.
     pub(super) capacity: u64,
 }
 
@@ -79,11 +79,11 @@ pub(super) struct Limits {
     since: u64,
 }
 
-/// The result of asking for a call.
+/// The result of an admission request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(super) enum Decision {
-    /// The call has paid, and may pass at this time: now, or after a wait.
+    /// The call was charged, and may pass at this time: now, or after a wait.
     At(u64),
     /// The call could pass after this time.
     Exceeded(Duration),
@@ -125,11 +125,12 @@ impl Limits {
         if ptr::eq(self, old) {
             return arrivals;
         }
-        // A call that started before a change converts back to the older limits.
+        // A call that started before a change still has the older limits, so `old` may be newer
+        // than `self`.
         self.carry_from(self.since.max(old.since), old, arrivals)
     }
 
-    /// The same for times that count from `start`.
+    /// Like [`carry`](Self::carry), for a change at the time `start`.
     pub(super) fn carry_from(&self, start: u64, old: &Self, arrivals: Arrivals) -> Arrivals {
         if self.rates == old.rates {
             return arrivals;
@@ -145,14 +146,14 @@ impl Limits {
         carried
     }
 
-    /// Charges a call that may pass within the longest wait, and before `deadline`.
+    /// Charges a call if it can pass within `max_wait`, and before `deadline`.
     #[inline]
     pub(super) fn admit(&self, key: &mut Arrivals, cost: u32, now: u64, deadline: u64) -> Decision {
         self.admit_share(key, cost, 1, now, deadline)
     }
 
-    /// The same for one of `shares` equal parts of the limits. A call that is larger than the burst
-    /// of that part passes when the limit is full, and leaves a debt.
+    /// Like [`admit`](Self::admit), for one of `shares` equal parts of the limits. A call that is
+    /// larger than the burst of that part passes when the limit is full, and leaves a debt.
     #[inline]
     pub(super) fn admit_share(
         &self,
@@ -173,7 +174,7 @@ impl Limits {
             if price > limit.capacity {
                 return Decision::NeverPasses;
             }
-            // It is later only after a change of the settings.
+            // Caps the arrival time. It can exceed this bound only after a change of the settings.
             *arrival = (*arrival).min(latest.saturating_add(limit.capacity.saturating_mul(shares)));
             let price = price.saturating_mul(shares).min(limit.capacity);
             at = at.max(arrival.saturating_add(price).saturating_sub(limit.capacity));
@@ -200,8 +201,8 @@ impl Limits {
         usages.max().unwrap_or(Usage::NONE)
     }
 
-    /// Returns true if the state of a key decides about a call: it is neither free nor above a
-    /// burst.
+    /// Returns true if the decision depends on the key's state: the call is neither free nor above
+    /// a burst.
     pub(super) fn needs_state(&self, cost: u32) -> bool {
         let mut limits = self.list().iter();
         cost > 0 && limits.all(|limit| limit.price(cost) <= limit.capacity)
@@ -251,7 +252,7 @@ impl Limit {
             let scaled = scaled.checked_div(old.interval.into()).unwrap_or(0);
             u64::try_from(scaled).unwrap_or(u64::MAX)
         };
-        // Waiting calls have paid beyond the burst. They delay new calls no longer than before.
+        // Waiting calls were charged beyond the burst. They delay new calls no longer than before.
         let debt = used.saturating_sub(old.capacity);
         let mut most = self.capacity.saturating_add(debt.min(scale(debt)));
         if self.interval <= old.interval {

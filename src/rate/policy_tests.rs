@@ -1,4 +1,4 @@
-//! Tests of the policy: edges, and random calls against a simple model.
+//! Tests of the policy: edge cases, and random calls against a simple model.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ fn largest_numbers_do_not_overflow() {
     }
 }
 
-/// A bucket of time for each limit, which fills as time passes.
+/// A plain token bucket for each limit, with its level measured in time.
 struct Model {
     /// The capacity, the interval and the level.
     buckets: Vec<[u64; 3]>,

@@ -1,12 +1,12 @@
 //! Asks the store of a shared limit, and falls back to this process's share while the store fails.
 //!
-//! The local bucket of a key follows each response of the store. So the local share continues where
-//! the store stopped. The calls that the share admits are reported with the key's next request.
-//! A share is far tighter than the limit, so it rejects calls only after the store's grace.
+//! Each response of the store updates the key's local bucket. So the local share continues where
+//! the store stopped. The calls that the share admits are reported with the key's next request. A
+//! share is far tighter than the limit, so it rejects calls only after the store's grace period.
 //!
-//! A late request goes on after the share has decided its call, and the store may decide otherwise.
-//! An admitted call that the store rejects is reported too. A rejected call that the store charges
-//! leaves its units to the next calls.
+//! A late request continues in the background after the share has decided its call, and the store
+//! may decide otherwise. If the store rejects an admitted call, that call is reported later. If the
+//! store charges a rejected call, its units become credit for the next calls.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -31,7 +31,7 @@ use super::ledger::{Call, Ledger};
 use super::policy::{Arrivals, Decision, Limits, Payment};
 use super::store::{Charge, Charged};
 
-/// A call that asks for its turn.
+/// A call that needs a decision from a shared limit.
 pub(super) struct Applicant {
     pub(super) shared: ShardedRef<Shared>,
     pub(super) remote: Arc<Remote>,
@@ -42,7 +42,7 @@ pub(super) struct Applicant {
     pub(super) deadline: Deadline,
     /// `None` if the call may not wait for its turn.
     pub(super) place: Option<Place>,
-    /// True if the call arrived during a trial, which may end before the store responds.
+    /// True if the call arrived during a dry run, which may end before the store responds.
     pub(super) is_trial: bool,
 }
 
@@ -57,10 +57,10 @@ pub(super) struct Exceeded {
 /// The turn of a call, or `None` if it may pass now.
 pub(super) type Verdict = Result<Option<Turn>, Exceeded>;
 
-/// The decision of this process's share: a wait and its payment.
+/// The decision of this process's share: the call's wait and its charge.
 type Local = Result<(Duration, Payment), Exceeded>;
 
-/// A request to the store that is on its way.
+/// A request to the store that is in flight.
 struct Request {
     response: Charge,
     sent_at: Instant,
@@ -115,7 +115,8 @@ impl Applicant {
         })
     }
 
-    /// A probe charges nothing, because a stalled store runs all probes when it is back.
+    /// Builds a probe. It charges nothing, because a stalled store runs all pending probes when it
+    /// recovers.
     fn probe(&self) -> Request {
         let store = Arc::clone(&self.remote.sharing.store);
         Request {
@@ -131,8 +132,8 @@ impl Applicant {
         let sent_at = time::now();
         let max_wait = self.max_wait(sent_at);
         let now = self.bucket.nanos(sent_at);
-        // A copy of the store's state is off by the time of a request. Without this allowance, each
-        // slow request would use up units.
+        // The local copy of the store's state can be off by the duration of a request. Without this
+        // allowance, each slow request would use up units.
         let known_at = now.saturating_add(time::nanos(sharing.timeout));
         let (call, meters) = self.update(|ledger, share| {
             let call = Call {
@@ -177,7 +178,7 @@ impl Applicant {
         wait.ok_or_else(|| self.use_share(false))
     }
 
-    /// Returns the end of the store's grace, if a call with this decision can use it.
+    /// Returns the end of the store's grace period, if the local share has rejected the call.
     fn grace_for(&self, local: &Local) -> Option<Instant> {
         self.remote.grace().filter(|_| local.is_err())
     }
@@ -212,7 +213,7 @@ impl Applicant {
             .failed(self.shared.calls().scope(), sent_at, message, cause);
     }
 
-    /// Lets a late request go on in a task, and returns `local`.
+    /// Lets a late request continue in a background task, and returns `local`.
     fn leave(&self, request: Request, local: Local) -> Local {
         let has_passed = request.call.is_some() && local.is_ok();
         let permit = self.remote.permit_late_request(has_passed);
@@ -223,7 +224,7 @@ impl Applicant {
                 drop(permit);
             });
         } else if has_passed {
-            // A second charge is safer than none.
+            // The store may charge this call too. Charging it twice is safer than not at all.
             self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
         }
         local
@@ -231,7 +232,7 @@ impl Applicant {
 
     /// Waits for a late response, and records where it differs from the decision of the share.
     async fn follow(self, mut request: Request, has_passed: bool) {
-        // After the grace, the share has replaced the store, and the call counts as charged.
+        // After the grace period, the share has replaced the store, and the call counts as charged.
         let ends = time::after(request.sent_at, GRACE.max(self.remote.sharing.timeout));
         let Some(response) = within(ends, &mut request).await else {
             return;
@@ -239,7 +240,8 @@ impl Applicant {
         let wait = response.wait.as_ref().ok().copied();
         match &mut request.call {
             Some(call) if has_passed => {
-                // Either the response or the debt includes this call.
+                // Avoids counting this call twice: it is either in the response or in the
+                // unreported usage.
                 call.passed = call.passed.saturating_add(self.cost.into());
                 if wait.is_none_or(|wait| wait > request.max_wait) {
                     self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
@@ -280,10 +282,12 @@ impl Applicant {
         self.bucket.with_ledger(&self.limits, update)
     }
 
-    /// A trial has keys of its own, so that it uses no units of an enforced limit with its name.
+    /// Returns the call's key in the store. A dry run has separate keys, so that it uses no units
+    /// of an enforced limit with the same name.
     fn store_key(&self) -> String {
         let name = self.shared.calls().scope().name();
-        // At the end, where the key of an enforced limit has no text of the user.
+        // The suffix goes last. The key of an enforced limit never ends in text from the user, so
+        // the two cannot collide.
         let trial = if self.is_trial { ":trial" } else { "" };
         match self.owner {
             Owner::Unkeyed => format!("{}:unkeyed{trial}", &*name),
@@ -292,8 +296,8 @@ impl Applicant {
         }
     }
 
-    /// Charges the call to the share, if the share admits it. A call that `is_sent` to the store is
-    /// owed only if the store does not charge it.
+    /// Charges the call to the local share, if the share admits it. If the call `is_sent` to the
+    /// store, it is reported later only if the store does not charge it.
     fn use_share(&self, is_sent: bool) -> Local {
         let now = time::now();
         let (limits, shares) = (&self.limits, self.remote.sharing.processes);

@@ -1,4 +1,4 @@
-//! Tells callers how much of their limits remains.
+//! Reports the remaining limits to callers.
 
 use std::fmt;
 

@@ -20,7 +20,7 @@ use super::{Cost, FindKey, NoReport, OneUnit, RateKey, Report, ResponseFuture, U
 
 /// Limits the rate of calls, for each key; created by [`RateLayer`](super::RateLayer).
 ///
-/// A clone holds nothing, and no capacity of the inner service.
+/// A clone reserves no units, and no capacity of the inner service.
 #[derive(Clone, Debug)]
 pub struct RateLimit<S, K = Unkeyed, C = OneUnit, R = NoReport, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost), S: Clone */
 {
@@ -110,8 +110,8 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
     }
 }
 
-/// Names the caller for the next bulkhead. The key of the outermost limit applies, but a limit in
-/// trial yields to one that is enforced.
+/// Sets the caller's key for the next bulkhead. The key of the outermost limit applies, but an
+/// enforced limit takes precedence over one in a dry run.
 #[inline]
 fn enter_caller(key: Option<RateKey>, is_trial: bool) -> Option<Entered<Caller>> {
     let own = key.map(|key| Caller {

@@ -36,20 +36,20 @@ pub trait RateStore: Send + Sync + 'static {
 }
 
 /// One limit of a key in a request to a [`RateStore`]. Units are measured by the time in which they
-/// come back.
+/// refill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meter {
-    /// The name of the limit within its key. It follows from the period, so it stays when the count
-    /// or the burst changes.
+    /// The id of the limit within its key. It is derived from the period, so it stays the same when
+    /// the count or the burst changes.
     pub id: u64,
-    /// The time in which one unit comes back.
+    /// The time in which one unit refills.
     pub unit: Duration,
     /// The cost of the call.
     pub price: Duration,
     /// The burst of the limit.
     pub capacity: Duration,
-    /// The time until the limit is full again. In a request, it is the least that this process
-    /// knows of. So a store that has lost its data does not grant a new burst.
+    /// The time until the limit is full again. In a request, it is a lower bound from this
+    /// process's last known state. So a store that has lost its data does not grant a new burst.
     pub used: Duration,
     /// The cost of the calls that this process has admitted without the store.
     pub unreported: Duration,
@@ -103,7 +103,7 @@ impl fmt::Debug for Sharing {
     }
 }
 
-/// A request to a store. It borrows nothing, so it can go on after its call.
+/// A request to a store. It borrows nothing, so it can outlive its call.
 pub(super) type Charge = Pin<Box<dyn Future<Output = Charged> + Send>>;
 
 /// The response of a store, with the meters of its request.
@@ -112,7 +112,7 @@ pub(super) struct Charged {
     pub(super) meters: Vec<Meter>,
 }
 
-/// A store without its type, so that a shared layer has the same type as a local one.
+/// A type-erased store, so that a shared layer has the same type as a local one.
 pub(super) trait AnyStore: Send + Sync {
     fn charge(self: Arc<Self>, key: String, meters: Vec<Meter>, max_wait: Duration) -> Charge;
 }

@@ -1,7 +1,7 @@
-//! The buckets of a bounded number of keys, and the choice of the key that makes room.
+//! The buckets of a bounded number of keys, and the choice of the key to evict.
 //!
 //! # Invariants
-//! - T1: each key has a bucket of its own, so no key pays for the calls of another.
+//! - T1: each key has a bucket of its own, so no key is charged for the calls of another.
 //! - T2: a key is forgotten only if its limits are full again, or if the table is full.
 //! - T3: a key that is near a limit stays, unless `capacity` other keys were near theirs before.
 //! - T4: the table holds at most `capacity` keys and a reserve.
@@ -13,8 +13,8 @@ use super::RateKey;
 use super::bucket::Bucket;
 use super::policy::{Limits, Usage};
 
-/// The keys that are checked for each new one. More than one, so that room appears faster than new
-/// keys come.
+/// The number of keys that are checked for each new key. It is above one, so that capacity is freed
+/// faster than new keys arrive.
 const CHECKS: usize = 4;
 /// The smallest reserve. New keys use it if almost all others are near a limit.
 const MIN_RESERVE: usize = 64;
@@ -32,7 +32,7 @@ pub(super) struct Table {
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) bucket: Arc<Bucket>,
-    /// False if the key found the table full, until there is room or the key is protected.
+    /// False if the key found the table full, until there is free capacity or the key is protected.
     pub(super) has_room: bool,
 }
 
@@ -46,7 +46,7 @@ impl Table {
         now: u64,
         make: impl FnOnce() -> Bucket,
     ) -> Option<Entry> {
-        // The copy keeps the key from being dropped as unused.
+        // Holding the clone keeps the checks below from dropping the key as unused.
         let known = self.entries.get(&key).cloned();
         if known.as_ref().is_some_and(|entry| entry.has_room) {
             return known;
@@ -82,7 +82,7 @@ impl Table {
         self.entries.len().min(self.capacity)
     }
 
-    /// Forgets a key if a new one does not fit, or two if the capacity was lowered.
+    /// Evicts a key if a new one does not fit, or two keys if the capacity was lowered.
     fn make_room(&mut self, mut has_candidate: bool, limits: &Limits, now: u64) {
         let fewest = self.entries.len().saturating_sub(2);
         while self.others.len() >= self.room_for_others() && self.entries.len() > fewest {
@@ -114,8 +114,9 @@ impl Table {
         }
     }
 
-    /// Checks a few keys: drops those that are like new, and protects those near a limit. Returns
-    /// true if any remain. The last of `others` is then the one of them that has used least.
+    /// Checks a few unprotected keys: drops the unused ones, and protects those near a limit.
+    /// Returns true if any checked key remains unprotected. The least used of those is then last in
+    /// `others`.
     fn check_others(&mut self, limits: &Limits, now: u64) -> bool {
         let mut least: Option<(Usage, RateKey)> = None;
         for _ in 0..CHECKS.min(self.others.len()) {
@@ -124,7 +125,8 @@ impl Table {
             else {
                 unreachable!("each key in a queue has an entry")
             };
-            // A call that holds the bucket may be about to pay. So this is read before the usage.
+            // A call that holds the bucket may be about to be charged. So this is read before the
+            // usage.
             let is_held = Arc::strong_count(&entry.bucket) > 1;
             let usage = entry.bucket.usage(limits, now);
             if usage == Usage::NONE && !is_held {

@@ -1,4 +1,5 @@
-//! Decides a call in a trial. The call passes at once, and pays only if its limits allow it.
+//! Decides a call in a dry run. The call passes at once, and is charged only if its limits allow
+//! it.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use super::layer::Current;
 use super::policy::Decision;
 use super::remote::Applicant;
 
-/// A call that arrives during a trial.
+/// A call that arrives during a dry run.
 pub(super) struct TriedCall {
     pub(super) key: Option<RateKey>,
     pub(super) expects_key: bool,
@@ -25,7 +26,7 @@ pub(super) struct TriedCall {
 }
 
 impl TriedCall {
-    /// Changes the limits as an enforcing layer would, and counts a rejection instead of making it.
+    /// Updates the limits as an enforcing layer would, but only counts a rejection.
     #[cold]
     pub(super) fn decide(self, settings: &Current, admitted: &mut Admitted) {
         admitted.is_trial = true;
@@ -55,7 +56,7 @@ impl TriedCall {
             };
             return ask_in_background(applicant, caller);
         }
-        // A trial has no `max_wait`, so no call needs a place to wait.
+        // A dry run has no `max_wait`, so no call needs a queue slot.
         let arrival = bucket.nanos(self.now);
         let (decision, _) = bucket.admit(limits, self.cost, arrival, u64::MAX, || false);
         match decision {
@@ -66,7 +67,7 @@ impl TriedCall {
     }
 }
 
-/// Asks the store in a task, so that the call does not wait. If too many requests are on their way,
+/// Asks the store in a task, so that the call does not wait. If too many requests are in flight,
 /// the share of this process decides, as it does for a store that fails.
 fn ask_in_background(applicant: Applicant, caller: Option<CallerKey>) {
     let shared = applicant.shared.clone();
@@ -83,7 +84,7 @@ fn ask_in_background(applicant: Applicant, caller: Option<CallerKey>) {
         }
         drop(permit);
     };
-    // The event names the call by its span and its trace.
+    // Keeps the call's span and trace, so that the logged event identifies the call.
     let trace = TraceContext::current();
     runtime.spawn(CallSpan::take().over(async move {
         match trace {
