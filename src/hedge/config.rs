@@ -62,9 +62,9 @@ impl HedgeConfig {
         /// at least 1.
         pub const fn min_calls(min_calls: u32);
 
-        /// The length of a window. The delay follows the calls of the current and the previous
-        /// window. A window with fewer than [`min_calls`](Self::min_calls) calls lasts longer.
-        /// Default: 15 s. Range: above zero.
+        /// The length of a window. The delay is derived from the calls of the current and the
+        /// previous window. A window with fewer than [`min_calls`](Self::min_calls) calls lasts
+        /// longer. Default: 15 s. Range: above zero.
         pub const fn window(window: Duration);
 
         /// Turns the layer on or off. Calls pass through a layer that is off as if it were not

@@ -36,7 +36,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, K, R> {
     failed: Option<Box<Ended<S::Response, S::Error>>>,
     /// The start of the first attempt, until its duration is recorded.
     began: Option<Instant>,
-    /// The endpoints of the call, if no retry layer has them.
+    /// The endpoints that this call has tried. Used only if no outer retry layer tracks them.
     tried: Tried,
     classify: K,
     replay: R,
@@ -123,7 +123,8 @@ where
                     *this.failed = Some(Box::new(ended));
                     continue;
                 }
-                // Without the durations of the losers, the delay would keep falling.
+                // Records the loser's duration too. Otherwise only fast calls would count, and the
+                // delay would keep falling.
                 this.guard.record(this.began.take());
                 let _superseded = supersede();
                 this.first.set(None);
@@ -138,7 +139,8 @@ where
         }
     }
 
-    /// Polls the first attempt. Once it has ended, this is pending, and the hedge wakes the task.
+    /// Polls the first attempt. Once it has ended, this returns `Pending`, and the hedge wakes the
+    /// task.
     fn poll_first(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -152,15 +154,15 @@ where
         this.first.set(None);
         this.timer.set(Timer::unarmed());
         *this.plan = None;
-        // Quick failures would shorten the delay.
+        // Quick failures do not count, because they would shorten the delay.
         let counts = ended.timed_out() || ended.outcome == Outcome::Success;
         this.guard.record(this.began.take().filter(|_| counts));
         this.guard.settle_first(ended.outcome);
         Poll::Ready(ended)
     }
 
-    /// Sends the hedge when it is due, and polls it. Without a hedge, this is pending, and the
-    /// first attempt wakes the task.
+    /// Sends the hedge when it is due, and polls it. Without a hedge, this returns `Pending`, and
+    /// the first attempt wakes the task.
     fn poll_hedge(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -197,7 +199,7 @@ where
         if let Some(plan) = this.plan.take().filter(|_| sends) {
             let began = this.began.unwrap_or(now);
             this.guard.log_hedge(now.saturating_duration_since(began));
-            // This future may be polled outside the caller's scope.
+            // Restores the caller's deadline, because this future may be polled outside its scope.
             let _deadline = enter_deadline(plan.deadline);
             Tried::change(Tried::leave);
             let send = |mut service: Box<S>| Box::pin(service.call(plan.copy));

@@ -70,12 +70,12 @@
 //! | a success or a permanent failure | the call ends with it, and the other attempt is dropped | the call ends with it |
 //! | a transient failure or a rejection | the call waits for the other attempt | the call ends at once |
 //!
-//! Of two failures, the caller gets the one that may have run, then the one with the longer
-//! `Retry-After`, then the later one.
+//! If both attempts fail, the caller gets the failure that may have run. In a tie, it gets the one
+//! with the longer `Retry-After`, and then the later one.
 //!
-//! A first attempt that loses counts with the time that it had taken. A breaker does not count a
-//! loser, whatever its setting for cancelled calls. With HTTP/1.1, dropping the loser closes its
-//! connection.
+//! If the first attempt loses, its time so far is recorded as its duration. A breaker does not
+//! count a loser, whatever its setting for cancelled calls. With HTTP/1.1, dropping the loser
+//! closes its connection.
 //!
 //! # Defaults
 //! | Setting | Default | Range |

@@ -17,7 +17,7 @@ use crate::verdict::REMEMBERED;
 
 use super::HedgeConfig;
 
-/// The price of a hedge. Each call earns the configured share of it.
+/// The credit that one hedge costs. Each call earns the configured share of that amount.
 const PRICE: u32 = Ratio::ONE.millionths();
 /// Slow calls come in groups, so credit for this many hedges can be saved.
 const MAX_CREDIT: u32 = 30 * PRICE;
@@ -36,7 +36,7 @@ pub(super) struct Policy {
     last_rate_limit: Option<Instant>,
 }
 
-/// The times that follow from the recent durations.
+/// The times derived from the recent durations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
     /// The age at which a call is hedged.
@@ -78,13 +78,15 @@ impl Policy {
         self.timing
     }
 
-    /// Pays for a hedge. Returns false if there is too little credit, or after a recent overload.
+    /// Deducts the credit for a hedge. Returns false if there is too little, or after a recent
+    /// overload.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
         let is_over = |last: Option<Instant>, pause| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= pause)
         };
-        // An overload ends, but a client that is near its limit for a minute stays there.
+        // The pause after a 429 is longer than after an overload, because a client near a
+        // per-minute limit stays near it.
         let is_allowed = self.credit >= PRICE
             && is_over(self.last_overload, self.config.window)
             && is_over(self.last_rate_limit, self.config.window.max(REMEMBERED));
@@ -94,7 +96,8 @@ impl Policy {
         is_allowed
     }
 
-    /// Records a failed attempt. It costs a hedge, because its retry needs the shared budget more.
+    /// Records a failed attempt. It costs the credit of one hedge, to leave the shared budget to
+    /// its retry.
     pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
         self.credit = self.credit.saturating_sub(PRICE);
         if failure.is_overload() && failure.is_counted() {

@@ -28,8 +28,8 @@ impl HedgeLayer<ByStatus, SafeMethods, RequestContext> {
 #[cfg(feature = "grpc")]
 impl HedgeLayer<ByCode, IdempotentMethods, RequestContext> {
     /// Creates a hedge layer for gRPC. It hedges only the methods that you list with
-    /// [`replay`](Self::replay) and [`IdempotentMethods`]. The first response head without a
-    /// failure wins.
+    /// [`replay`](Self::replay) and [`IdempotentMethods`]. The first attempt whose response headers
+    /// show no failure wins.
     ///
     /// # Errors
     /// If a setting is out of range.

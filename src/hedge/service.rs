@@ -107,7 +107,7 @@ pub(super) struct HedgeGuard<S> {
     /// False if an outer retry layer reports the call to the budget.
     has_entered: bool,
     first: Outcome,
-    /// The receipt of a hedge that is running.
+    /// The budget's receipt for a running hedge.
     receipt: Option<Receipt>,
 }
 
@@ -141,7 +141,7 @@ impl<S> HedgeGuard<S> {
         }
     }
 
-    /// Records the outcome of an attempt, if it is a failure that a retry may follow.
+    /// Records the outcome of an attempt, if it is a transient failure.
     pub(super) fn record_failure(&self, outcome: Outcome) {
         if let Some(failure) = outcome.failure().filter(|failure| failure.is_transient()) {
             let now = time::now();
@@ -161,7 +161,8 @@ impl<S> HedgeGuard<S> {
         self.receipt.is_some()
     }
 
-    /// Logs the hedge of an attempt that has run for `wait`. Only first attempts have one.
+    /// Logs a hedge that is sent after the first attempt has run for `wait`. It is always attempt
+    /// 2.
     pub(super) fn log_hedge(&self, wait: Duration) {
         let cause = &"the first attempt is slow";
         further_attempt(self.tally.calls().scope(), "hedging", 2, cause, wait);
@@ -182,7 +183,7 @@ impl<S> HedgeGuard<S> {
         }
     }
 
-    /// Ends the call. Only the first end counts.
+    /// Records the end of the call. Calling this again has no effect.
     pub(super) fn close(&mut self, end: End) {
         self.tally.end(end);
         self.settle_hedge(Outcome::Ignored);

@@ -1,4 +1,4 @@
-//! The place of the hedge in a client's stack.
+//! Adds hedging to a client stack.
 
 use std::sync::Arc;
 
