@@ -51,8 +51,8 @@ impl ThrottleConfig {
         pub const fn max_rejected(max_rejected: Ratio);
 
         /// A number that is added to the calls of the window, so that a few calls have little
-        /// effect. It also sets the [evidence](super#the-share-of-rejections) that the first
-        /// rejection needs. Default: 8, as in gRPC. Range: at least 1.
+        /// effect. It also sets the [number of overloads](super#the-share-of-rejections) that the
+        /// first rejection needs. Default: 8, as in gRPC. Range: at least 1.
         pub const fn padding(padding: u32);
 
         /// The time for which a call counts. Default: 30 s. Range: 1 s to 1 h.

@@ -30,10 +30,10 @@ pub struct ThrottleLayer<K = ByError> {
 #[derive(Debug)]
 pub(super) struct Shared {
     policy: Lock<Policy>,
-    /// Both switches change only under the lock of the policy.
+    /// This toggle and `may_reject` change only under the lock of the policy.
     enabled: Toggle,
     may_reject: Toggle,
-    /// The number of all calls that passed while the layer was on.
+    /// The total number of calls that were sent while the layer was on.
     began: Sharded<AtomicU64>,
     calls: Calls,
 }
@@ -45,7 +45,7 @@ impl Metered for Shared {
 }
 
 impl Shared {
-    /// Returns true if a call may pass.
+    /// Decides at random whether a call may pass.
     pub(super) fn draw(&self, rng: &Rng) -> bool {
         if !self.may_reject.is_on() {
             return true;

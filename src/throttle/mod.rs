@@ -4,7 +4,7 @@
 //!
 //! Do **not** use it
 //!
-//! - for a service that is down: a `breaker` stops those calls, and resumes them sooner.
+//! - for a service that is down: a `breaker` stops those calls, and resumes them earlier.
 //! - for a service that rejects most calls at any load: fewer calls then mean fewer responses.
 //! - to keep within a known rate limit: a `quota` does that without rejections by the service.
 //!
@@ -53,7 +53,7 @@
 //!   a 503. Other failures, and calls in flight, count as accepted.
 //! - Cancelled calls, and calls that an inner layer rejects without sending them, are not counted.
 //!
-//! The share is zero while bad luck explains the overloads: until the dividend is `sqrt(padding)`
+//! The share is zero while chance can explain the overloads: until the numerator is `sqrt(padding)`
 //! standard deviations above zero. By default, that takes 8 overloads in 8 calls, or 65 in 100.
 //!
 //! After a second without an overload, each accepted call halves the share. The eighth ends the
@@ -80,7 +80,7 @@
 //!
 //! # In a stack
 //! Place it inside retry and hedge, so that it counts each attempt. Place it outside quota,
-//! bulkhead and breaker, so that a rejected call neither waits nor pays. `Stack` gives it the
+//! bulkhead and breaker, so that a rejected call neither waits nor uses quota. `Stack` gives it the
 //! classifier of the retry layer.
 
 mod config;

@@ -5,7 +5,7 @@
 //! - I2: the throttle's own rejections count as calls that were not accepted.
 //! - I3: some calls always pass.
 //! - I4: once the overload has ended, a few accepted calls end the throttling.
-//! - I5: no call is rejected while bad luck explains the overloads.
+//! - I5: no call is rejected while chance can explain the overloads.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use super::ThrottleConfig;
 const BUCKETS: u32 = 30;
 
 /// After this time without an overload, each accepted call halves the share of rejections. A
-/// service that counts calls by the second accepts all of them for almost a second.
+/// shorter time would mistake a service with a per-second limit for a recovered one, because it can
+/// accept all calls for almost a second.
 const QUIET: Duration = Duration::from_secs(1);
 /// After this number of halvings the service has recovered, and its overloads are forgotten.
 const RECOVERED: u8 = 8;
@@ -39,7 +40,7 @@ pub(super) struct Policy {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     accepted: f64,
-    /// By the service or by the throttle.
+    /// The calls that the service or the throttle has rejected.
     rejected: f64,
 }
 
@@ -68,7 +69,8 @@ impl Policy {
         self.config.enabled && self.last_overload.is_some()
     }
 
-    /// Returns the probability that a call is rejected, after `began` calls have passed in all.
+    /// Returns the probability that a call is rejected. `began` is the total number of calls sent
+    /// so far.
     pub(super) fn probability(&mut self, began: u64, now: Instant) -> f64 {
         if !self.may_reject() {
             return 0.0;

@@ -1,4 +1,4 @@
-//! The place of the throttle in a client's stack.
+//! Adds the throttle to a client stack.
 
 use crate::retry::RetryLayer;
 use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
