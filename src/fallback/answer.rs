@@ -17,8 +17,8 @@ pub fn value<T: Clone + Send + Sync + 'static>(value: T) -> FromFn<T> {
     from_fn(move |_| Some(value.clone()))
 }
 
-/// Responds with the result of `make`, which gets the reason. With `None`, the caller gets the
-/// failure.
+/// Responds with the result of `make`, which gets the reason for the fallback. If `make` returns
+/// `None`, the caller gets the original failure.
 pub fn from_fn<T>(make: impl Fn(&Degraded) -> Option<T> + Send + Sync + 'static) -> FromFn<T> {
     FromFn(Arc::new(make))
 }
@@ -27,7 +27,8 @@ pub fn from_fn<T>(make: impl Fn(&Degraded) -> Option<T> + Send + Sync + 'static)
 /// [`Deadline`](crate::Deadline).
 ///
 /// If that fails too, the caller gets the first failure. If the first failure shows that the
-/// request has not run, [`SecondServiceFailed`](crate::Kind::SecondServiceFailed) takes its place.
+/// request has not run, [`SecondServiceFailed`](crate::Kind::SecondServiceFailed) replaces that
+/// failure.
 ///
 /// The fallback does not limit these calls: give `service` a stack of its own. The clone has the
 /// URL and the credentials of the first service, unless `service` replaces them.
@@ -35,7 +36,7 @@ pub const fn service<S>(service: S) -> Second<S> {
     Second(service)
 }
 
-/// An answer from a value or a function; made by [`value`] and [`from_fn`].
+/// A fallback response from a value or a function; made by [`value`] and [`from_fn`].
 pub struct FromFn<T>(pub(crate) Arc<Make<T>>);
 
 type Make<T> = dyn Fn(&Degraded) -> Option<T> + Send + Sync;
@@ -52,15 +53,16 @@ impl<T> fmt::Debug for FromFn<T> {
     }
 }
 
-/// An answer from a second service; made by [`service`].
+/// A fallback response from a second service; made by [`service`].
 #[derive(Clone, Debug)]
 pub struct Second<S>(S);
 
-/// Without a response, the error shows whether the fallback can have run the request.
+/// A call to the second service. If it fails, the error shows whether that service may have run the
+/// request.
 pub(crate) type Calling<T> = Pin<Box<dyn Future<Output = Result<T, Executed>> + Send>>;
 
 impl<S: Clone + Send + 'static> Second<S> {
-    /// Calls the service, if there is a request and time for it.
+    /// Calls the service, if there is a request and the deadline has not passed.
     pub(crate) fn call<Req: Send + 'static>(
         &self,
         request: Option<Req>,
@@ -96,7 +98,7 @@ async fn until<T>(deadline: Deadline, call: impl Future<Output = Option<T>>) -> 
     .await
 }
 
-/// The answer of a fallback around a service that responds to `Req` with `Res`.
+/// The source of fallback responses for a service that responds to `Req` with `Res`.
 #[diagnostic::on_unimplemented(
     message = "this fallback cannot take the place of `{Res}`",
     note = "use `fallback::value`, `fallback::from_fn` or `fallback::service`; for HTTP, respond with an `http::Response`",
@@ -107,22 +109,27 @@ pub trait Answer<Req, Res> {
     type Response;
     /// The response of the fallback.
     type Spare;
-    /// The parts of the request that the answer needs.
+    /// The parts of the request that the fallback needs.
     type Kept;
-    /// Without a response, the error shows whether the fallback can have run the request.
+    /// Produces the fallback's response. If it fails, the error shows whether the fallback may have
+    /// run the request.
     type Future: Future<Output = Result<Self::Spare, Executed>>;
 
-    /// Returns `None` if the request must not get this answer.
+    /// Copies the parts of the request that the fallback needs. Returns `None` if the request must
+    /// not get a fallback.
     fn keep(request: &Req) -> Option<Self::Kept>;
 
+    /// Starts to produce the fallback's response.
     fn start(&self, kept: Self::Kept, cause: &mut Degraded, deadline: Deadline) -> Self::Future;
 
+    /// Converts a response of the inner service for the caller.
     fn pass(response: Res) -> Self::Response;
 
+    /// Converts the fallback's response for the caller.
     fn substitute(spare: Self::Spare, cause: Degraded) -> Self::Response;
 }
 
-/// A value that can take the place of the response `Res`.
+/// A value that can replace the response `Res`.
 pub trait StandsFor<Res> {
     fn into_response(self) -> Res;
 }
@@ -133,7 +140,7 @@ impl<T> StandsFor<T> for T {
     }
 }
 
-/// `run` has a `Result` as its response.
+/// The response type of a stack's `run` is a `Result`, so a value is wrapped in `Ok`.
 impl<T, E> StandsFor<Result<T, E>> for T {
     fn into_response(self) -> Result<T, E> {
         Ok(self)

@@ -17,8 +17,8 @@ use crate::value::Name;
 
 use super::{Fallback, FallbackConfig};
 
-/// Creates [`Fallback`] services. `A` is the answer, `K` the classifier, and `R` the rule for
-/// [safe](super::Safe) requests.
+/// Creates [`Fallback`] services. `A` is the source of the fallback's response, `K` the classifier,
+/// and `R` the rule for [safe](super::Safe) requests.
 #[derive(Clone, Debug)]
 pub struct FallbackLayer<A, K = ByError, R = bool> {
     pub(super) shared: ShardedArc<Shared>,
@@ -74,7 +74,7 @@ impl Shared {
         }
     }
 
-    /// Counts a call that got the fallback's response in place of an error or a response.
+    /// Counts a call that got the fallback's response instead of an error or a failed response.
     pub(super) fn count_answer(&self, cause: &Degraded, was_error: bool) {
         let label = match cause.rejection().map(Rejection::kind) {
             Some(Kind::SwitchedOff) => "switched_off",
@@ -205,7 +205,7 @@ impl Steer for FallbackHandle {
         true
     }
 
-    /// The inner layers count the failures, so the page shows a failing service in any case.
+    /// The inner layers count the failures, so the status page already shows a failing service.
     fn is_degraded(&self) -> bool {
         false
     }

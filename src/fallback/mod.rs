@@ -1,10 +1,11 @@
 //! Responds with a value, a function's result or a second service while a service is down.
 //!
-//! Use it where a worse answer is better than none: a default list, a page without one feature.
+//! Use it where a degraded response is better than none: a default list, a page without one
+//! feature.
 //!
 //! Do **not** use it
 //!
-//! - where a wrong answer does harm, such as a balance or a permission.
+//! - where a wrong response does harm, such as a balance or a permission.
 //! - for the last good response: a `cache` keeps that.
 //! - for equal replicas: a `balance` layer also ejects the one that fails.
 //!
@@ -26,14 +27,14 @@
 //! # }
 //! ```
 //!
-//! The answer is a [`value`], a function in [`from_fn`], or a second [`service()`].
+//! The response comes from a [`value`], a function in [`from_fn`], or a second [`service()`].
 //! [`guide::degradation`](crate::guide::degradation) has an example of each.
 //!
 //! # Which calls get it
 //! | Result of the call | Safe request | Other request |
 //! |---|---|---|
 //! | a success by the classifier, such as 200, 404 or 501 | no | no |
-//! | a mistake of the caller, such as a wrong URL or a body that is too large | no | no |
+//! | an error of the caller, such as an invalid URL or a body that is too large | no | no |
 //! | a failure or a rejection, and no attempt can have run | yes | yes |
 //! | any other failure or rejection, such as 503, 429 or a timeout | yes | no |
 //!
@@ -43,13 +44,14 @@
 //! | gRPC | calls of the listed methods without an idempotency key |
 //! | plain | all; none in a stack `without_retry` |
 //!
-//! The layer decides at the head of the response. It does not replace a body that breaks off, or a
-//! gRPC status in the trailers. A request with `Cache-Control: only-if-cached` gets no fallback.
+//! The layer decides when the response headers arrive. It does not replace a body that breaks off,
+//! or a gRPC status in the trailers. A request with `Cache-Control: only-if-cached` gets no
+//! fallback.
 //!
 //! # The response
 //! An HTTP or gRPC response has [`Degraded`](crate::Degraded) in its extensions, the header
 //! `Cache-Control: no-store`, and an `http::FallbackBody`. For other types,
-//! [`Degraded::watch`](crate::Degraded::watch) returns the mark.
+//! [`Degraded::watch`](crate::Degraded::watch) returns this marker.
 //!
 //! # A second service
 //! The request must be `Clone`. For tonic and other streamed bodies, put `ReplayBodyLayer` around
@@ -62,13 +64,13 @@
 //! | has not run it | was called | the rejection `SecondServiceFailed` with `Executed::Unknown`; its source is the first failure |
 //!
 //! The `deadline` of the stack limits only the first service, so give the second stack its own. The
-//! caller waits for their sum. A `Deadline` of the task or the request limits both: if the first
-//! service uses it up, the second is not called.
+//! caller can wait for the sum of both. A `Deadline` of the task or the request limits both: if the
+//! first service uses it up, the second is not called.
 //!
 //! # Rejections
 //! | Kind | Executed | When |
 //! |---|---|---|
-//! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the inner service is not ready by the task's deadline; the fallback answers it |
+//! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the inner service is not ready by the task's deadline; the caller gets the fallback's response |
 //! | [`SecondServiceFailed`](crate::Kind::SecondServiceFailed) | `Unknown` | the first service did not run the request, and the second failed after it was called; the source is the first failure |
 //!
 //! # Telemetry

@@ -1,7 +1,7 @@
 //! Decides which results a fallback may replace.
 //!
 //! 1. A result that the classifier accepts is never replaced.
-//! 2. A mistake of the caller is never replaced.
+//! 2. An error of the caller is never replaced.
 //! 3. The result of an unsafe request is replaced only if no attempt can have run.
 
 use crate::classify::Outcome;
@@ -38,13 +38,14 @@ impl<Req> Safe<Req> for ByClone {
     }
 }
 
-/// Returns `Some` if the service is down, with whether the last attempt can have run.
+/// Returns `Some` if the result shows that the service is down. The value is whether the last
+/// attempt may have run.
 pub(super) fn outage(outcome: Outcome, rejection: Option<&Rejection>) -> Option<Executed> {
     match (outcome, rejection) {
         (Outcome::Failure(failure), _) if failure.is_transient() || failure.is_counted() => {
             Some(rejection.map_or(failure.was_executed(), Rejection::executed))
         }
-        // The other statuses blame the request.
+        // A rejection with any other status is the request's fault, not an outage.
         (Outcome::Ignored, Some(it)) if matches!(it.kind().entry().status, 429 | 500..) => {
             Some(it.executed())
         }

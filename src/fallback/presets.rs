@@ -20,7 +20,8 @@ use crate::value::Name;
 use super::answer::Calling;
 use super::{Answer, FallbackLayer, FromFn, Safe, Second};
 
-/// The answer `A` as an HTTP response. It has the mark [`Degraded`] and `Cache-Control: no-store`.
+/// Turns the fallback `A` into an HTTP response, with the extension [`Degraded`] and
+/// `Cache-Control: no-store`.
 #[derive(Clone, Debug)]
 pub struct Http<A>(pub(super) A);
 
@@ -48,7 +49,7 @@ impl<A> FallbackLayer<Http<A>, ByCode, IdempotentMethods> {
 #[cfg(feature = "grpc")]
 pub fn grpc_response(message: impl AsRef<[u8]>) -> Response<Bytes> {
     let message = message.as_ref();
-    // Every client rejects a message of the largest length.
+    // A message above 4 GiB gets the maximum length, which every client rejects.
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
     let mut response = Response::new([&[0][..], &length.to_be_bytes(), message].concat().into());
     let grpc = HeaderValue::from_static("application/grpc");
@@ -56,7 +57,8 @@ pub fn grpc_response(message: impl AsRef<[u8]>) -> Response<Bytes> {
     response
 }
 
-/// A key or an idempotent method allows a retry, but the caller must still learn the outcome.
+/// An idempotency key or an idempotent method allows a retry, but not a fallback: the caller must
+/// still learn the outcome.
 impl<B> Safe<Request<B>> for SafeMethods {
     fn is_safe(&self, request: &Request<B>) -> bool {
         request.method().is_safe()
@@ -73,7 +75,7 @@ impl<B> Safe<Request<B>> for IdempotentMethods {
 impl<Q, B, T: Into<Bytes>> Answer<Request<Q>, Response<B>> for Http<FromFn<Response<T>>> {
     type Response = Response<FallbackBody<B>>;
     type Spare = Response<Bytes>;
-    /// The target, and whether the method is HEAD.
+    /// The request's URI, and whether its method is HEAD.
     type Kept = (Uri, bool);
     type Future = Ready<Result<Response<Bytes>, Executed>>;
 
@@ -135,7 +137,8 @@ where
     }
 }
 
-/// The 504 for such a request is the answer of a cache, and is not an outage.
+/// Returns true for a request with `only-if-cached`. Its 504 is a cache's normal response to a
+/// miss, not an outage.
 fn is_only_if_cached<Q>(request: &Request<Q>) -> bool {
     let lines = request.headers().get_all(CACHE_CONTROL).iter();
     let mut directives = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
@@ -154,7 +157,7 @@ const fn has_failed_code<B>(_: &Response<B>) -> bool {
 }
 
 fn marked<B>(mut response: Response<B>, cause: Degraded) -> Response<B> {
-    // A map that is full has no room for the header. The extension still marks the response.
+    // The insert fails if the header map is full. The extension still marks the response.
     let no_store = HeaderValue::from_static("no-store");
     let _ = response.headers_mut().try_insert(CACHE_CONTROL, no_store);
     response.extensions_mut().insert(cause);

@@ -19,10 +19,10 @@ use super::layer::Shared;
 use super::policy::outage;
 use super::{Answer, FallbackLayer, Safe};
 
-/// Responds in place of a service that is down; created by [`FallbackLayer`], which is `L`.
+/// Responds on behalf of a service that is down; created by [`FallbackLayer`], which is `L`.
 ///
-/// It is always ready. A call waits for the inner service, so that an error of its readiness gets
-/// the fallback too.
+/// It is always ready. The call itself waits for the inner service, so that an error of
+/// `poll_ready` gets the fallback too.
 #[derive(Clone, Debug)]
 pub struct Fallback<S, L> /* needs S: Clone, S::Error: StackError (add error::layer() innermost) */
 {
@@ -74,7 +74,7 @@ where
 /// The response future of a [`Fallback`].
 ///
 /// # Cancel safety
-/// Can be dropped at any time. The fallback is not asked for a call that was dropped.
+/// Can be dropped at any time. A dropped call does not start the fallback.
 #[pin_project]
 pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> {
     #[pin]
@@ -87,7 +87,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> 
     shared: ShardedRef<Shared>,
 }
 
-/// All that a call needs if the service is down.
+/// The state that a call keeps in case the service is down.
 struct Plan<Q, A, K> {
     answer: A,
     classify: K,
@@ -98,7 +98,7 @@ struct Plan<Q, A, K> {
     was_resent: bool,
 }
 
-/// The fallback at work.
+/// A fallback that is producing its response.
 #[pin_project]
 struct Answering<F, T, E> {
     #[pin]
@@ -138,7 +138,8 @@ impl<Q, A, K> Plan<Q, A, K> {
     }
 }
 
-/// Returns the rejection that replaces a first failure which shows that the request has not run.
+/// Returns the rejection for a failed second service. It replaces the first failure, which would
+/// wrongly show that the request has not run.
 fn second_failed(first: Degraded, shared: &Shared) -> Rejection {
     let source: BoxError = match (first.rejection, first.error, first.code) {
         (Some(rejection), ..) => rejection.into(),

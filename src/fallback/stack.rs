@@ -1,4 +1,4 @@
-//! The place of the fallback in a client's stack, and the rules that it takes from the stack.
+//! Adds the fallback to a client stack, and gives it the stack's classifier and safe requests.
 
 use http::Request;
 use tower::layer::util::Identity;
@@ -62,7 +62,8 @@ pub trait Protocol {
 
 impl Protocol for Ambient {
     type Answer<A> = A;
-    /// None: a plain client leaves the retry out because its calls have an effect.
+    /// Defaults to `false`, so no request is safe: a plain client without a retry has calls with
+    /// side effects.
     type Safe = bool;
 
     fn answer<A>(answer: A) -> A {
