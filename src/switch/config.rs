@@ -32,7 +32,7 @@ impl SwitchConfig {
         pub const fn share(share: Ratio);
     }
 
-    /// Returns the share that applies now.
+    /// Returns the share of users who get the feature now.
     pub(super) const fn reach(&self) -> Ratio {
         if self.on { self.share } else { Ratio::ZERO }
     }

@@ -20,13 +20,13 @@ use super::{SwitchConfig, Switched};
 #[derive(Debug)]
 pub(super) struct Shared {
     settings: Settings<SwitchConfig>,
-    /// The hash of the name. It makes the users of two switches independent.
+    /// The hash of the name. It makes two switches select their users independently.
     salt: u64,
     calls: Calls,
     /// Locked while the settings change.
     off_share: Lock<Gauge>,
     tables: Tables<SwitchConfig>,
-    /// The names that `by_header` got.
+    /// The header names that were passed to `by_header`.
     pub(super) user_headers: Lock<BTreeSet<String>>,
 }
 
@@ -44,7 +44,8 @@ impl Drop for Shared {
 }
 
 impl Shared {
-    /// Returns true if the feature is on for the user with this hash. Without a user it draws.
+    /// Returns true if the feature is on for the user with this hash. Without a user, decides at
+    /// random.
     pub(super) fn admits(&self, user: impl FnOnce() -> Option<u64>) -> bool {
         let reach = self.settings.get().reach();
         if reach == Ratio::ONE || reach == Ratio::ZERO {
@@ -67,7 +68,7 @@ handle! {
 impl Switch {
     /// Creates a switch with these settings: `true`, `false`, a [`Ratio`] or a [`SwitchConfig`].
     ///
-    /// `name` decides which users are in a share. Another name selects other users.
+    /// `name` decides which users are in a share. A different name selects different users.
     pub fn new(name: impl Into<Name>, config: impl Into<SwitchConfig>) -> Self {
         let name = name.into();
         let (salt, scope) = (hash(name.as_bytes()), Scope::new("switch", name));
@@ -85,7 +86,7 @@ impl Switch {
         switch
     }
 
-    /// Returns true if the feature is on. With a share, each call of this method draws anew.
+    /// Returns true if the feature is on. With a share, each call of this method decides at random.
     pub fn is_on(&self) -> bool {
         self.shared.admits(|| None)
     }
@@ -133,7 +134,8 @@ impl Steer for Switch {
         Some(&self.shared.tables)
     }
 
-    /// A new stack for the key could have the feature on again.
+    /// A switch that is off must not be evicted, because a new stack for the same key could have
+    /// the feature on again.
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         self.current().on
     }
@@ -197,7 +199,7 @@ impl<U> fmt::Debug for SwitchLayer<U> {
     }
 }
 
-/// Finds no user, so that a share applies to calls.
+/// The default: finds no user, so a share applies to random calls.
 #[derive(Clone, Copy, Debug)]
 pub struct NoUser;
 

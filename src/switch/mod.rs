@@ -43,7 +43,8 @@
 //! stack, call `registry.add("checkout", [switch.clone().into()])`. Keep the switch: a registry
 //! does not keep it alive.
 //!
-//! - Each of the three forms replaces the value of the code. Deleting the line restores that value.
+//! - Each of the three forms replaces the value that the code has set. Deleting the line restores
+//!   that value.
 //! - A change by the handle stays until this line changes. New stacks, new keys and edits of other
 //!   lines do not undo it.
 //! - If stacks share a switch and their tables differ, the lowest share applies, and a warning is
@@ -54,7 +55,7 @@
 //! # Rejections
 //! | Kind | Executed | When |
 //! |---|---|---|
-//! | [`SwitchedOff`](crate::Kind::SwitchedOff) | `No` | the feature is off for this call; a fallback answers it |
+//! | [`SwitchedOff`](crate::Kind::SwitchedOff) | `No` | the feature is off for this call; a fallback can respond instead |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the inner service is not ready by the task's deadline |
 //!
 //! # Defaults

@@ -26,7 +26,8 @@ impl<U> SwitchLayer<U> {
 }
 
 impl Switch {
-    /// Returns the headers that name the user, while the result depends on the user.
+    /// Returns the headers that identify the user. The list is empty if the switch is fully on or
+    /// off, because the user then does not matter.
     pub(crate) fn user_headers(&self) -> Vec<HeaderName> {
         if matches!(self.config().reach(), Ratio::ZERO | Ratio::ONE) {
             return Vec::new();

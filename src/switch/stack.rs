@@ -1,4 +1,4 @@
-//! The place of the switch in a client's stack.
+//! Adds the switch to a client stack.
 
 use crate::stack::{ClientBuilder, HasFront, Outer};
 
