@@ -57,7 +57,8 @@ impl ChaosConfig {
         /// The share of the calls that get no response, and do not reach the service. Default: 0.
         pub const fn hang(hang: Ratio);
 
-        /// The share of the calls that run, and then fail in place of their response. Default: 0.
+        /// The share of the calls that run, and then fail instead of returning their response.
+        /// Default: 0.
         pub const fn lose_response(lose_response: Ratio);
 
         /// The share of the calls that get your own response, without reaching the service. It
@@ -78,7 +79,7 @@ impl ChaosConfig {
         /// of its settings. Default: 10 min. Range: above zero.
         pub const fn lasts(lasts: Duration);
 
-        /// Makes the sequence of faults repeatable. Default: off, so each run has other faults.
+        /// Makes the sequence of faults repeatable. Default: off, so each run has different faults.
         pub const fn seed(seed: u32) = Some;
     }
 

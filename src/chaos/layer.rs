@@ -30,8 +30,8 @@ pub struct ChaosLayer<M = (), P = ()> {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) experiment: Settings<Experiment>,
-    /// Off once a call has seen the end, so that later calls read no clock. It changes only under
-    /// the lock of `injected`.
+    /// Turned off once a call has seen that the experiment is over, so that later calls read no
+    /// clock. It changes only under the lock of `injected`.
     may_be_running: Toggle,
     injected: Lock<u64>,
     has_response: bool,
@@ -47,7 +47,8 @@ impl Metered for Shared {
 }
 
 impl Shared {
-    /// Returns the fault of a call, and the time that a delay would take.
+    /// Chooses and counts the fault of a call. Also returns the length of the delay, if the fault
+    /// is one.
     pub(super) fn draw(&self, is_selected: impl FnOnce() -> bool) -> Option<(Fault, Duration)> {
         if !self.may_be_running.is_on() {
             return None;
@@ -68,7 +69,7 @@ impl Shared {
 
     fn end(&self, now: Instant) {
         let injected = self.injected.lock();
-        // Another call may have been first, or a new experiment may have started.
+        // Another call may have ended the experiment first, or a new experiment may have started.
         if self.may_be_running.is_on() && !self.experiment.get().is_running(now) {
             self.may_be_running.turn(false);
             drop(injected);
@@ -238,7 +239,8 @@ impl Steer for ChaosHandle {
         Some(&self.shared.tables)
     }
 
-    /// Otherwise each new key would start an experiment of its own, and the faults would never end.
+    /// Makes this experiment end no later than that of `other`. Otherwise each new key would start
+    /// its own experiment, and the faults would never end.
     fn join(&self, other: &Self) {
         let ends = other.shared.experiment.get().ends;
         let mut own = Experiment::clone(&self.shared.experiment.get());

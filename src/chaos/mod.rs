@@ -1,4 +1,4 @@
-//! Injects faults into a share of the calls, to try an outage before it happens.
+//! Injects faults into a share of the calls, to rehearse an outage before it happens.
 //!
 //! Use it in tests, in staging, and for short experiments in production. A layer does nothing until
 //! it is [enabled](ChaosConfig::enabled), and its faults end by themselves.
@@ -26,7 +26,8 @@
 //! ```
 //!
 //! # Faults
-//! One draw picks at most one fault, so the shares are exact. No header of a request controls them.
+//! One random value picks at most one fault, so the shares are exact. No header of a request
+//! controls them.
 //!
 //! | Fault | The service is called | The layers around it get |
 //! |---|---|---|
@@ -64,7 +65,7 @@
 //! until they end.
 //!
 //! # In a stack
-//! Place it innermost, above `error::layer()`, so that every other layer meets the faults. In a
+//! Place it innermost, above `error::layer()`, so that every other layer sees the faults. In a
 //! server, pass the layer to `around_handler` and its handle to `part`.
 
 mod config;

@@ -1,6 +1,6 @@
 //! Chooses the fault of a call.
 //!
-//! 1. One draw picks at most one fault, so each fault gets exactly its share.
+//! 1. One random value picks at most one fault, so each fault gets exactly its share.
 //! 2. No fault is picked at or after the end of the experiment.
 
 use std::time::Duration;
@@ -50,11 +50,11 @@ impl Fault {
     }
 }
 
-/// The settings, from the time at which they were applied.
+/// One period of fault injection: its settings, its end and its random source.
 #[derive(Clone, Debug)]
 pub(super) struct Experiment {
     pub(super) config: ChaosConfig,
-    /// `None` is never.
+    /// `None` if the experiment never ends.
     pub(super) ends: Option<Instant>,
     rng: Rng,
 }
@@ -89,7 +89,8 @@ impl Experiment {
         parts.join("; ")
     }
 
-    /// Returns the fault of the next call, and the time that a delay would take.
+    /// Chooses the fault of the next call. Also returns the length of the delay, if the fault is
+    /// one.
     pub(super) fn draw(&self) -> Option<(Fault, Duration)> {
         let (drawn, mut sum) = (self.rng.bits() % 1_000_000, 0_u64);
         let fault = Fault::ALL.into_iter().find(|fault| {

@@ -1,4 +1,4 @@
-//! The place of injected faults in a client's stack.
+//! Adds fault injection to a client stack.
 
 use crate::stack::{ClientBuilder, Inner, Innermost};
 
@@ -18,8 +18,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
 {
     /// Injects faults into the attempts; see [`chaos`](crate::chaos). It needs the feature `chaos`.
     ///
-    /// The layer takes the place of [`around_attempt`](Self::around_attempt). Add it after
-    /// [`balance`](Self::balance) if the balancer shall see the faults.
+    /// The layer takes the position of [`around_attempt`](Self::around_attempt). Add it after
+    /// [`balance`](Self::balance) if the balancer should see the faults.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn chaos<Respond, Filter>(
         self,
