@@ -81,7 +81,7 @@ impl DeadlineConfig {
 /// caller stays in force.
 ///
 /// In a stack that you put together yourself, put it outside of the retry, and a timeout inside:
-/// this layer ends nothing itself. A stack from the builder needs no timeout for that.
+/// this layer does not cancel calls itself. A stack from the builder needs no timeout for that.
 ///
 /// ```
 /// use mainstay::deadline::DeadlineLayer;
@@ -113,7 +113,7 @@ struct Shared {
     settings: Settings<DeadlineConfig>,
     /// Off without a limit, so that most clients never read `settings`.
     has_limit: Toggle,
-    /// Keeps `has_limit` and `settings` in step.
+    /// Held while `has_limit` and `settings` change, to keep them consistent.
     changing: Lock<()>,
 }
 

@@ -1,4 +1,5 @@
-//! The response future of both layers, and the part of a response that must end by the deadline.
+//! The response future of the server and client layers, and the trait that applies the deadline to
+//! a response body.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -180,7 +181,8 @@ where
     }
 }
 
-/// Decides which part of a response must end by the deadline, in addition to its head.
+/// Decides whether the deadline applies to the response body too. It always applies to the response
+/// headers.
 ///
 /// The HTTP and gRPC adapters wrap the body, so that it ends when the deadline passes while it
 /// streams.
@@ -190,7 +192,7 @@ pub trait Cover<Res> {
 
     /// Called when the inner service has responded in time.
     ///
-    /// `deadline` applies to the data that streams after the head. On a server it is
+    /// `deadline` applies to the data that streams after the response headers. On a server it is
     /// [`Deadline::NEVER`] unless the caller sent a deadline.
     fn cover(&self, response: Res, deadline: Deadline) -> Self::Response;
 
@@ -201,7 +203,7 @@ pub trait Cover<Res> {
     }
 }
 
-/// Default: the deadline applies to the head of the response and not to its body.
+/// Default: the deadline applies to the response headers, and not to the body.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeadOnly;
 

@@ -50,7 +50,7 @@ pub(super) fn attach_deadline<Req: Carrier>(request: &mut Req, deadline: Deadlin
 }
 
 /// Writes the priority of a call to its request. Without one, removes the field, because a
-/// forwarded request may carry that of its caller.
+/// forwarded request may carry the priority of its own caller.
 pub(super) fn write_priority<Req: Carrier>(request: &mut Req) {
     let attached = request.attached().copied();
     match attached.or_else(Priority::current) {

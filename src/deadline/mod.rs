@@ -79,7 +79,7 @@
 //! # Wire formats
 //! The remaining time is sent as a duration, never as a point in time, because the clocks of two
 //! machines disagree. A duration is wrong only by the time that the message travels. The client's
-//! [`margin`](DeadlineClientConfig::margin) covers that time.
+//! [`margin`](DeadlineClientConfig::margin) allows for that time.
 //!
 //! | Format | Field | Value |
 //! |---|---|---|
@@ -110,13 +110,14 @@
 //! body is polled that `http::CoverBody` or `grpc::CoverStream` wraps.
 //!
 //! When the deadline passes, the layer drops the inner future and then rejects the call. A response
-//! that is ready in the same poll wins. After the response's head, the [`Cover`] decides:
+//! that is ready in the same poll wins. After the response headers, the [`Cover`] decides whether
+//! the deadline applies to the body:
 //!
 //! - [`HeadOnly`] lets the body continue.
 //! - `http::CoverBody`, which `DeadlineServerLayer::http` uses, ends the body at the deadline.
 //!
-//! **`default_time` and `max` limit only the head of a response, unless the caller sent a
-//! deadline.**
+//! **`default_time` and `max` limit only the time until the response headers, unless the caller
+//! sent a deadline.**
 //!
 //! | The caller sent | The body ends |
 //! |---|---|
@@ -126,9 +127,9 @@
 //! A [`Deadline`] that was already attached or current counts as sent, unless it is the
 //! `default_time` or `max` of an outer server.
 //!
-//! The same holds for the calls that the handler makes: these times limit only their heads. But the
-//! next service cannot distinguish a remaining time that it receives from a deadline that a caller
-//! chose. So a gateway that forwards event streams must not send one.
+//! The same holds for the calls that the handler makes: these times limit only the time until their
+//! response headers. But the next service cannot distinguish a remaining time that it receives from
+//! a deadline that a caller chose. So a gateway that forwards event streams must not send one.
 //!
 //! ## Expired requests
 //! By default, a request without time left is rejected before the inner service is called.
@@ -172,8 +173,8 @@
 //!   and makes it current.
 //!
 //! A server that does not trust its callers removes the field, so that a forwarded request does not
-//! carry the claim further. A gateway without this layer needs `send_priority` in its client: the
-//! field is then replaced or removed.
+//! pass on an untrusted priority. A gateway without this layer needs `send_priority` in its client:
+//! the field is then replaced or removed.
 //!
 //! # Rejections
 //! | By | Kind | Executed | When |
@@ -185,8 +186,8 @@
 //! An outer breaker therefore counts a slow callee as a failure, but not a caller that was late.
 //!
 //! A callee that respects the time it was given ends first, by the margin, and responds with 504 or
-//! `DEADLINE_EXCEEDED`. The layer passes that response through, and the breaker's classifier judges
-//! it like any other response.
+//! `DEADLINE_EXCEEDED`. The layer passes that response through, and the breaker classifies it like
+//! any other response.
 //!
 //! # Defaults
 //! | Setting | Default | Range |
@@ -213,7 +214,7 @@
 //! |---|---|
 //! | `mainstay_calls_total` | calls by `outcome`; both layers. Without a classifier, every response is `ok`, including a 500 |
 //! | `mainstay_rejections_total` | rejections by `kind`; both layers |
-//! | `mainstay_call_duration_seconds` | time from the call to the response's head, if the layer's name is [`timed`](crate::Name::timed); both layers |
+//! | `mainstay_call_duration_seconds` | time from the call to the response headers, if the layer's name is [`timed`](crate::Name::timed); both layers |
 //! | `mainstay_deadline_malformed_total` | malformed values; both layers |
 //! | `mainstay_deadline_expired_total` | requests without time left on arrival, by `action`: `refused` or `passed` (admitted); server only |
 //!

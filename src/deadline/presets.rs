@@ -15,7 +15,7 @@ impl DeadlineServerLayer<CoverBody> {
     /// because gRPC requests may arrive at the same server.
     ///
     /// A deadline from the caller applies until the response body ends; see [`CoverBody`]. The
-    /// server's own time limits apply only until the response head.
+    /// server's own time limits apply only until the response headers.
     ///
     /// # Errors
     /// If a setting is out of range.
@@ -49,11 +49,11 @@ impl DeadlineServerLayer<CoverStream> {
     /// trailers. A stream that exceeds it ends with the status `DEADLINE_EXCEEDED`, see
     /// [`CoverStream`].
     ///
-    /// The server's own time limits apply only to the head. If the caller sent no `grpc-timeout`, a
-    /// stream continues without a limit.
+    /// The server's own time limits apply only until the response headers. If the caller sent no
+    /// `grpc-timeout`, a stream continues without a limit.
     ///
     /// tonic's server reads `grpc-timeout` too, outside of all layers. It cancels calls that have
-    /// no head when that time has passed. With
+    /// no response headers when that time has passed. With
     /// [`Expired::Observe`](crate::deadline::Expired::Observe) or
     /// [`refusals_max`](DeadlineServerConfig::refusals_max), an expired request therefore succeeds
     /// only if its response is ready immediately.
@@ -77,9 +77,9 @@ impl DeadlineClientLayer<CoverBody> {
     /// Creates a layer that writes `grpc-timeout`. The deadline applies until the response's
     /// trailers. A stream that exceeds it fails, see [`CoverBody`].
     ///
-    /// tonic's channel reads `grpc-timeout` too, and ends a call that has no head when that time
-    /// has passed. This is earlier than this layer would end it, by the margin. The error is
-    /// tonic's `TimeoutExpired`, which is not a rejection. The classifier of an outer breaker
+    /// tonic's channel reads `grpc-timeout` too, and ends a call that has no response headers when
+    /// that time has passed. This is earlier than this layer would end it, by the margin. The error
+    /// is tonic's `TimeoutExpired`, which is not a rejection. The classifier of an outer breaker
     /// decides how to count it.
     ///
     /// # Errors

@@ -60,8 +60,8 @@ impl RejectionShare {
 
 /// The [`RejectionShare`] of one layer.
 ///
-/// Requests are counted only while the allowed share is between 0 and 1. So only these settings
-/// cost a call the lock, and the clock read that comes before it.
+/// Requests are counted only while the allowed share is between 0 and 1. With any other share, a
+/// call takes no lock and reads no clock for this.
 #[derive(Debug, Default)]
 pub(super) struct SharedRejections(Lock<RejectionShare>);
 
@@ -71,7 +71,8 @@ impl SharedRejections {
         max_share != Ratio::ZERO && max_share != Ratio::ONE
     }
 
-    /// Counts a request that is not subject to the share.
+    /// Counts an arrival that needs no decision: it is in time, or is rejected regardless of the
+    /// share.
     pub(super) fn count_arrival(&self, now: Instant, max_share: Ratio) {
         if Self::counts_arrivals(max_share) {
             self.0.lock().count_arrival(now);

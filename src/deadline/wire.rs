@@ -197,7 +197,8 @@ impl Text {
         }
     }
 
-    /// No format writes more than `TEXT_LENGTH` bytes.
+    /// Adds a byte at the front. The buffer is large enough, because no format writes more than
+    /// `TEXT_LENGTH` bytes.
     fn prepend(&mut self, byte: u8) {
         self.start = self.start.saturating_sub(1);
         if let Some(place) = self.bytes.get_mut(self.start) {

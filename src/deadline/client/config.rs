@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 
-/// How much of the remaining time the next service receives.
+/// Settings that decide how much of the remaining time the next service receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -39,8 +39,8 @@ impl Default for DeadlineClientConfig {
 
 impl DeadlineClientConfig {
     crate::settings::setters! {
-        /// The time to keep back from the remaining time. It covers the network in both directions
-        /// and the caller's own work on the response. Default: 5 ms. Zero keeps nothing back.
+        /// The time to subtract from the remaining time. It allows for the network in both
+        /// directions, and for the caller's own work on the response. Default: 5 ms.
         pub const fn margin(margin: Duration);
 
         /// The longest time that the next service receives. Default: [`Duration::MAX`], which is no

@@ -64,7 +64,8 @@ impl<C> DeadlineClientLayer<C> {
         self
     }
 
-    /// Sets which part of a response, in addition to its head, must end by the deadline.
+    /// Sets whether the deadline also applies to the response body; see
+    /// [`Cover`](crate::deadline::Cover).
     #[must_use]
     pub fn cover<D>(self, cover: D) -> DeadlineClientLayer<D> {
         DeadlineClientLayer {

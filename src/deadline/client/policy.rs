@@ -52,7 +52,8 @@ impl DeadlineClientConfig {
         if given.is_zero() || given < self.min {
             return None;
         }
-        // Without `left`, because `existing` may be only for the head.
+        // `left` is not used here. `existing` may apply only to the response headers, and a
+        // deadline computed from `left` would apply to the body too.
         let own = max.min(requested.unwrap_or(Duration::MAX));
         let own = time::after(now, own.saturating_add(self.margin));
         Some(CallPlan {

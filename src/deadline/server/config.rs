@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::error::ConfigError;
 use crate::value::Ratio;
 
-/// How much time a request has.
+/// Settings that decide how much time a request has.
 ///
-/// `max` and `default_time` limit the head of a response. The body ends at the deadline that the
-/// caller sent. If the caller sent none, the body may stream without limit.
+/// `max` and `default_time` limit the time until the response headers. The body ends at the
+/// deadline that the caller sent. If the caller sent none, the body may stream without limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -100,7 +100,8 @@ impl DeadlineServerConfig {
         pub const fn enabled(enabled: bool);
     }
 
-    /// Returns the time of a request without a deadline, or zero if the user has set none.
+    /// Returns the time of a request without a deadline, or zero if `default_time` is not set or
+    /// the layer is off.
     #[cfg(feature = "stack")]
     pub(crate) fn set_default_time(&self) -> Duration {
         if self.enabled && self.default_time != Duration::MAX {

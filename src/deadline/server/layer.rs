@@ -97,7 +97,8 @@ impl<C, T> DeadlineServerLayer<C, T> {
         self
     }
 
-    /// Sets which part of a response, in addition to its head, must end by the deadline.
+    /// Sets whether the deadline also applies to the response body; see
+    /// [`Cover`](crate::deadline::Cover).
     #[must_use]
     pub fn cover<D>(self, cover: D) -> DeadlineServerLayer<D, T> {
         DeadlineServerLayer {

@@ -6,8 +6,8 @@
 //! - I2: an existing deadline that has passed rejects the request in every mode.
 //! - I3: an expired request that is admitted anyway is treated as if it carried no deadline.
 //! - I4: a time beyond the range of the clock means no deadline.
-//! - I5: `max` and `default_time` limit the head of a response. The body ends at a deadline that
-//!   was set for this request, by its caller or by an outer layer.
+//! - I5: `max` and `default_time` limit the time until the response headers. The body ends at a
+//!   deadline that was set for this request, by its caller or by an outer layer.
 //!
 //! The existing deadline is the one that was attached to the request, or current in the task,
 //! before this layer was called.
@@ -48,7 +48,8 @@ impl DeadlineServerConfig {
     }
 }
 
-/// Returns `deadline` with the limit that it puts on the response's body.
+/// Returns `deadline` with its limit for the response body. It limits the body only if the caller
+/// has sent a deadline. Otherwise only `existing` does.
 pub(super) fn with_body(
     sent: Option<Duration>,
     deadline: Deadline,
