@@ -36,8 +36,8 @@ struct Shared {
 }
 
 impl TraceClientLayer {
-    /// Creates a layer that sends each call a child of the context it belongs to. `name` identifies
-    /// the called service.
+    /// Creates a layer that sends a child of the current trace context with each call. `name`
+    /// identifies the called service.
     pub fn new(name: impl Into<Name>) -> Self {
         let scope = Scope::new("trace_client", name.into());
         let origins = [
@@ -118,7 +118,8 @@ impl<S, M: Clone> Layer<S> for TraceClientLayer<M> {
     }
 }
 
-/// Which layer writes the trace context of outgoing requests. Exactly one may.
+/// Selects the layer that writes the trace context of outgoing requests. Only one layer may write
+/// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Writer {

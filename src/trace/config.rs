@@ -26,8 +26,8 @@ impl TraceConfig {
     /// there. Default: `true`.
     ///
     /// **A server layer that is off does not apply its [`Boundary`](super::Boundary).** The ids and
-    /// the baggage of strangers then stay on the request, and a handler that forwards the request
-    /// sends them on.
+    /// the baggage of untrusted callers then stay on the request, and a handler that forwards the
+    /// request sends them on.
     pub const fn enabled(mut self, enabled: bool) -> Self {
         self.enabled = enabled;
         self

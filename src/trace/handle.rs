@@ -26,7 +26,7 @@ handle! {
     pub fn reconfigure(TraceConfig);
 }
 
-/// Shared by a layer, its clones, its services and its handles. Setters of the layer do not copy
+/// Shared by a layer, its clones, its services and its handles. The layer's setters keep sharing
 /// it.
 #[derive(Debug)]
 struct Shared {

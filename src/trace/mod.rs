@@ -197,7 +197,7 @@
 //! | `trace_normalize` | `continued`, `malformed` |
 //!
 //! In a client layer, `minted` counts calls that lost their trace. They were made in a spawned
-//! task, by a response's body, inside a `Buffer`, or without an outer server layer.
+//! task, by a response body, inside a `Buffer`, or without an outer server layer.
 //!
 //! With the `tracing` feature, the layers record ids on the current span. They create no span
 //! themselves, and your span must already have the fields, as in
@@ -208,7 +208,7 @@
 //! | server | `trace_id`, and `parent_id`, or `span_id` if the trace started there |
 //! | client | `trace_id`, and the call's `span_id`, or `parent_id` with [`Writer::Forward`] |
 //!
-//! If one span covers several calls, give each call its own span. Otherwise each call overwrites
+//! If one span contains several calls, give each call its own span. Otherwise each call overwrites
 //! the fields of the previous one, and a subscriber that writes spans as text
 //! (`tracing_subscriber::fmt`) appends them each time. Nothing else depends on a span. Header
 //! values are never logged and never used as labels.

@@ -107,8 +107,8 @@ where
     }
 }
 
-/// Leaves one canonical field of each kind, or none. It starts no trace, and the parent stays
-/// unchanged.
+/// Leaves at most one `traceparent` and one `tracestate` field, in canonical form. It starts no
+/// trace, and the parent span id stays unchanged.
 pub(super) fn normalize<C: Carrier>(carrier: &mut C, state_bytes_max: usize, contexts: &Contexts) {
     let extracted = TraceContext::read(carrier, state_bytes_max);
     contexts.count_state(&extracted);

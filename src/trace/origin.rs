@@ -42,7 +42,7 @@ pub(super) struct Contexts {
 }
 
 impl Contexts {
-    /// `origins` are those that occur in this layer.
+    /// Creates a counter for each of the `origins` that can occur in this layer.
     pub(super) fn new(scope: &Scope, origins: &[Origin]) -> Self {
         let counter = |origin: &Origin| {
             let label = origin.label();

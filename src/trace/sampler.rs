@@ -92,7 +92,7 @@ pub struct ByRatio {
 }
 
 impl ByRatio {
-    /// 2^63: the number of values of half of 8 bytes.
+    /// 2^63: the number of values that 8 bytes can have after halving.
     const VALUES: u64 = 1 << 63;
 
     /// Samples this share of the traces, with a resolution of one millionth.
