@@ -190,7 +190,7 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
 /// Returns the shortest timeout of a server under which this layer's settings can take effect.
 fn handler_time(config: &PartConfig) -> Duration {
     match config {
-        PartConfig::DeadlineServer(own) => own.set_default_time(),
+        PartConfig::DeadlineServer(own) => own.explicit_default_time(),
         // Inverts the rule that an unset `idle` is at most half of the timeout.
         PartConfig::RequestBody(own) if own.enabled && own.idle.is_set() => {
             own.idle.checked_mul(2).unwrap_or_default()
