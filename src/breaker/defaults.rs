@@ -17,19 +17,19 @@ impl BreakerConfig {
             Some(_) => None,
             None => Some(TEXTBOOK_RATIO),
         };
-        self.failure_ratio.follow_if(is_textbook, ratio);
-        self.jitter.follow_if(is_textbook, Ratio::ZERO);
-        self.pushback.follow_if(is_textbook, OnPushback::Ignore);
-        self.overdue_factor.follow_if(is_textbook, 0);
+        self.failure_ratio.derive_if(is_textbook, ratio);
+        self.jitter.derive_if(is_textbook, Ratio::ZERO);
+        self.pushback.derive_if(is_textbook, OnPushback::Ignore);
+        self.overdue_factor.derive_if(is_textbook, 0);
         let probes = self.probes.get();
-        self.probe_successes.follow_if(is_textbook, probes);
+        self.probe_successes.derive_if(is_textbook, probes);
         if is_textbook {
             let calls = match self.window {
                 Window::Count { calls } => calls,
                 Window::Time { .. } => u32::MAX,
             };
             let is_small = 0 < calls && calls < MIN_CALLS;
-            self.min_calls.follow_if(is_small, calls);
+            self.min_calls.derive_if(is_small, calls);
         }
     }
 
@@ -69,11 +69,11 @@ impl BreakerConfig {
             Window::Count { calls } => calls.max(1),
             Window::Time { .. } => u32::MAX,
         };
-        self.min_calls.follow(|calls| calls.min(window));
+        self.min_calls.derive(|calls| calls.min(window));
         let open_max = self.open_max.filter(|max| !max.is_zero());
         self.open_base
-            .follow(|base| base.min(open_max.unwrap_or(base)));
+            .derive(|base| base.min(open_max.unwrap_or(base)));
         let successes = self.probe_successes.get().min(PROBES_MAX);
-        self.probes.follow(|probes| probes.max(successes));
+        self.probes.derive(|probes| probes.max(successes));
     }
 }

@@ -13,7 +13,7 @@ use super::{Rejection, StackError};
 thread_local! {
     /// Set by [`boxed_rejection`] to make the next `Error::source` return its rejection. That call
     /// clears it.
-    static IS_ASKED: Cell<bool> = const { Cell::new(false) };
+    static WANTS_REJECTION: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Returns the rejection if `error` is a boxed `Error::Rejected`.
@@ -22,16 +22,16 @@ thread_local! {
 /// result does not prove that nothing ran.
 pub(crate) fn boxed_rejection<E: StackError>(error: &E) -> Option<&Rejection> {
     let boxed = error.service_error()?;
-    IS_ASKED.set(true);
+    WANTS_REJECTION.set(true);
     let source = boxed.source();
     // An error of any other type leaves the flag set, and returns its ordinary source.
-    let is_unanswered = take_question();
-    source.filter(|_| !is_unanswered)?.downcast_ref()
+    let is_flag_still_set = take_wants_rejection();
+    source.filter(|_| !is_flag_still_set)?.downcast_ref()
 }
 
 /// Returns true if [`boxed_rejection`] has set the flag, and clears the flag.
-pub(super) fn take_question() -> bool {
-    IS_ASKED.replace(false)
+pub(super) fn take_wants_rejection() -> bool {
+    WANTS_REJECTION.replace(false)
 }
 
 #[cfg(test)]
@@ -67,7 +67,7 @@ mod tests {
         ];
         for error in errors {
             assert!(boxed_rejection(&error).is_none(), "{error:?}");
-            assert!(!take_question());
+            assert!(!take_wants_rejection());
         }
     }
 }

@@ -8,7 +8,7 @@ pub(crate) enum Class {
     /// The called service failed. A breaker counts the call, and a retry may send it again.
     Failure,
     /// The layer may admit the call later, so a retry can wait for that.
-    Passing,
+    Temporary,
     /// The called service did not cause the rejection, and waiting does not help.
     Final,
 }
@@ -69,16 +69,16 @@ kinds! {
     DeadlineExceeded: "deadline_exceeded", 504, DEADLINE_EXCEEDED, Final,
         "the deadline has passed", "The deadline of the request has passed.";
     /// The circuit breaker admits no calls, or no more probes.
-    CircuitOpen: "circuit_open", 503, UNAVAILABLE, Passing,
+    CircuitOpen: "circuit_open", 503, UNAVAILABLE, Temporary,
         "the circuit is open", "The service cannot take the request now.";
     /// No permit is free and the queue is full.
-    BulkheadFull: "bulkhead_full", 503, RESOURCE_EXHAUSTED, Passing,
+    BulkheadFull: "bulkhead_full", 503, RESOURCE_EXHAUSTED, Temporary,
         "the bulkhead and its queue are full", "The service is at capacity.";
     /// The call waited in the queue, and no permit became free in time.
-    QueueTimeout: "queue_timeout", 503, RESOURCE_EXHAUSTED, Passing,
+    QueueTimeout: "queue_timeout", 503, RESOURCE_EXHAUSTED, Temporary,
         "no permit became free in time", "The service is at capacity.";
     /// The client has used up its rate limit.
-    RateLimited: "rate_limited", 429, RESOURCE_EXHAUSTED, Passing,
+    RateLimited: "rate_limited", 429, RESOURCE_EXHAUSTED, Temporary,
         "the rate limit is used up", "The client has sent too many requests.";
     /// The request costs more than its rate limit ever allows at once.
     CostTooHigh: "cost_too_high", 400, INVALID_ARGUMENT, Final,
@@ -162,10 +162,10 @@ kinds! {
         "the lease ended while the call ran",
         "The node that ran the request does not lead any more.";
     /// The quota that the called service grants is used up.
-    QuotaExhausted: "quota_exhausted", 503, UNAVAILABLE, Passing,
+    QuotaExhausted: "quota_exhausted", 503, UNAVAILABLE, Temporary,
         "the quota of the service is used up", "The service cannot take the request now.";
     /// The called service is overloaded, so the client rejects a share of its own calls.
-    Throttled: "throttled", 503, UNAVAILABLE, Passing,
+    Throttled: "throttled", 503, UNAVAILABLE, Temporary,
         "the service is overloaded, so the call was not sent",
         "The service cannot take the request now.";
     /// The body of the request stalled, or arrived too slowly.

@@ -188,10 +188,10 @@ impl<E: StdError> Cause for E {}
 
 impl<E: Cause> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        let is_asked_for_rejection = boxed::take_question();
+        let wants_rejection = boxed::take_wants_rejection();
         match self {
-            Self::Rejected(rejection) if is_asked_for_rejection => Some(rejection),
-            Self::Inner(_) if is_asked_for_rejection => None,
+            Self::Rejected(rejection) if wants_rejection => Some(rejection),
+            Self::Inner(_) if wants_rejection => None,
             Self::Rejected(rejection) => rejection.source(),
             Self::Inner(error) => error.source(),
         }

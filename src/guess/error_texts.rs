@@ -19,7 +19,7 @@ pub(crate) fn has_lost_its_connection(error: &hyper::Error) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientError {
     /// The request or its URL is invalid.
-    OfCaller,
+    InvalidRequest,
     /// A connection of the pool closed before it took the request.
     LostConnection,
     /// No connection could be opened.
@@ -32,13 +32,13 @@ pub(crate) fn client_error(error: &hyper_util::client::legacy::Error) -> ClientE
     if !error.is_connect() {
         return match error.to_string().as_str() {
             "client error (Canceled)" => ClientError::LostConnection,
-            kind if kind.starts_with("client error (User") => ClientError::OfCaller,
+            kind if kind.starts_with("client error (User") => ClientError::InvalidRequest,
             _ => ClientError::Other,
         };
     }
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     if INVALID_URL.iter().any(|prefix| cause.starts_with(prefix)) {
-        ClientError::OfCaller
+        ClientError::InvalidRequest
     } else if LOST_CONNECTION.contains(&cause.as_str()) {
         ClientError::LostConnection
     } else {
@@ -79,13 +79,17 @@ mod tests {
 
     #[tokio::test]
     async fn errors_of_the_pooled_client_are_recognised() {
-        let unheard = tokio::net::TcpSocket::new_v4().unwrap();
-        unheard.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let address = unheard.local_addr().unwrap();
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = not_listening.local_addr().unwrap();
         let client = Client::builder(TokioExecutor::new()).build_http::<String>();
         for (url, kind, failed) in [
-            ("/orders".to_owned(), ClientError::OfCaller, None),
-            (format!("ftp://{address}"), ClientError::OfCaller, None),
+            ("/orders".to_owned(), ClientError::InvalidRequest, None),
+            (
+                format!("ftp://{address}"),
+                ClientError::InvalidRequest,
+                None,
+            ),
             (
                 format!("http://{address}"),
                 ClientError::NoConnection,

@@ -16,7 +16,7 @@ use crate::sync::Lock;
 /// Watches the polls of one request.
 #[derive(Debug, Default)]
 pub(crate) struct RedirectWatch {
-    relay: Option<Arc<Relay>>,
+    forwarder: Option<Arc<ForwardingWaker>>,
     has_seen_redirect: bool,
 }
 
@@ -27,21 +27,21 @@ impl RedirectWatch {
         request: Pin<&mut F>,
         cx: &Context<'_>,
     ) -> Poll<F::Output> {
-        self.relay
-            .take_if(|relay| !relay.task.will_wake(cx.waker()));
-        let relay = self.relay.get_or_insert_with(|| {
-            Arc::new(Relay {
+        self.forwarder
+            .take_if(|forwarder| !forwarder.task.will_wake(cx.waker()));
+        let forwarder = self.forwarder.get_or_insert_with(|| {
+            Arc::new(ForwardingWaker {
                 task: cx.waker().clone(),
                 phase: Lock::new(Phase::Idle),
             })
         });
-        *relay.phase.lock() = Phase::PolledBy(thread::current().id());
-        let waker = Waker::from(Arc::clone(relay));
+        *forwarder.phase.lock() = Phase::PolledBy(thread::current().id());
+        let waker = Waker::from(Arc::clone(forwarder));
         // Turn off tokio's cooperative budget. In `main`, a task that has used it up wakes itself
         // in the same way.
         let request = pin!(unconstrained(request));
         let output = request.poll(&mut Context::from_waker(&waker));
-        let phase = std::mem::replace(&mut *relay.phase.lock(), Phase::Idle);
+        let phase = std::mem::replace(&mut *forwarder.phase.lock(), Phase::Idle);
         self.has_seen_redirect |= phase == Phase::WokeItself;
         output
     }
@@ -55,7 +55,7 @@ impl RedirectWatch {
 
 /// A waker that forwards to the task's waker, and records whether the request woke itself.
 #[derive(Debug)]
-struct Relay {
+struct ForwardingWaker {
     task: Waker,
     phase: Lock<Phase>,
 }
@@ -67,10 +67,10 @@ enum Phase {
     WokeItself,
 }
 
-impl Wake for Relay {
+impl Wake for ForwardingWaker {
     #[expect(
         clippy::waker_clone_wake,
-        reason = "the task's waker may be the relay of an outer stack"
+        reason = "the task's waker may be the forwarding waker of an outer stack"
     )]
     fn wake(self: Arc<Self>) {
         self.task.clone().wake();

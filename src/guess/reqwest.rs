@@ -12,7 +12,7 @@ use reqwest::{Body, Request, Url};
 use tower::BoxError;
 
 /// Returns the final URL after any redirects, from the extensions of a converted response.
-pub(crate) fn answered(extensions: &Extensions) -> Option<Url> {
+pub(crate) fn final_url(extensions: &Extensions) -> Option<Url> {
     let mut probe = http::Response::new(Bytes::new());
     *probe.extensions_mut() = extensions.clone();
     let probe = reqwest::Response::from(probe);
@@ -27,26 +27,26 @@ pub(crate) fn is_placeholder(url: &Url) -> bool {
 
 /// Converts request parts to a reqwest request, with all their extensions. To avoid parsing `url`,
 /// it converts with a minimal URL and then replaces that.
-pub(crate) fn request_at(mut head: http::request::Parts, url: &Url) -> reqwest::Result<Request> {
-    head.uri = http::Uri::from_static("a:1");
-    let mut request = Request::try_from(http::Request::from_parts(head, ""))?;
+pub(crate) fn request_at(mut parts: http::request::Parts, url: &Url) -> reqwest::Result<Request> {
+    parts.uri = http::Uri::from_static("a:1");
+    let mut request = Request::try_from(http::Request::from_parts(parts, ""))?;
     request.url_mut().clone_from(url);
     Ok(request)
 }
 
 /// Creates an error of reqwest. It has no constructor for errors, but it wraps the error of a body.
 pub(crate) fn error_with_source(source: BoxError) -> reqwest::Error {
-    let mut body = Body::wrap(Fails(Some(source)));
+    let mut body = Body::wrap(FailingBody(Some(source)));
     match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(Some(Err(error))) => error,
-        _ => unreachable!("the first frame of `Fails` is an error"),
+        _ => unreachable!("the first frame of `FailingBody` is an error"),
     }
 }
 
 /// A body whose only frame is an error.
-struct Fails(Option<BoxError>);
+struct FailingBody(Option<BoxError>);
 
-impl http_body::Body for Fails {
+impl http_body::Body for FailingBody {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -71,9 +71,9 @@ impl BodyMark {
 
 /// Marks the body of a request, if that is in memory.
 pub(crate) fn mark_body(request: &mut Request) -> Option<BodyMark> {
-    let place = request.body_mut();
-    let (body, mark) = Marked::new(place.take_if(|body| body.as_bytes().is_some())?);
-    *place = Some(Bytes::from_owner(body).into());
+    let body_slot = request.body_mut();
+    let (body, mark) = Marked::new(body_slot.take_if(|body| body.as_bytes().is_some())?);
+    *body_slot = Some(Bytes::from_owner(body).into());
     Some(mark)
 }
 
@@ -157,19 +157,19 @@ mod tests {
     #[test]
     fn url_is_found_among_the_extensions_of_a_response() {
         let response = || http::Response::builder().extension(7_u8);
-        let found = |response: http::response::Builder| answered(response.extensions_ref()?);
+        let found = |response: http::response::Builder| final_url(response.extensions_ref()?);
         assert_eq!(found(response().url(url())), Some(url()));
         assert_eq!(found(response()), None);
     }
 
     #[test]
-    fn converted_head_has_its_url_and_its_extensions() {
-        let (head, ()) = http::Request::put("/")
+    fn converted_request_has_its_url_and_its_extensions() {
+        let (parts, ()) = http::Request::put("/")
             .extension(7_u8)
             .body(())
             .unwrap()
             .into_parts();
-        let request = request_at(head, &url()).unwrap();
+        let request = request_at(parts, &url()).unwrap();
         assert_eq!(request.url(), &url());
         let request = http::Request::<Body>::try_from(request).unwrap();
         assert_eq!(request.extensions().get(), Some(&7_u8));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn timeout_is_one_extension() {
+    fn reqwest_stores_the_timeout_in_one_extension() {
         assert!(keeps_timeout_in_one_extension());
     }
 }

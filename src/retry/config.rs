@@ -197,12 +197,12 @@ impl RetryConfig {
 
     /// Raises the defaults that would shorten a base that the user has set.
     pub(crate) const fn follow_bases(&mut self) {
-        self.base_overload.follow_longer(self.base_delay.get());
+        self.base_overload.derive_at_least(self.base_delay.get());
         let (usual, overload) = (self.base_delay.get(), self.base_overload.get());
         let is_usual_longer = usual.as_nanos() > overload.as_nanos();
         let base = if is_usual_longer { usual } else { overload };
         // This is the longest first wait that the jitter can draw.
-        self.max_delay.follow_longer(match self.jitter.get() {
+        self.max_delay.derive_at_least(match self.jitter.get() {
             Jitter::Decorrelated => base.saturating_mul(3),
             Jitter::Full | Jitter::Equal | Jitter::None => base,
         });

@@ -54,14 +54,14 @@ impl<T: Copy> Defaulted<T> {
     }
 
     /// Computes the value from the default, unless the user has set it.
-    pub(crate) fn follow(&mut self, rule: impl FnOnce(T) -> T) {
+    pub(crate) fn derive(&mut self, rule: impl FnOnce(T) -> T) {
         if let Some(default) = self.default {
             self.value = rule(default);
         }
     }
 
     /// Takes `value` if the condition holds, and otherwise the default, unless the user has set it.
-    pub(crate) const fn follow_if(&mut self, condition: bool, value: T) {
+    pub(crate) const fn derive_if(&mut self, condition: bool, value: T) {
         if let Some(default) = self.default {
             self.value = if condition { value } else { default };
         }
@@ -70,9 +70,9 @@ impl<T: Copy> Defaulted<T> {
 
 impl Defaulted<Duration> {
     /// Takes the longer of `least` and the default, unless the user has set the value.
-    pub(crate) const fn follow_longer(&mut self, least: Duration) {
+    pub(crate) const fn derive_at_least(&mut self, least: Duration) {
         if let Some(default) = self.default {
-            self.follow_if(least.as_nanos() > default.as_nanos(), least);
+            self.derive_if(least.as_nanos() > default.as_nanos(), least);
         }
     }
 }

@@ -35,4 +35,4 @@ pub(crate) const fn is_false(switch: &bool) -> bool {
 }
 
 #[cfg(all(test, feature = "serde"))]
-mod forms_tests;
+mod serde_tests;

@@ -60,17 +60,17 @@ impl ShutdownConfig {
     pub(super) fn servers_stop(&self, has_readiness: bool) -> Duration {
         match self.notice {
             Some(notice) => notice,
-            None if has_readiness => self.part(5).min(NOTICE),
+            None if has_readiness => self.limit_divided_by(5).min(NOTICE),
             None => Duration::ZERO,
         }
     }
 
     /// Returns the longest time from the signal until the workers are asked to stop.
     pub(super) fn workers_stop(&self) -> Duration {
-        self.limit.saturating_sub(self.part(4))
+        self.limit.saturating_sub(self.limit_divided_by(4))
     }
 
-    fn part(&self, parts: u32) -> Duration {
-        self.limit.checked_div(parts).unwrap_or_default()
+    fn limit_divided_by(&self, divisor: u32) -> Duration {
+        self.limit.checked_div(divisor).unwrap_or_default()
     }
 }

@@ -102,7 +102,7 @@
 
 mod config;
 mod error;
-mod keys;
+mod idempotency;
 mod sequence;
 mod signals;
 mod stop;

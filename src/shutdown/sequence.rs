@@ -12,7 +12,7 @@ use crate::stack::Registry;
 use crate::telemetry::{Scope, event, warning};
 use crate::value::Name;
 
-use super::keys::Keys;
+use super::idempotency::IdempotencyLayers;
 use super::stop::{Trigger, first};
 use super::tasks::{Role, Tasks};
 use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
@@ -29,8 +29,8 @@ pub struct Shutdown {
     signals: Pin<Box<dyn Future<Output = ()> + Send>>,
     begin: Stop,
     /// Called when the shutdown begins. Each makes one readiness probe fail.
-    drains: Vec<Box<dyn FnOnce() + Send>>,
-    keys: Keys,
+    readiness_hooks: Vec<Box<dyn FnOnce() + Send>>,
+    idempotency: IdempotencyLayers,
     servers: (Trigger, Stop),
     workers: (Trigger, Stop),
     tasks: Tasks,
@@ -82,8 +82,8 @@ impl Shutdown {
             config,
             signals: Box::pin(signals),
             begin,
-            drains: Vec::new(),
-            keys: Keys::default(),
+            readiness_hooks: Vec::new(),
+            idempotency: IdempotencyLayers::default(),
             servers: Stop::pair(),
             workers: Stop::pair(),
             tasks: Tasks::default(),
@@ -95,7 +95,7 @@ impl Shutdown {
     #[cfg(feature = "status")]
     pub fn health(mut self, health: &crate::status::Health) -> Self {
         let drained = health.clone();
-        self.drains.push(Box::new(move || drained.drain()));
+        self.readiness_hooks.push(Box::new(move || drained.drain()));
         self.registry(health.registry())
     }
 
@@ -107,7 +107,7 @@ impl Shutdown {
         F: Future<Output: TaskOutput> + Send + 'static,
     {
         let (trigger, begun) = Stop::pair();
-        self.drains.push(Box::new(move || drop(trigger)));
+        self.readiness_hooks.push(Box::new(move || drop(trigger)));
         self.worker(name, |_| async {
             begun.await;
             end.await
@@ -117,7 +117,7 @@ impl Shutdown {
     /// Waits for running requests with an idempotency key in the stacks of `registry`, even if
     /// their clients have disconnected.
     pub fn registry(mut self, registry: &Registry) -> Self {
-        self.keys.registries.push(registry.clone());
+        self.idempotency.registries.push(registry.clone());
         self
     }
 
@@ -179,10 +179,10 @@ impl Shutdown {
     /// and requests with an idempotency key: [other tasks](super#work-that-the-shutdown-cannot-see)
     /// need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
-        let (config, mut keys, mut tasks) = (self.config, self.keys, self.tasks);
+        let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
         let scope = Scope::new("shutdown", "process".into());
         let steps = async {
-            first(self.begin, tasks.broken()).await;
+            first(self.begin, tasks.until_failure()).await;
             let limit = config.limit;
             event(
                 &scope,
@@ -190,20 +190,20 @@ impl Shutdown {
                 format_args!("work that still runs after {limit:?} is cut"),
             );
             let _closing =
-                ShutdownNotice::start(keys.registries.iter().map(Registry::id).collect());
-            let notice = sleep(config.servers_stop(!self.drains.is_empty()));
+                ShutdownNotice::start(idempotency.registries.iter().map(Registry::id).collect());
+            let notice = sleep(config.servers_stop(!self.readiness_hooks.is_empty()));
             let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
-            self.drains.into_iter().for_each(|drain| drain());
-            keys.hold();
+            self.readiness_hooks.into_iter().for_each(|drain| drain());
+            idempotency.hold();
             notice.await;
 
-            keys.hold();
+            idempotency.hold();
             drop(self.servers);
             let requests = async {
                 tasks.ended(Role::Server).await;
                 // The idempotency layers still accept new keys here, because workers may call them
                 // too.
-                keys.idle().await;
+                idempotency.idle().await;
             };
             first(requests, workers_stop).await;
 
@@ -211,15 +211,15 @@ impl Shutdown {
             let rest = async {
                 tasks.ended(Role::Server).await;
                 tasks.ended(Role::Worker).await;
-                keys.close();
-                keys.idle().await;
+                idempotency.close();
+                idempotency.idle().await;
             };
             first(rest, limit).await;
         };
         first(self.signals, steps).await;
 
-        keys.close();
-        let cut_handlers = keys.running();
+        idempotency.close();
+        let cut_handlers = idempotency.running();
         let (cut, failed) = tasks.finish().await;
         let error = ShutdownError {
             failed,

@@ -74,7 +74,7 @@ impl Tasks {
     }
 
     /// Waits until a server has ended, or any task has failed.
-    pub(super) async fn broken(&mut self) {
+    pub(super) async fn until_failure(&mut self) {
         self.until(|tasks| tasks.has_lost_a_server || !tasks.failed.is_empty())
             .await;
     }

@@ -12,7 +12,7 @@ use crate::layer::{Phase, StackDeadline};
 use crate::value::Name;
 
 use super::deadline::ClientDeadline;
-use super::handle::{Sources, missing, warn_of_replaced};
+use super::handle::{Sources, missing_layer_error, warn_of_replaced};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
 /// Configures the layers of a client or a server, and puts them in the recommended order.
@@ -106,13 +106,13 @@ pub struct StackBuilder<Layers> {
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
     /// True if a custom layer may add credentials, which a cache cannot see.
-    pub(super) has_own_layers: bool,
+    pub(super) has_custom_layers: bool,
     pub(super) has_attempt_layers: bool,
     /// True if a tonic client lists its idempotent methods with a `/package.Service/*` wildcard.
     pub(super) has_wildcard_reads: bool,
     pub(super) sources: Sources,
     /// The first invalid setting. `build` returns this error.
-    pub(super) wrong: Result<(), ConfigError>,
+    pub(super) first_error: Result<(), ConfigError>,
     registry: Option<Registry>,
     /// The registries of an HTTP server. A shutdown uses them to select the servers whose responses
     /// get `Connection: close`.
@@ -134,10 +134,10 @@ impl<Layers> StackBuilder<Layers> {
             parts,
             added: Vec::new(),
             configured: Vec::new(),
-            has_own_layers: false,
+            has_custom_layers: false,
             has_attempt_layers: false,
             has_wildcard_reads: false,
-            wrong: Ok(()),
+            first_error: Ok(()),
             registry: None,
             listed_in: None,
         }
@@ -174,13 +174,13 @@ impl<Layers> StackBuilder<Layers> {
 
     /// Changes the settings of one layer.
     pub(crate) fn set(mut self, config: impl Into<PartConfig>) -> Self {
-        let config = defaults::alone(config.into());
+        let config = defaults::derive_for_layer(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
             Some(part) => part.set(config, Phase::Building),
-            None => Err(missing(kind)),
+            None => Err(missing_layer_error(kind)),
         };
-        self.wrong = self.wrong.and(set);
+        self.first_error = self.first_error.and(set);
         self.configured.push(kind);
         self
     }
@@ -203,11 +203,11 @@ impl<Layers> StackBuilder<Layers> {
             added: self.added,
             configured: self.configured,
             deadline: self.deadline,
-            has_own_layers: self.has_own_layers,
+            has_custom_layers: self.has_custom_layers,
             has_attempt_layers: self.has_attempt_layers,
             has_wildcard_reads: self.has_wildcard_reads,
             sources: self.sources,
-            wrong: self.wrong,
+            first_error: self.first_error,
             registry: self.registry,
             listed_in: self.listed_in,
         }
@@ -231,7 +231,7 @@ impl<Layers> StackBuilder<Layers> {
 
     /// Removes the handles of layers that a `map_*` closure has dropped, and returns their
     /// settings.
-    fn unlist_replaced(&mut self) -> Vec<PartConfig> {
+    fn unregister_replaced(&mut self) -> Vec<PartConfig> {
         let mut replaced = Vec::new();
         for part in mem::take(&mut self.parts) {
             let config = part.config();
@@ -256,8 +256,8 @@ impl<Layers> StackBuilder<Layers> {
     /// If a setting is out of range, or if two settings that are set contradict each other. Also
     /// if [`part`](Self::part) has added a kind of layer that the stack already has.
     pub fn build(mut self) -> Result<StackLayer<Layers>, ConfigError> {
-        self.wrong.clone()?;
-        let mut replaced = self.unlist_replaced();
+        self.first_error.clone()?;
+        let mut replaced = self.unregister_replaced();
         replaced.retain(|old| self.added.iter().all(|new| new.kind() != old.kind()));
         self.sources.replaced = replaced.into();
         let deadline = self
@@ -274,7 +274,7 @@ impl<Layers> StackBuilder<Layers> {
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
         for part in &self.parts {
             match part {
-                Part::Cache(cache) if self.has_own_layers => cache.set_has_inner_layers(),
+                Part::Cache(cache) if self.has_custom_layers => cache.set_has_inner_layers(),
                 Part::Retry(retry) if has_quota => retry.set_has_quota(),
                 _ => {}
             }
@@ -286,10 +286,10 @@ impl<Layers> StackBuilder<Layers> {
         }
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
-        handle.complete()?;
+        handle.apply_defaults()?;
         handle.sample_durations();
         if let Some(registry) = self.registry {
-            registry.join(&handle);
+            registry.register(&handle);
             if let Some(listed_in) = self.listed_in {
                 listed_in.add(registry.id());
             }
@@ -303,7 +303,7 @@ impl<Layers> StackBuilder<Layers> {
 
 /// Unwraps a layer that was created with its default settings, which are always valid.
 pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
-    layer.unwrap_or_else(|wrong| unreachable!("a default is out of range: {wrong}"))
+    layer.unwrap_or_else(|error| unreachable!("a default is out of range: {error}"))
 }
 
 /// A complete stack. Wraps a service with [`service`](Self::service), in a `ServiceBuilder`, or as

@@ -44,7 +44,7 @@ impl<E> CallError<E> {
     }
 
     /// Wraps a function's error that is not transient.
-    pub(super) const fn answer(error: E) -> Self {
+    pub(super) const fn not_transient(error: E) -> Self {
         Self {
             error: Error::Inner(error),
             executed: Executed::Unknown,
@@ -101,7 +101,7 @@ impl<E> CallError<E> {
 /// would retry it indefinitely.
 fn is_forwarded(rejection: &Rejection, executed: Executed) -> bool {
     let class = rejection.kind().entry().class;
-    class == Class::Failure || (class == Class::Passing && executed == Executed::No)
+    class == Class::Failure || (class == Class::Temporary && executed == Executed::No)
 }
 
 impl<E: fmt::Display> fmt::Display for CallError<E> {

@@ -5,9 +5,9 @@ use std::fmt;
 use crate::layer::Phase;
 
 use super::StackHandle;
-use super::slot::Configs;
+use super::layer_id::Configs;
 #[cfg(feature = "stack-file")]
-use super::slot::Slot;
+use super::layer_id::LayerId;
 
 /// Applies the settings of files and other sources to the stack of one key.
 pub(super) type ApplyFile = Box<dyn Fn(&str, &StackHandle) + Send>;
@@ -30,12 +30,17 @@ impl Changes {
     /// it does for an existing stack. The handle's changes to the `unchanged` layers still override
     /// the file.
     #[cfg(feature = "stack-file")]
-    pub(super) fn record_file(&mut self, file: ApplyFile, last_file: &Configs, unchanged: &[Slot]) {
-        for (slot, config) in std::mem::take(&mut self.after_file) {
-            if unchanged.contains(&slot) {
-                self.after_file.insert(slot, config);
-            } else if !last_file.contains_key(&slot) {
-                self.before_file.insert(slot, config);
+    pub(super) fn record_file(
+        &mut self,
+        file: ApplyFile,
+        last_file: &Configs,
+        unchanged: &[LayerId],
+    ) {
+        for (layer_id, config) in std::mem::take(&mut self.after_file) {
+            if unchanged.contains(&layer_id) {
+                self.after_file.insert(layer_id, config);
+            } else if !last_file.contains_key(&layer_id) {
+                self.before_file.insert(layer_id, config);
             }
         }
         self.file = Some(file);

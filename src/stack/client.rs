@@ -330,8 +330,8 @@ impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeou
     ) -> Self {
         match retry {
             Ok(retry) => self.map_retry(|_| retry),
-            Err(wrong) => {
-                self.wrong = self.wrong.and(Err(wrong));
+            Err(error) => {
+                self.first_error = self.first_error.and(Err(error));
                 self
             }
         }
@@ -382,8 +382,8 @@ impl<
     {
         if self.layers().retry.lists.statuses().is_some() {
             let allowed = "left out, because a custom classifier chooses the statuses itself";
-            let wrong = ConfigError::new("retry_statuses", "set", allowed);
-            self.wrong = self.wrong.and(Err(wrong));
+            let error = ConfigError::new("retry_statuses", "set", allowed);
+            self.first_error = self.first_error.and(Err(error));
         }
         self.map_retry(|retry| retry.classify(classify.clone()))
             .map_bulkhead(|bulkhead| bulkhead.with_classifier(classify.clone()))
@@ -494,8 +494,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Inner<Trace, Deadline, Identity>,
     > {
         if self.has_attempt_layers {
-            let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
-            self.wrong = self.wrong.and(Err(wrong));
+            let error = ConfigError::new("own_error", "after `around_attempt`", "before it");
+            self.first_error = self.first_error.and(Err(error));
         }
         self.map_inner(|(trace, deadline, _)| (trace, deadline, Identity::new()))
     }

@@ -15,7 +15,7 @@ use super::builder::valid;
 pub(super) struct ClientDeadline {
     name: Name,
     /// Used unless the stack gets a [`DeadlineLayer`]. A file or a handle can set it.
-    spare: DeadlineHandle,
+    default_handle: DeadlineHandle,
     /// The deadline links of the cache and the quota. A call can wait in these layers before it
     /// reaches the others.
     pub(super) shared_layers: Vec<Arc<StackDeadline>>,
@@ -25,7 +25,7 @@ impl ClientDeadline {
     pub(super) fn new(name: Name) -> Self {
         let layer = DeadlineLayer::named(name.clone(), DeadlineConfig::default());
         Self {
-            spare: valid(layer).handle(),
+            default_handle: valid(layer).handle(),
             name,
             shared_layers: Vec::new(),
         }
@@ -39,7 +39,7 @@ impl ClientDeadline {
             Part::Deadline(handle) => Some(handle),
             _ => None,
         });
-        let total = own.unwrap_or(&self.spare).total_time();
+        let total = own.unwrap_or(&self.default_handle).total_time();
         // The builder lists these layers from the outermost to the innermost.
         let layers: Vec<_> = parts.iter().filter_map(call_layer).collect();
         let sends_deadline = parts
@@ -53,25 +53,25 @@ impl ClientDeadline {
             );
         }
         for (number, layer) in (1..).zip(&layers) {
-            let duties = Duties {
+            let roles = Duties {
                 starts: number == 1 && own.is_none(),
                 ends: number == layers.len(),
             };
-            layer.link(Arc::clone(&total), duties);
+            layer.link(Arc::clone(&total), roles);
         }
         let bodies = parts.iter().filter_map(|part| match part {
             Part::BodyTimeout(handle) => Some(handle.stack_deadline()),
             _ => None,
         });
         for layer in self.shared_layers.iter().map(Arc::as_ref).chain(bodies) {
-            let duties = Duties {
+            let roles = Duties {
                 starts: true,
                 ends: false,
             };
-            layer.link(Arc::clone(&total), duties);
+            layer.link(Arc::clone(&total), roles);
         }
-        let needs_spare = own.is_none() && !layers.is_empty();
-        needs_spare.then(|| self.spare.into())
+        let needs_default = own.is_none() && !layers.is_empty();
+        needs_default.then(|| self.default_handle.into())
     }
 }
 

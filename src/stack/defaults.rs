@@ -9,7 +9,7 @@ use super::{PartConfig, Preset};
 
 /// The longest wait for a bulkhead permit in batch mode. The retry layer then queues the call
 /// again.
-const JOB_WAIT: Duration = Duration::from_secs(3600);
+const BATCH_WAIT: Duration = Duration::from_secs(3600);
 
 /// The longest window of common rate limits, such as GitHub's.
 const LONGEST_WINDOW: Duration = Duration::from_secs(3600);
@@ -35,13 +35,13 @@ macro_rules! defaulted {
 
             /// Returns the settings that a preset in a file starts from.
             #[cfg(feature = "stack-file")]
-            pub(super) fn cleared(&self) -> Self {
+            pub(super) fn base_for_preset(&self) -> Self {
                 let mut cleared = match self {
                     $(Self::$kind(_) => Self::$kind(Default::default()),)*
                     other => other.clone(),
                 };
                 if let (Self::Retry(code), Self::Retry(cleared)) = (self, &mut cleared) {
-                    keep_limits_on_sending(code, cleared);
+                    keep_retry_restrictions(code, cleared);
                 }
                 // A preset only chooses values. It must not end a dry run and start rejecting
                 // calls.
@@ -88,7 +88,7 @@ defaulted! {
 /// Keeps the code's restrictions on retries when a file sets a preset. Only the code's author knows
 /// whether a request may be sent twice.
 #[cfg(feature = "stack-file")]
-fn keep_limits_on_sending(code: &crate::retry::RetryConfig, new: &mut crate::retry::RetryConfig) {
+fn keep_retry_restrictions(code: &crate::retry::RetryConfig, new: &mut crate::retry::RetryConfig) {
     new.enabled = code.enabled;
     if *code.attempts == 1 {
         new.attempts = code.attempts;
@@ -99,88 +99,98 @@ fn keep_limits_on_sending(code: &crate::retry::RetryConfig, new: &mut crate::ret
 }
 
 /// Computes the unset settings of one layer, ignoring the other layers.
-pub(super) fn alone(mut config: PartConfig) -> PartConfig {
-    follow(std::slice::from_mut(&mut config), None, false);
+pub(super) fn derive_for_layer(mut config: PartConfig) -> PartConfig {
+    derive_for_stack(std::slice::from_mut(&mut config), None, false);
     config
 }
 
 /// Computes the unset settings of all layers of a stack.
-pub(super) fn follow(configs: &mut [PartConfig], preset: Option<Preset>, is_client: bool) {
+pub(super) fn derive_for_stack(
+    configs: &mut [PartConfig],
+    preset: Option<Preset>,
+    is_client: bool,
+) {
     for preset in preset.map_or_else(Vec::new, Preset::configs) {
         for own in &mut *configs {
             own.inherit(&preset);
         }
     }
     // Each step reads the result of the step before it.
-    let set_limit = Leading::of(configs).set_limit();
+    let explicit_limit = BaseSettings::of(configs).explicit_limit();
     for config in &mut *configs {
         match config {
-            PartConfig::Deadline(deadline) => deadline.total.follow(|total| total.max(set_limit)),
+            PartConfig::Deadline(deadline) => {
+                deadline.total.derive(|total| total.max(explicit_limit))
+            }
             PartConfig::Retry(retry) => retry.follow_bases(),
             _ => {}
         }
     }
-    let Leading { total, lease, .. } = Leading::of(configs);
-    let least = configs.iter().map(handler_time).max().unwrap_or_default();
+    let BaseSettings {
+        total,
+        probe_timeout,
+        ..
+    } = BaseSettings::of(configs);
+    let min_limit = configs.iter().map(min_timeout).max().unwrap_or_default();
     for config in &mut *configs {
         if let PartConfig::Timeout(timeout) = config {
             timeout
                 .limit
-                .follow(|limit| limit.max(least).min(total).min(lease));
+                .derive(|limit| limit.max(min_limit).min(total).min(probe_timeout));
         }
     }
-    follow_leading(configs, is_client);
+    derive_dependent_settings(configs, is_client);
 }
 
 /// Computes the unset settings on which no other layer depends.
-fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
-    let leading = Leading::of(configs);
-    let at_least_limit = |default: Duration| default.max(leading.limit());
-    let is_job = leading.max_waiting > 0;
+fn derive_dependent_settings(configs: &mut [PartConfig], is_client: bool) {
+    let base = BaseSettings::of(configs);
+    let at_least_limit = |default: Duration| default.max(base.limit());
+    let is_batch = base.max_waiting > 0;
     for config in configs {
         match config {
             PartConfig::Breaker(breaker) => {
-                breaker.probe_lease.follow(at_least_limit);
+                breaker.probe_lease.derive(at_least_limit);
                 breaker.follow_set();
             }
             PartConfig::BodyTimeout(body) => {
-                body.first.follow(at_least_limit);
-                body.idle.follow(at_least_limit);
+                body.first.derive(at_least_limit);
+                body.idle.derive(at_least_limit);
             }
             PartConfig::RequestBody(body) => {
-                let half = leading
+                let half = base
                     .timeout
                     .and_then(|limit| limit.checked_div(2))
                     .filter(|half| !half.is_zero());
                 body.idle
-                    .follow(|own| half.map_or(own, |half| own.min(half)));
+                    .derive(|own| half.map_or(own, |half| own.min(half)));
             }
             PartConfig::Bulkhead(bulkhead) => {
-                let is_guard = is_client && !bulkhead.adaptive;
-                bulkhead
-                    .concurrency
-                    .follow(|own| if is_guard { CLIENT_CONCURRENCY } else { own });
+                let only_bounds_memory = is_client && !bulkhead.adaptive;
+                bulkhead.concurrency.derive(|own| {
+                    if only_bounds_memory {
+                        CLIENT_CONCURRENCY
+                    } else {
+                        own
+                    }
+                });
                 // A dry run cannot have a queue. `check_together` reports the contradiction.
-                let waiting = if bulkhead.trial {
-                    0
-                } else {
-                    leading.max_waiting
-                };
-                bulkhead.queue.follow(|own| own.max(waiting));
+                let waiting = if bulkhead.trial { 0 } else { base.max_waiting };
+                bulkhead.queue.derive(|own| own.max(waiting));
                 bulkhead
                     .max_wait
-                    .follow(|own| if is_job { JOB_WAIT } else { own });
+                    .derive(|own| if is_batch { BATCH_WAIT } else { own });
             }
             PartConfig::Quota(quota) => {
                 // In batch mode, the retry layer does the waiting after the quota rejects a call.
-                let retry_waits = if is_job {
+                let retry_waits = if is_batch {
                     Duration::ZERO
                 } else {
-                    leading.max_delay
+                    base.max_delay
                 };
-                quota.max_wait.follow(|own| own.max(retry_waits));
+                quota.max_wait.derive(|own| own.max(retry_waits));
                 let waits = quota.max_wait.min(LONGEST_WINDOW);
-                quota.max_report_age.follow(|own| own.max(waits));
+                quota.max_report_age.derive(|own| own.max(waits));
             }
             _ => {}
         }
@@ -188,7 +198,7 @@ fn follow_leading(configs: &mut [PartConfig], is_client: bool) {
 }
 
 /// Returns the shortest timeout of a server under which this layer's settings can take effect.
-fn handler_time(config: &PartConfig) -> Duration {
+fn min_timeout(config: &PartConfig) -> Duration {
     match config {
         PartConfig::DeadlineServer(own) => own.explicit_default_time(),
         // Inverts the rule that an unset `idle` is at most half of the timeout.
@@ -201,16 +211,16 @@ fn handler_time(config: &PartConfig) -> Duration {
 
 /// Finds settings that the user has set, and that contradict each other.
 pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> {
-    let leading = Leading::of(configs);
+    let base = BaseSettings::of(configs);
     let would_queue = |config: &PartConfig| matches!(config, PartConfig::Bulkhead(own) if own.trial && !own.queue.is_set());
-    if leading.max_waiting > 0 && configs.iter().any(would_queue) {
+    if base.max_waiting > 0 && configs.iter().any(would_queue) {
         let allowed = "false while `retry.max_waiting` gives the bulkhead a queue, because a trial delays no call";
         return Err(ConfigError::new("trial", true, allowed).of("bulkhead"));
     }
-    let limit = leading.set_limit();
-    let allowed = if limit > leading.total {
+    let limit = base.explicit_limit();
+    let allowed = if limit > base.total {
         "at most `deadline.total`, or an attempt could outlast the whole call"
-    } else if limit > leading.lease {
+    } else if limit > base.probe_timeout {
         "at most `breaker.probe_lease`, or a slow probe could never close the circuit"
     } else {
         return Ok(());
@@ -220,48 +230,48 @@ pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> 
 
 /// Returns a warning if one setting cancels the effect of another. This is not an error, because
 /// earlier releases allowed it.
-pub(super) fn without_effect(config: &PartConfig) -> Option<&'static str> {
+pub(super) fn ineffective_setting_warning(config: &PartConfig) -> Option<&'static str> {
     matches!(config, PartConfig::DeadlineServer(own) if own.is_default_time_above_max())
         .then_some("`default_time` is above `max`, so a request without a deadline gets `max`")
 }
 
 /// The settings from which other defaults are derived. Disabled layers are ignored.
-struct Leading {
+struct BaseSettings {
     /// `None` if attempts have no limit.
     timeout: Option<Defaulted<Duration>>,
     total: Duration,
     /// The breaker's probe timeout (`probe_lease`). [`Duration::MAX`] unless the user has set it.
-    lease: Duration,
+    probe_timeout: Duration,
     max_waiting: u32,
     max_delay: Duration,
 }
 
-impl Leading {
+impl BaseSettings {
     fn of(configs: &[PartConfig]) -> Self {
-        let mut leading = Self {
+        let mut base = Self {
             timeout: None,
             total: Duration::MAX,
-            lease: Duration::MAX,
+            probe_timeout: Duration::MAX,
             max_waiting: 0,
             max_delay: Duration::ZERO,
         };
         for config in configs {
             match config {
                 PartConfig::Timeout(own) if own.enabled && *own.limit != Duration::MAX => {
-                    leading.timeout = Some(own.limit);
+                    base.timeout = Some(own.limit);
                 }
-                PartConfig::Deadline(own) if own.enabled => leading.total = *own.total,
+                PartConfig::Deadline(own) if own.enabled => base.total = *own.total,
                 PartConfig::Breaker(own) if own.enabled && own.probe_lease.is_set() => {
-                    leading.lease = *own.probe_lease;
+                    base.probe_timeout = *own.probe_lease;
                 }
                 PartConfig::Retry(own) if own.enabled => {
-                    leading.max_waiting = *own.max_waiting;
-                    leading.max_delay = *own.max_delay;
+                    base.max_waiting = *own.max_waiting;
+                    base.max_delay = *own.max_delay;
                 }
                 _ => {}
             }
         }
-        leading
+        base
     }
 
     /// Returns the timeout of an attempt, or zero if there is none.
@@ -270,7 +280,7 @@ impl Leading {
     }
 
     /// Returns the timeout of an attempt, or zero if the user has set none.
-    fn set_limit(&self) -> Duration {
+    fn explicit_limit(&self) -> Duration {
         self.timeout
             .filter(Defaulted::is_set)
             .map_or(Duration::ZERO, |limit| *limit)

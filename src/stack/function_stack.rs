@@ -56,9 +56,9 @@ use super::{CallError, StackHandle, StackLayer};
 /// run a function that is not `Send`. In these cases, keep the [`StackLayer`], which has the same
 /// methods.
 #[derive(Clone)]
-pub struct FunctionStack(Arc<Parts<dyn FunctionLayers>>);
+pub struct FunctionStack(Arc<Shared<dyn FunctionLayers>>);
 
-struct Parts<L: ?Sized> {
+struct Shared<L: ?Sized> {
     handle: StackHandle,
     layers: L,
 }
@@ -119,20 +119,22 @@ impl FunctionStack {
             let state = Lock::new(Call {
                 function: call,
                 is_transient,
-                answer: None,
+                final_result: None,
                 failure: None,
                 markers: None,
-                earlier: None,
+                earlier_error: None,
                 unfinished: 0,
                 attempt: PhantomData,
             });
             let end = self.0.layers.run(Function(&state)).await;
             let mut state = state.lock();
-            let error = match (end, state.answer.take(), state.failure.take()) {
-                (Ok(Answered), Some(answer), _) => return answer.map_err(CallError::answer),
+            let error = match (end, state.final_result.take(), state.failure.take()) {
+                (Ok(Finished), Some(final_result), _) => {
+                    return final_result.map_err(CallError::not_transient);
+                }
                 (Err(Error::Inner(_)), _, Some(failure)) => Error::Inner(failure),
-                (Err(Error::Rejected(rejection)), _, None) => match state.earlier.take() {
-                    Some(earlier) => Error::Rejected(rejection.with_source(earlier)),
+                (Err(Error::Rejected(rejection)), _, None) => match state.earlier_error.take() {
+                    Some(earlier_error) => Error::Rejected(rejection.with_source(earlier_error)),
                     None => Error::Rejected(rejection),
                 },
                 (Err(Error::Rejected(rejection)), _, Some(failure)) => {
@@ -159,7 +161,7 @@ where
     fn from(stack: StackLayer<L>) -> Self {
         let (layers, handle) = stack.into_parts();
         let layers = layers.readable();
-        Self(Arc::new(Parts { handle, layers }))
+        Self(Arc::new(Shared { handle, layers }))
     }
 }
 
@@ -169,7 +171,7 @@ impl fmt::Debug for FunctionStack {
     }
 }
 
-type BoxFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Answered, E>> + Send + 'a>>;
+type BoxFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Finished, E>> + Send + 'a>>;
 
 /// The layers of a stack that can run any function.
 #[diagnostic::on_unimplemented(
@@ -186,7 +188,7 @@ impl<L> FunctionLayers for L
 where
     L: Send + Sync + 'static + for<'a> Layer<Function<'a>, Service: Send>,
     for<'a> <L as Layer<Function<'a>>>::Service:
-        Service<(), Response = Answered, Error = Error<Failed>, Future: Send>,
+        Service<(), Response = Finished, Error = Error<Failed>, Future: Send>,
 {
     fn run<'a>(&self, function: Function<'a>) -> BoxFuture<'a, Error<Failed>> {
         Box::pin(Oneshot::new(unsharded(move || self.layer(function)), ()))
@@ -195,7 +197,7 @@ where
 
 /// Marks an attempt that has stored a value, or an error that is not transient.
 #[derive(Debug)]
-pub struct Answered;
+pub struct Finished;
 
 /// Marks an attempt that has stored a transient error.
 #[derive(Debug)]
@@ -203,7 +205,7 @@ pub struct Failed {
     /// The text of that error, for the log.
     text: BoxError,
     /// While this marker exists, the next attempt does not drop the stored error.
-    _claim: Arc<()>,
+    _keeps_error: Arc<()>,
 }
 
 impl AsRef<dyn StdError + Send + Sync> for Failed {
@@ -229,7 +231,7 @@ impl fmt::Debug for Function<'_> {
 }
 
 impl<'a> Service<()> for Function<'a> {
-    type Response = Answered;
+    type Response = Finished;
     type Error = Failed;
     type Future = BoxFuture<'a, Failed>;
 
@@ -246,12 +248,12 @@ impl<'a> Service<()> for Function<'a> {
 struct Call<F, P, Fut, T, E> {
     function: F,
     is_transient: P,
-    answer: Option<Result<T, E>>,
+    final_result: Option<Result<T, E>>,
     failure: Option<E>,
     /// Counts the [`Failed`] markers that still exist: each holds a clone.
     markers: Option<Arc<()>>,
     /// The text of an earlier attempt's error, which was dropped before the retry.
-    earlier: Option<Arc<dyn StdError + Send + Sync>>,
+    earlier_error: Option<Arc<dyn StdError + Send + Sync>>,
     /// The number of attempts that are still running or were cancelled.
     unfinished: u32,
     attempt: PhantomData<fn() -> Fut>,
@@ -273,9 +275,9 @@ where
         let mut call = self.lock();
         // Drop the last error, because it may hold a connection that this attempt needs. Keep it
         // while its marker exists, because a hedge may still return it.
-        let is_claimed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
-        if let Some(failure) = call.failure.take_if(|_| !is_claimed) {
-            call.earlier = Some(earlier_failure(&*failure.into()));
+        let is_still_needed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
+        if let Some(failure) = call.failure.take_if(|_| !is_still_needed) {
+            call.earlier_error = Some(earlier_failure(&*failure.into()));
         }
         call.unfinished = call.unfinished.saturating_add(1);
         let attempt = (call.function)();
@@ -300,7 +302,7 @@ where
     Fut: Future<Output = Result<T, E>>,
     E: fmt::Debug,
 {
-    type Output = Result<Answered, Failed>;
+    type Output = Result<Finished, Failed>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
@@ -314,12 +316,12 @@ where
                 call.failure = Some(error);
                 Err(Failed {
                     text: text.into(),
-                    _claim: Arc::clone(call.markers.get_or_insert_default()),
+                    _keeps_error: Arc::clone(call.markers.get_or_insert_default()),
                 })
             }
-            answer => {
-                call.answer = Some(answer);
-                Ok(Answered)
+            final_result => {
+                call.final_result = Some(final_result);
+                Ok(Finished)
             }
         })
     }

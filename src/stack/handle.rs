@@ -11,8 +11,8 @@ use crate::telemetry::{Scope, warning};
 use crate::value::Name;
 
 use super::changes::Changes;
+use super::layer_id::{Configs, LayerId, TableName};
 use super::part::WeakPart;
-use super::slot::{Configs, Slot, TableName};
 use super::{Part, PartConfig, Preset, defaults};
 
 /// Reads and changes the settings of a whole stack while it runs.
@@ -22,7 +22,7 @@ use super::{Part, PartConfig, Preset, defaults};
 pub struct StackHandle {
     name: Name,
     parts: Vec<Part>,
-    pub(super) keys: Option<Arc<dyn Instances>>,
+    pub(super) keys: Option<Arc<dyn PerKeyStacks>>,
     /// Locked while the settings change.
     pub(super) sources: Arc<Lock<Sources>>,
 }
@@ -47,11 +47,11 @@ pub(super) struct Sources {
 
 impl Sources {
     /// Returns the name of a layer's table in settings files.
-    pub(super) fn table_name(&self, slot: Slot) -> TableName {
-        if self.shares_tables || slot.number == 1 {
-            slot.kind.into()
+    pub(super) fn table_name(&self, layer_id: LayerId) -> TableName {
+        if self.shares_tables || layer_id.number == 1 {
+            layer_id.kind.into()
         } else {
-            slot.to_string().into()
+            layer_id.to_string().into()
         }
     }
 
@@ -61,7 +61,7 @@ impl Sources {
 }
 
 /// The stacks that a [`PerKeyLayer`](super::PerKeyLayer) has made.
-pub(super) trait Instances: Debug + Send + Sync {
+pub(super) trait PerKeyStacks: Debug + Send + Sync {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)>;
 
     /// Locked while the settings change, and while a key is added.
@@ -79,7 +79,7 @@ impl StackHandle {
     }
 
     /// Turns the handle of a `PerKeyLayer`'s overflow stack into the handle of all its keys.
-    pub(super) fn keyed(mut self, name: Name, keys: Arc<dyn Instances>) -> Self {
+    pub(super) fn for_all_keys(mut self, name: Name, keys: Arc<dyn PerKeyStacks>) -> Self {
         self.name = name;
         self.keys = Some(keys);
         self
@@ -129,16 +129,16 @@ impl StackHandle {
     }
 
     /// Returns each layer with its id: its kind, and its position among the layers of that kind.
-    pub(crate) fn tables(&self) -> impl Iterator<Item = (Slot, &Part)> {
-        let mut next = Slot::numbering();
+    pub(crate) fn layers_with_ids(&self) -> impl Iterator<Item = (LayerId, &Part)> {
+        let mut next = LayerId::numbering();
         self.parts.iter().map(move |part| (next(part.kind()), part))
     }
 
     /// Returns the name of each layer's table in settings files.
-    pub(super) fn table_names(&self) -> Vec<(Slot, TableName)> {
+    pub(super) fn table_names(&self) -> Vec<(LayerId, TableName)> {
         let sources = self.sources.lock();
-        self.tables()
-            .map(|(slot, _)| (slot, sources.table_name(slot)))
+        self.layers_with_ids()
+            .map(|(layer_id, _)| (layer_id, sources.table_name(layer_id)))
             .collect()
     }
 
@@ -188,14 +188,14 @@ impl StackHandle {
     fn skip_replaced(&self, configs: &mut Configs) {
         let replaced = self.sources.lock().replaced.clone();
         for kind in replaced.iter().map(PartConfig::kind) {
-            if configs.remove(&Slot::first(kind)).is_some() {
+            if configs.remove(&LayerId::first(kind)).is_some() {
                 warn_of_replaced(kind, &self.name);
             }
         }
     }
 
     /// Checks a new stack's settings, and applies the defaults that are derived from them.
-    pub(super) fn complete(&self) -> Result<(), ConfigError> {
+    pub(super) fn apply_defaults(&self) -> Result<(), ConfigError> {
         let none = Configs::new();
         let sources = self.sources.lock();
         self.check(&none, &sources).map_err(|(_, error)| error)?;
@@ -207,20 +207,24 @@ impl StackHandle {
     /// last layer gets the last config.
     fn assign(&self, configs: impl IntoIterator<Item = PartConfig>) -> Configs {
         let mut assigned = Configs::new();
-        let mut next = Slot::numbering();
+        let mut next = LayerId::numbering();
         let shares_tables = self.sources.lock().shares_tables;
         for config in configs {
             let wanted = next(config.kind());
-            let slots: Vec<_> = self
-                .tables()
-                .map(|(slot, _)| slot)
-                .filter(|slot| slot.kind == wanted.kind)
+            let layer_ids: Vec<_> = self
+                .layers_with_ids()
+                .map(|(layer_id, _)| layer_id)
+                .filter(|layer_id| layer_id.kind == wanted.kind)
                 .collect();
-            let own = slots.last().map_or(wanted, |last| wanted.min(*last));
-            let following = slots
+            let own = layer_ids.last().map_or(wanted, |last| wanted.min(*last));
+            let later_ids = layer_ids
                 .into_iter()
-                .filter(|slot| shares_tables && *slot > own);
-            assigned.extend(following.chain([own]).map(|slot| (slot, config.clone())));
+                .filter(|layer_id| shares_tables && *layer_id > own);
+            assigned.extend(
+                later_ids
+                    .chain([own])
+                    .map(|layer_id| (layer_id, config.clone())),
+            );
         }
         assigned
     }
@@ -230,20 +234,20 @@ impl StackHandle {
         &self,
         configs: &Configs,
         sources: &Sources,
-    ) -> Result<(), (Slot, ConfigError)> {
-        for (slot, config) in configs {
-            self.check_part(*slot, config)
-                .map_err(|error| (*slot, error))?;
+    ) -> Result<(), (LayerId, ConfigError)> {
+        for (layer_id, config) in configs {
+            self.check_part(*layer_id, config)
+                .map_err(|error| (*layer_id, error))?;
         }
         defaults::check_together(&self.resolve(configs, sources))
-            .map_err(|error| (Slot::first(error.part().unwrap_or_default()), error))
+            .map_err(|error| (LayerId::first(error.part().unwrap_or_default()), error))
     }
 
-    fn check_part(&self, slot: Slot, config: &PartConfig) -> Result<(), ConfigError> {
-        defaults::alone(config.clone()).validate()?;
-        match self.tables().find(|(each, _)| *each == slot) {
+    fn check_part(&self, layer_id: LayerId, config: &PartConfig) -> Result<(), ConfigError> {
+        defaults::derive_for_layer(config.clone()).validate()?;
+        match self.layers_with_ids().find(|(each, _)| *each == layer_id) {
             Some((_, part)) => part.check(config),
-            None => Err(missing(slot.kind)),
+            None => Err(missing_layer_error(layer_id.kind)),
         }
     }
 
@@ -257,23 +261,26 @@ impl StackHandle {
 
     /// Returns the settings that each layer has after this change.
     fn resolve(&self, configs: &Configs, sources: &Sources) -> Vec<PartConfig> {
-        let config = |(slot, part): (Slot, &Part)| {
-            configs.get(&slot).cloned().unwrap_or_else(|| part.config())
+        let config = |(layer_id, part): (LayerId, &Part)| {
+            configs
+                .get(&layer_id)
+                .cloned()
+                .unwrap_or_else(|| part.config())
         };
-        let mut all: Vec<_> = self.tables().map(config).collect();
+        let mut all: Vec<_> = self.layers_with_ids().map(config).collect();
         all.extend_from_slice(&sources.replaced);
-        defaults::follow(&mut all, sources.preset(), sources.is_client);
+        defaults::derive_for_stack(&mut all, sources.preset(), sources.is_client);
         all.truncate(self.parts.len());
         all
     }
 
     fn store(&self, configs: &Configs, sources: &Sources, phase: Phase) {
-        for ((slot, part), new) in self.tables().zip(self.resolve(configs, sources)) {
+        for ((layer_id, part), new) in self.layers_with_ids().zip(self.resolve(configs, sources)) {
             // A switch's own handle may have changed it since `resolve`, so do not overwrite it.
-            if part.tables_id().is_some() && !configs.contains_key(&slot) {
+            if part.overrides_id().is_some() && !configs.contains_key(&layer_id) {
                 continue;
             }
-            if let Some(why) = defaults::without_effect(&new) {
+            if let Some(why) = defaults::ineffective_setting_warning(&new) {
                 let scope = Scope::new(part.kind(), self.name.clone());
                 warning(&scope, "a setting has no effect", format_args!("{why}"));
             }
@@ -285,11 +292,16 @@ impl StackHandle {
     }
 
     /// Returns this stack without the switches and chaos layers that it shares with `other`.
-    pub(super) fn apart_from(&self, other: &Self) -> Self {
-        let is_shared = |id| other.parts.iter().any(|part| part.tables_id() == Some(id));
+    pub(super) fn without_shared_layers(&self, other: &Self) -> Self {
+        let is_shared = |id| {
+            other
+                .parts
+                .iter()
+                .any(|part| part.overrides_id() == Some(id))
+        };
         let mut own = self.clone();
         own.parts
-            .retain(|part| !part.tables_id().is_some_and(is_shared));
+            .retain(|part| !part.overrides_id().is_some_and(is_shared));
         own
     }
 
@@ -323,7 +335,7 @@ pub(super) fn warn_of_replaced(kind: &'static str, stack: &Name) {
 pub(super) struct WeakStack {
     name: Name,
     parts: Vec<WeakPart>,
-    keys: Option<Weak<dyn Instances>>,
+    keys: Option<Weak<dyn PerKeyStacks>>,
     sources: Arc<Lock<Sources>>,
 }
 
@@ -343,6 +355,6 @@ impl WeakStack {
 }
 
 /// Returns the error for a config whose layer is not in the stack.
-pub(super) fn missing(kind: &'static str) -> ConfigError {
+pub(super) fn missing_layer_error(kind: &'static str) -> ConfigError {
     ConfigError::new("settings", kind, "for a part of this stack")
 }

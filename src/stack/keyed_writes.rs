@@ -65,11 +65,11 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     {
         if self.has_wildcard_reads {
             let allowed = "single methods, in a client with `keyed_writes`";
-            let wrong = ConfigError::new("methods", "/package.Service/*", allowed);
-            self.wrong = self.wrong.and(Err(wrong));
+            let error = ConfigError::new("methods", "/package.Service/*", allowed);
+            self.first_error = self.first_error.and(Err(error));
         }
-        let listed = single_methods(methods).unwrap_or_else(|wrong| {
-            self.wrong = self.wrong.clone().and(Err(wrong));
+        let listed = single_methods(methods).unwrap_or_else(|error| {
+            self.first_error = self.first_error.clone().and(Err(error));
             IdempotentMethods::default()
         });
         let listed = Listed(listed);
@@ -82,10 +82,10 @@ fn single_methods(
     methods: impl IntoIterator<Item: Into<String>>,
 ) -> Result<IdempotentMethods, ConfigError> {
     let methods: Vec<String> = methods.into_iter().map(Into::into).collect();
-    let is_wrong = |method: &&String| {
+    let is_invalid = |method: &&String| {
         method.ends_with("/*") || IdempotentMethods::new([method.as_str()]).is_err()
     };
-    match methods.iter().find(is_wrong) {
+    match methods.iter().find(is_invalid) {
         Some(method) => {
             let allowed = "one unary method, as `/package.Service/Method`";
             Err(ConfigError::new("keyed_writes", method, allowed))

@@ -187,6 +187,8 @@ mod builder;
 mod call_error;
 mod changes;
 mod copy_body;
+mod counters;
+mod custom_layers;
 mod deadline;
 mod defaults;
 #[cfg(feature = "stack-file")]
@@ -198,11 +200,10 @@ mod handle;
 mod inner_services;
 #[cfg(all(feature = "tonic", feature = "idempotency"))]
 mod keyed_writes;
-mod meters;
+mod layer_id;
 mod outage;
 mod part;
 mod per_key;
-mod places;
 mod preset;
 mod readable;
 mod registry;
@@ -210,18 +211,19 @@ mod registry;
 mod reqwest;
 mod rules;
 mod run;
-mod slot;
 
 use crate::value::Name;
 
 pub(crate) use builder::valid;
-pub(crate) use places::HasFront;
+pub(crate) use custom_layers::HasFront;
 pub(crate) use rules::{WithRulesOf, WithStackRules};
 
 pub use builder::{StackBuilder, StackLayer};
 pub use call_error::CallError;
 pub use client::{Client, ClientBuilder, HttpClient, Inner, Middle, Outer, PlainClient};
 pub use copy_body::CopyBody;
+pub(crate) use counters::StackCounters;
+pub use custom_layers::Front;
 #[cfg(feature = "stack-file")]
 pub use file::{FileWatch, SettingsError};
 pub use function_stack::FunctionStack;
@@ -230,14 +232,13 @@ pub use grpc::{GrpcServer, TonicChannel, TonicClient};
 pub use handle::StackHandle;
 #[cfg(all(feature = "tonic", feature = "idempotency"))]
 pub use keyed_writes::{KeyedWrites, KeyedWritesLayer};
-pub(crate) use meters::Meters;
 pub use outage::Outage;
 pub use part::{Part, PartConfig};
 pub use per_key::{ByHost, KeyOf, PerKey, PerKeyLayer, ResponseFuture};
-pub use places::Front;
 // Public only because `mainstay-opentelemetry` names the bound of `around_attempt`.
 #[doc(hidden)]
-pub use places::Innermost;
+pub use custom_layers::Innermost;
+pub(crate) use layer_id::LayerId;
 pub use preset::Preset;
 pub use registry::Registry;
 pub(crate) use registry::SourceState;
@@ -246,7 +247,6 @@ pub use reqwest::BuildWith;
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ClientStack, HttpStack, SendWith};
 pub use server::{HttpServer, RateLimits, Server, ServerBuilder};
-pub(crate) use slot::Slot;
 
 /// Starts a stack: the recommended layers of a client or a server, in the right order.
 ///

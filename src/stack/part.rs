@@ -110,7 +110,7 @@ macro_rules! parts {
 
             /// Returns the layer's identity, if it tracks its own overrides from files in
             /// [`layer::Tables`]. Switches and chaos layers do.
-            pub(super) fn tables_id(&self) -> Option<*const ()> {
+            pub(super) fn overrides_id(&self) -> Option<*const ()> {
                 match self {
                     $(Self::$kind(handle) => handle.tables().map(|it| ptr::from_ref(it).cast()),)*
                 }
@@ -118,7 +118,7 @@ macro_rules! parts {
 
             /// Returns the code's original settings, while a file overrides them. Only for a layer
             /// that tracks its own overrides.
-            pub(super) fn code(&self) -> Option<PartConfig> {
+            pub(super) fn code_config(&self) -> Option<PartConfig> {
                 match self {
                     $(Self::$kind(handle) => handle.tables()?.code().map(PartConfig::$kind),)*
                 }
@@ -126,7 +126,7 @@ macro_rules! parts {
 
             /// Applies the table of the stack `name` to a layer that tracks its own overrides; see
             /// [`layer::follow_table`].
-            pub(super) fn follow(
+            pub(super) fn apply_table(
                 &self,
                 name: &str,
                 table: Option<PartConfig>,
@@ -155,13 +155,13 @@ macro_rules! parts {
                 }
             }
 
-            pub(crate) fn figures(&self, now: Instant) -> Option<Figures> {
+            pub(crate) fn stats(&self, now: Instant) -> Option<Figures> {
                 match self {
                     $(Self::$kind(handle) => handle.figures(now),)*
                 }
             }
 
-            pub(crate) fn trial(&self) -> Option<&Trial> {
+            pub(crate) fn dry_run(&self) -> Option<&Trial> {
                 match self {
                     $(Self::$kind(handle) => handle.trial(),)*
                 }
@@ -173,7 +173,7 @@ macro_rules! parts {
                 }
             }
 
-            pub(super) fn preload(&self) {
+            pub(super) fn prefetch(&self) {
                 match self {
                     $(Self::$kind(handle) => handle.preload(),)*
                 }

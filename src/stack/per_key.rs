@@ -19,7 +19,7 @@ use crate::time::Instant;
 use crate::value::Name;
 
 use super::changes::Changes;
-use super::handle::Instances;
+use super::handle::PerKeyStacks;
 use super::inner_services::{InnerId, Services};
 use super::{Part, Registry, StackHandle, StackLayer};
 
@@ -97,13 +97,13 @@ pub struct PerKeyLayer<K, L> {
 struct Family<L> {
     name: Name,
     make: Box<dyn Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync>,
-    stacks: Keyed<Instance<L>>,
+    stacks: Keyed<KeyStack<L>>,
     changes: Lock<Changes>,
-    without_room: Counter,
+    overflow_calls: Counter,
 }
 
 /// The stack of one key.
-struct Instance<L> {
+struct KeyStack<L> {
     layer: StackLayer<L>,
     services: Arc<Lock<Services>>,
 }
@@ -137,12 +137,12 @@ impl<K, L> PerKeyLayer<K, L> {
         make: impl Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync + 'static,
     ) -> Result<Self, ConfigError> {
         let name = name.into();
-        let shared = make(Name::from("other keys").in_family(name.label()))?;
+        let overflow = make(Name::from("other keys").in_family(name.label()))?;
         let scope = Scope::new("per_key", name.clone());
         let family = Family {
-            without_room: scope.keys_without_room(),
+            overflow_calls: scope.keys_without_room(),
             make: Box::new(make),
-            stacks: Keyed::new(capacity, Instance::new(shared)),
+            stacks: Keyed::new(capacity, KeyStack::new(overflow)),
             changes: Lock::default(),
             name,
         };
@@ -157,15 +157,17 @@ impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
     /// Registers the stacks of all keys in `registry`, under the name of this layer.
     #[must_use]
     pub fn registry(self, registry: &Registry) -> Self {
-        registry.join(&self.handle());
+        registry.register(&self.handle());
         self
     }
 
     /// Returns a handle that reads and changes the settings of all keys, including new ones.
     pub fn handle(&self) -> StackHandle {
-        let shared = self.family.stacks.shared().layer.handle();
+        let overflow = self.family.stacks.shared().layer.handle();
         let name = self.family.name.clone();
-        shared.clone().keyed(name, Arc::clone(&self.family) as _)
+        overflow
+            .clone()
+            .for_all_keys(name, Arc::clone(&self.family) as _)
     }
 }
 
@@ -180,16 +182,16 @@ impl<K, L> PerKeyLayer<K, L> {
     }
 }
 
-impl<L> AsRef<StackLayer<L>> for Instance<L> {
+impl<L> AsRef<StackLayer<L>> for KeyStack<L> {
     fn as_ref(&self) -> &StackLayer<L> {
         &self.layer
     }
 }
 
 impl<L> Family<L> {
-    fn stack(&self, key: &str) -> Arc<Instance<L>> {
+    fn stack(&self, key: &str) -> Arc<KeyStack<L>> {
         let key = &*short_key(key);
-        let shared = self.stacks.shared();
+        let overflow = self.stacks.shared();
         // Locked until a new key is inserted, so that it gets each change exactly once.
         let mut changes = None;
         let stack = self.stacks.get(key, || {
@@ -197,21 +199,23 @@ impl<L> Family<L> {
             let layer = unsharded(|| (self.make)(name)).ok()?;
             // Skip a switch that all keys share. It already has these changes, and its own handle
             // may have made later ones.
-            let own = layer.handle().apart_from(shared.layer.handle());
+            let own = layer
+                .handle()
+                .without_shared_layers(overflow.layer.handle());
             changes.insert(self.changes.lock()).replay(key, &own);
-            layer.handle().share_settings(shared.layer.handle());
-            layer.handle().show_with(shared.layer.handle());
-            Some(Instance::new(layer))
+            layer.handle().share_settings(overflow.layer.handle());
+            layer.handle().start_counting_with(overflow.layer.handle());
+            Some(KeyStack::new(layer))
         });
         drop(changes);
         stack.unwrap_or_else(|| {
-            self.without_room.increment(1);
-            Arc::clone(shared)
+            self.overflow_calls.increment(1);
+            Arc::clone(overflow)
         })
     }
 }
 
-impl<L> Instance<L> {
+impl<L> KeyStack<L> {
     fn new(layer: StackLayer<L>) -> Self {
         Self {
             layer,
@@ -227,7 +231,7 @@ impl<L> Instance<L> {
     {
         // Prefetch the state of all layers, so that their CPU cache misses overlap. The gain is in
         // `docs/decisions/telemetry.md`.
-        self.layer.handle().parts().iter().for_each(Part::preload);
+        self.layer.handle().parts().iter().for_each(Part::prefetch);
         let mut services = self.services.lock();
         let known = services.get(inner.id.number());
         if let Some(service) = known.and_then(|service| service.downcast_ref::<L::Service>()) {
@@ -241,7 +245,7 @@ impl<L> Instance<L> {
     }
 }
 
-impl<L> AtRest for Instance<L> {
+impl<L> AtRest for KeyStack<L> {
     fn is_at_rest(&self, now: Instant) -> bool {
         self.layer
             .handle()
@@ -251,7 +255,7 @@ impl<L> AtRest for Instance<L> {
     }
 }
 
-impl<L: Send + Sync> Instances for Family<L> {
+impl<L: Send + Sync> PerKeyStacks for Family<L> {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)> {
         self.stacks
             .all()
@@ -351,7 +355,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, L> {
     #[pin]
     call: Oneshot<S, Req>,
     /// Prevents the eviction of the stack while the call runs.
-    _stack: Arc<Instance<L>>,
+    _stack: Arc<KeyStack<L>>,
 }
 
 impl<S: Service<Req>, Req, L> Future for ResponseFuture<S, Req, L> {

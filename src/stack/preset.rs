@@ -85,7 +85,9 @@ impl Preset {
             Self::LanguageModel => attempts(4).resend(Resend::Rejected).max_delay(seconds(60)),
         };
         let mut breaker = BreakerConfig::default();
-        breaker.probe_lease.follow(|lease| lease.max(limit));
+        breaker
+            .probe_lease
+            .derive(|probe_timeout| probe_timeout.max(limit));
         vec![
             DeadlineConfig::from(total).into(),
             TimeoutConfig::from(limit).into(),

@@ -37,7 +37,7 @@ pub struct Registry {
     /// Locked while settings are applied, and while a stack is added.
     pub(super) sources: Arc<Lock<SourceList>>,
     /// True once a status page shows the stacks.
-    pub(crate) is_shown: Arc<Lock<bool>>,
+    pub(crate) has_status_page: Arc<Lock<bool>>,
 }
 
 /// The state of one source of settings.
@@ -77,7 +77,7 @@ impl Registry {
     pub fn add(&self, name: impl Into<Name>, parts: impl IntoIterator<Item = Part>) {
         let stack = StackHandle::new(name.into(), parts.into_iter().collect());
         stack.sources.lock().shares_tables = true;
-        self.join(&stack);
+        self.register(&stack);
     }
 
     /// Returns the stacks that still exist, in the order in which they were made.
@@ -107,19 +107,19 @@ impl Registry {
     }
 
     /// Registers a stack, and applies the settings that were loaded for it.
-    pub(super) fn join(&self, stack: &StackHandle) {
+    pub(super) fn register(&self, stack: &StackHandle) {
         let mut sources = self.sources.lock();
-        self.list(stack);
-        if let Some(report) = sources.welcome(stack) {
+        self.push(stack);
+        if let Some(report) = sources.apply_to_new_stack(stack) {
             drop(sources);
             report();
         }
     }
 
     /// Adds a stack to the list. It does not replace other stacks with the same name.
-    fn list(&self, stack: &StackHandle) {
-        if *self.is_shown.lock() {
-            stack.show();
+    fn push(&self, stack: &StackHandle) {
+        if *self.has_status_page.lock() {
+            stack.start_counting();
         }
         let mut stacks = self.stacks.lock();
         if stacks.len() == stacks.capacity() {
@@ -141,7 +141,7 @@ impl SourceList {
         Vec::new()
     }
 
-    const fn welcome(&mut self, _stack: &StackHandle) -> Option<fn()> {
+    const fn apply_to_new_stack(&mut self, _stack: &StackHandle) -> Option<fn()> {
         None
     }
 }

@@ -5,7 +5,7 @@ use tower::layer::util::Identity;
 
 use crate::bulkhead::BulkheadLayer;
 
-use super::places::ErrorForm;
+use super::custom_layers::ErrorForm;
 use super::{Front, Outer};
 
 /// A layer that uses the classifier or other rules of the retry layer `R`: a hedge or a throttle.

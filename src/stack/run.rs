@@ -51,8 +51,8 @@ impl<L> StackLayer<L> {
             is_transient: |(_, is_transient), error| is_transient(error),
         };
         let attempts = Oneshot::new(unsharded(|| self.layers().around(function)), ());
-        let answer = attempts.await.map_err(CallError::outage_of_function)?;
-        answer.map_err(CallError::answer)
+        let final_result = attempts.await.map_err(CallError::outage_of_function)?;
+        final_result.map_err(CallError::not_transient)
     }
 }
 
@@ -142,7 +142,7 @@ impl<C, Fut, T, E> Future for Running<'_, C, Fut, T, E> {
         let function = &this.function;
         Poll::Ready(match ready!((function.poll)(this.attempt.as_mut(), cx)) {
             Err(error) if (function.is_transient)(&function.closures.lock(), &error) => Err(error),
-            answer => Ok(answer),
+            final_result => Ok(final_result),
         })
     }
 }

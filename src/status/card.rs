@@ -23,7 +23,7 @@ impl Display for StackView {
             f,
             "<h3><span>{name} <small>{role}</small></span> {headline}</h3>"
         )?;
-        self.trials(f)?;
+        self.dry_runs(f)?;
         let has_switch = self.parts.iter().any(|part| part.table == "switch");
         match &self.recent {
             Some(traffic) if has_switch && traffic.calls == 0 && traffic.chart.is_empty() => {
@@ -48,12 +48,12 @@ impl Display for StackView {
 
 impl StackView {
     /// Writes a box for each layer that is in a dry run.
-    fn trials(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn dry_runs(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for part in &self.parts {
             let Some(TrialCounts {
                 calls,
                 would_reject,
-            }) = part.trial
+            }) = part.dry_run
             else {
                 continue;
             };
@@ -83,19 +83,19 @@ impl StackView {
         }
         // The layers that are listed for a `PerKeyLayer` are those of its overflow stack.
         if self.keys.is_none() {
-            for row in self.figures() {
+            for row in self.stats() {
                 write!(f, "<dt>{}</dt><dd>{}", row.label, Escaped(&row.text))?;
                 for line in &row.details {
                     write!(f, "<br><small>{}</small>", Escaped(line))?;
                 }
                 f.write_str("</dd>")?;
             }
-        } else if self.figures().iter().any(|figures| figures.has_calls) {
+        } else if self.stats().iter().any(|stats| stats.has_calls) {
             f.write_str("<dt>other keys</dt><dd>")?;
             self.line(f)?;
             f.write_str("</dd>")?;
         }
-        for part in self.parts.iter().filter(|part| part.figures.is_none()) {
+        for part in self.parts.iter().filter(|part| part.stats.is_none()) {
             limits(f, part, traffic.and_then(|traffic| traffic.attempt_p99))?;
         }
         f.write_str("</dl>")
@@ -103,17 +103,17 @@ impl StackView {
 
     /// Writes the stats of all layers on one line.
     fn line(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (at, figures) in self.figures().into_iter().enumerate() {
-            write!(f, "{}{figures}", if at == 0 { "" } else { "; " })?;
+        for (at, stats) in self.stats().into_iter().enumerate() {
+            write!(f, "{}{stats}", if at == 0 { "" } else { "; " })?;
         }
         Ok(())
     }
 
     /// Returns the stats of the layers, sorted by label, which puts the circuit first.
-    fn figures(&self) -> Vec<&Figures> {
+    fn stats(&self) -> Vec<&Figures> {
         let parts = self.parts.iter();
-        let mut all: Vec<_> = parts.filter_map(|part| part.figures.as_ref()).collect();
-        all.sort_by_key(|figures| figures.label);
+        let mut all: Vec<_> = parts.filter_map(|part| part.stats.as_ref()).collect();
+        all.sort_by_key(|stats| stats.label);
         all
     }
 }
@@ -213,7 +213,7 @@ fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>
         }
         key.line(f)?;
         f.write_str("</p>")?;
-        key.trials(f)?;
+        key.dry_runs(f)?;
         f.write_str("</li>")?;
     }
     f.write_str("</ul>")

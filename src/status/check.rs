@@ -16,7 +16,7 @@ use crate::telemetry::{Scope, event};
 use crate::time;
 use crate::value::Rng;
 
-use super::results::Results;
+use super::results::RecentResults;
 use super::text::Text;
 
 /// A check of a dependency, for [`Health::check`](super::Health::check).
@@ -115,8 +115,8 @@ impl Check {
 
 fn in_range(field: &'static str, value: Duration) -> Result<Duration, ConfigError> {
     let range = Duration::from_millis(1)..=Duration::from_secs(24 * 3600);
-    let wrong = || ConfigError::duration(field, value, "from 1 ms to 1 day");
-    range.contains(&value).then_some(value).ok_or_else(wrong)
+    let error = || ConfigError::duration(field, value, "from 1 ms to 1 day");
+    range.contains(&value).then_some(value).ok_or_else(error)
 }
 
 impl fmt::Debug for Check {
@@ -131,30 +131,32 @@ impl fmt::Debug for Check {
 
 /// A running check, and its results.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct RunningCheck {
     pub(super) name: Text,
     pub(super) is_essential: bool,
-    pub(super) results: Lock<Results>,
+    pub(super) results: Lock<RecentResults>,
 }
 
-impl Watched {
+impl RunningCheck {
     pub(super) fn new(name: &str, check: &Check) -> Self {
         Self {
             name: Text::new(name),
             is_essential: check.is_essential,
-            results: Lock::new(Results::new(check.period.saturating_add(check.timeout))),
+            results: Lock::new(RecentResults::new(
+                check.period.saturating_add(check.timeout),
+            )),
         }
     }
 }
 
 /// Runs a check on a timer until the future is dropped.
-pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
-    let scope = Scope::new("check", watched.name.as_str().into());
+pub(super) async fn watch(check: Check, running: Arc<RunningCheck>) {
+    let scope = Scope::new("check", running.name.as_str().into());
     let (rng, mut runs) = (Rng::thread(), JoinSet::new());
     loop {
         let result = run(&check, &mut runs).await;
         let error = result.as_ref().err().cloned();
-        if watched.results.lock().add(result, time::now()) {
+        if running.results.lock().add(result, time::now()) {
             match error {
                 None => event(
                     &scope,
@@ -168,7 +170,7 @@ pub(super) async fn watch(check: Check, watched: Arc<Watched>) {
                 ),
             }
         }
-        let is_starting = check.is_essential && !watched.results.lock().has_passed();
+        let is_starting = check.is_essential && !running.results.lock().has_passed();
         let period = if is_starting {
             check.period.min(STARTING_PERIOD)
         } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::stack::Meters;
+use crate::stack::StackCounters;
 use crate::telemetry::{Bucket, Reason, Recent};
 use crate::value::Ratio;
 
@@ -116,12 +116,12 @@ pub(super) struct StackReader {
 }
 
 impl StackReader {
-    pub(super) fn new(meters: Meters) -> Self {
+    pub(super) fn new(counters: StackCounters) -> Self {
         let reader = |recent| Reader(recent, Counts::default());
         Self {
-            calls: reader(meters.calls),
-            responses: meters.responses.map(reader),
-            attempts: meters.attempts.map(reader),
+            calls: reader(counters.calls),
+            responses: counters.responses.map(reader),
+            attempts: counters.attempts.map(reader),
         }
     }
 
@@ -129,11 +129,11 @@ impl StackReader {
     pub(super) fn read(&mut self) -> StackCounts {
         let read = |reader: &mut Option<Reader>| reader.as_mut().map(Reader::read);
         let mut calls = self.calls.read();
-        if let Some(mut judged) = read(&mut self.responses) {
+        if let Some(mut classified) = read(&mut self.responses) {
             let is_response = |(reason, _): &(Reason, u32)| matches!(reason, Reason::Response(_));
             calls.reasons.retain(|reason| !is_response(reason));
-            judged.reasons.retain(is_response);
-            calls.reasons.append(&mut judged.reasons);
+            classified.reasons.retain(is_response);
+            calls.reasons.append(&mut classified.reasons);
         }
         let attempts = read(&mut self.attempts).unwrap_or_default();
         StackCounts { calls, attempts }

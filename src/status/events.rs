@@ -14,9 +14,9 @@ use tokio::time::sleep;
 
 use crate::time::{self, Instant};
 
-use super::board::{Form, rendered};
 use super::health::Shared;
-use super::places::{Place, STREAM_MAX};
+use super::page_cache::{Format, rendered};
+use super::stream_limit::{STREAM_LIFETIME, StreamPermit};
 
 /// The time between two events. A slow client gets fewer of them.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -27,33 +27,33 @@ pub(super) struct Events {
 }
 
 /// An event, or `None` after the last one.
-type Next = Option<(Bytes, Reader)>;
+type Next = Option<(Bytes, Subscriber)>;
 
 /// The state of one client's stream. It keeps no copy of the page, so a client that stops reading
 /// holds very little memory.
-struct Reader {
+struct Subscriber {
     shared: Arc<Shared>,
     ends: Option<Instant>,
     /// When the last page that was sent to this client was rendered.
     sent: Option<Instant>,
-    _place: Arc<Place>,
+    _permit: Arc<StreamPermit>,
 }
 
 impl Events {
-    pub(super) fn new(shared: Arc<Shared>, place: Arc<Place>) -> Self {
-        let reader = Reader {
+    pub(super) fn new(shared: Arc<Shared>, permit: Arc<StreamPermit>) -> Self {
+        let subscriber = Subscriber {
             shared,
-            ends: time::after(time::now(), STREAM_MAX),
+            ends: time::after(time::now(), STREAM_LIFETIME),
             sent: None,
-            _place: place,
+            _permit: permit,
         };
         Self {
-            next: Box::pin(reader.next()),
+            next: Box::pin(subscriber.next()),
         }
     }
 }
 
-impl Reader {
+impl Subscriber {
     /// Waits for the next rendering of the page. The first event comes at once.
     async fn next(mut self) -> Next {
         loop {
@@ -67,7 +67,7 @@ impl Reader {
                 sleep(PERIOD).await;
             }
             let age_max = self.sent.map_or(Duration::ZERO, |_| PERIOD);
-            let page = rendered(&self.shared, Form::Page, age_max).await;
+            let page = rendered(&self.shared, Format::Page, age_max).await;
             if self.sent.replace(page.at) != Some(page.at) {
                 return Some((page.text.clone(), self));
             }
@@ -83,11 +83,11 @@ impl Body for Events {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some((event, reader)) = ready!(self.next.as_mut().poll(cx)) else {
+        let Some((event, subscriber)) = ready!(self.next.as_mut().poll(cx)) else {
             self.next = Box::pin(std::future::ready(None));
             return Poll::Ready(None);
         };
-        self.next = Box::pin(reader.next());
+        self.next = Box::pin(subscriber.next());
         Poll::Ready(Some(Ok(Frame::data(event))))
     }
 }

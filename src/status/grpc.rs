@@ -117,9 +117,9 @@ impl Stream for Changes {
                 return Poll::Ready(None);
             }
             self.has_drained = self.health.shared.is_draining();
-            let present = report(self.is_known.then_some(&self.health));
-            if self.sent.replace(present) != Some(present) {
-                return Poll::Ready(Some(Ok(present)));
+            let current = report(self.is_known.then_some(&self.health));
+            if self.sent.replace(current) != Some(current) {
+                return Poll::Ready(Some(Ok(current)));
             }
         }
     }

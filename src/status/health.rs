@@ -16,12 +16,12 @@ use crate::telemetry::{Scope, event};
 use crate::time::{self, Instant, runtime};
 use crate::value::Ratio;
 
-use super::board::{Board, survey_often};
-use super::check::{Check, Watched, watch};
+use super::check::{Check, RunningCheck, watch};
 use super::identity::Identity;
-use super::places::Places;
-use super::results::Verdict;
+use super::page_cache::{PageCache, collect_periodically};
+use super::results::HealthState;
 use super::routes;
+use super::stream_limit::StreamLimit;
 use super::text::Text;
 
 /// Checks the health of this process, and serves it with the state of all stacks.
@@ -36,11 +36,11 @@ pub struct Health {
 pub(super) struct Shared {
     pub(super) registry: Registry,
     pub(super) began: Instant,
-    pub(super) checks: Lock<Vec<Arc<Watched>>>,
-    pub(super) places: Places,
+    pub(super) checks: Lock<Vec<Arc<RunningCheck>>>,
+    pub(super) stream_limit: StreamLimit,
     pub(super) identity: Lock<Identity>,
     pub(super) degraded_at: Lock<Ratio>,
-    pub(super) board: Board,
+    pub(super) page_cache: PageCache,
     is_draining: Lock<bool>,
     ticked: Arc<Lock<Instant>>,
     runtime: Handle,
@@ -75,10 +75,10 @@ impl Health {
             registry: registry.clone(),
             began: now,
             checks: Lock::default(),
-            places: Places::default(),
+            stream_limit: StreamLimit::default(),
             identity: Lock::new(Identity::of_process()),
             degraded_at: Lock::new(DEGRADED_AT),
-            board: Board::new(now),
+            page_cache: PageCache::new(now),
             is_draining: Lock::default(),
             ticked: Arc::new(Lock::new(now)),
             runtime: runtime::current("health"),
@@ -117,9 +117,9 @@ impl Health {
     /// Adds a check and starts it. Checks should have different names.
     #[must_use]
     pub fn check(self, name: impl AsRef<str>, check: Check) -> Self {
-        let watched = Arc::new(Watched::new(name.as_ref(), &check));
-        self.shared.checks.lock().push(Arc::clone(&watched));
-        self.shared.spawn(watch(check, watched));
+        let running = Arc::new(RunningCheck::new(name.as_ref(), &check));
+        self.shared.checks.lock().push(Arc::clone(&running));
+        self.shared.spawn(watch(check, running));
         self
     }
 
@@ -164,9 +164,9 @@ impl Health {
     ///
     /// From now on, the stacks of the registry count and time their calls for the page.
     pub fn router<S: Clone + Send + Sync + 'static>(&self) -> Router<S> {
-        if self.shared.board.start(&self.shared.registry) {
+        if self.shared.page_cache.start(&self.shared.registry) {
             self.shared
-                .spawn(survey_often(Arc::downgrade(&self.shared)));
+                .spawn(collect_periodically(Arc::downgrade(&self.shared)));
         }
         routes::all(self)
     }
@@ -193,12 +193,12 @@ impl Shared {
         let checks = self.checks.lock();
         let essential = checks.iter().filter(|check| check.is_essential);
         match essential
-            .map(|check| check.results.lock().verdict(now))
+            .map(|check| check.results.lock().health_state(now))
             .max()
         {
-            None | Some(Verdict::Passes) => Readiness::Ready,
-            Some(Verdict::Unknown) => Readiness::Starting,
-            Some(Verdict::Fails) => Readiness::Failing,
+            None | Some(HealthState::Passes) => Readiness::Ready,
+            Some(HealthState::Unknown) => Readiness::Starting,
+            Some(HealthState::Fails) => Readiness::Failing,
         }
     }
 }

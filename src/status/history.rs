@@ -31,7 +31,7 @@ pub(super) struct History {
     /// The first slot that was not compared with the baseline latency yet.
     compared_until: u32,
     /// The baseline latency: a moving average of the p99 of healthy slots.
-    usual: Option<Duration>,
+    baseline: Option<Duration>,
     slow: Option<Slow>,
     failing_since: Option<u32>,
     last_attempt_failure: Option<Reason>,
@@ -54,7 +54,7 @@ pub(super) struct Slow {
     pub(super) since: u32,
     calls: u32,
     pub(super) median: Duration,
-    pub(super) usual_p99: Duration,
+    pub(super) baseline_p99: Duration,
 }
 
 impl History {
@@ -107,20 +107,20 @@ impl History {
 
     /// Returns the first slot of the failures, if too many calls of the window failed.
     fn failures_since(&self, share: Ratio) -> Option<u32> {
-        let is_bad = |(bad, calls)| bad > 0 && share.is_reached(bad, calls);
+        let is_failing = |(failures, calls)| failures > 0 && share.is_reached(failures, calls);
         let start = self.window.front()?.0;
         let window = self.points.iter().filter(|point| point.slot >= start);
-        let (bad, _) = unanswered(self.points.iter());
-        if bad < FAILURES_MIN || !is_bad(unanswered(window.clone())) {
+        let (failures, _) = unsuccessful(self.points.iter());
+        if failures < FAILURES_MIN || !is_failing(unsuccessful(window.clone())) {
             return None;
         }
-        let is_bad = |point: &&Point| is_bad(unanswered([*point].into_iter()));
-        let first = window.clone().find(is_bad).map_or(start, |it| it.slot);
+        let is_failing = |point: &&Point| is_failing(unsuccessful([*point].into_iter()));
+        let first = window.clone().find(is_failing).map_or(start, |it| it.slot);
         // With few calls, the failures can have started before the window.
         let earlier = self.points.iter().rev().filter(|point| point.slot < first);
         Some(
             earlier
-                .take_while(is_bad)
+                .take_while(is_failing)
                 .last()
                 .map_or(first, |it| it.slot),
         )
@@ -133,24 +133,27 @@ impl History {
         };
         let since = self.slow.map_or(point.slot, |slow| slow.since);
         if point.slot.saturating_sub(since) >= SLOW_SLOTS_MAX {
-            self.usual = None;
+            self.baseline = None;
         }
-        let limit = |usual: Duration| usual.saturating_add(usual.max(SLOWER_MIN));
+        let limit = |baseline: Duration| baseline.saturating_add(baseline.max(SLOWER_MIN));
         let calls = self.slow.map_or(0, |slow| slow.calls);
-        let exceeded = self.usual.filter(|usual| median > limit(*usual));
-        self.slow = exceeded.map(|usual_p99| Slow {
+        let exceeded = self.baseline.filter(|baseline| median > limit(*baseline));
+        self.slow = exceeded.map(|baseline_p99| Slow {
             since,
             calls: calls.saturating_add(point.calls),
             median,
-            usual_p99,
+            baseline_p99,
         });
         // Failures are often fast. If they lowered the baseline, healthy calls would later seem
         // slow.
         if self.slow.is_none() && point.failed <= point.calls / 10 {
-            let usual = self.usual.unwrap_or(p99);
+            let baseline = self.baseline.unwrap_or(p99);
             // The slot in which calls become slow must not raise the baseline much.
-            let new = p99.min(usual.saturating_mul(2));
-            self.usual = usual.saturating_mul(7).saturating_add(new).checked_div(8);
+            let new = p99.min(baseline.saturating_mul(2));
+            self.baseline = baseline
+                .saturating_mul(7)
+                .saturating_add(new)
+                .checked_div(8);
         }
     }
 
@@ -182,15 +185,15 @@ impl History {
 ///
 /// Cancelled calls count as unsuccessful only if they are more than half, because some callers
 /// always cancel early.
-fn unanswered<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
+fn unsuccessful<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
     let (mut calls, mut failed, mut cancelled) = (0_u64, 0_u64, 0_u64);
     for point in points {
         calls = calls.saturating_add(point.calls.into());
         failed = failed.saturating_add(point.failed.into());
         cancelled = cancelled.saturating_add(point.cancelled.into());
     }
-    let given_up = if cancelled > calls / 2 { cancelled } else { 0 };
-    (failed.saturating_add(given_up), calls)
+    let counted_cancellations = if cancelled > calls / 2 { cancelled } else { 0 };
+    (failed.saturating_add(counted_cancellations), calls)
 }
 
 #[cfg(test)]

@@ -132,10 +132,10 @@
 //!   cause of the error;
 //! - words of 20 or more letters and digits that look like a token.
 
-mod board;
 mod card;
 mod chart;
 mod check;
+mod collector;
 mod counts;
 mod events;
 #[cfg(feature = "tonic-health")]
@@ -145,12 +145,12 @@ mod history;
 mod identity;
 mod overview;
 mod page;
+mod page_cache;
 mod part;
-mod places;
 mod problems;
 mod results;
 mod routes;
-mod survey;
+mod stream_limit;
 mod text;
 mod traffic;
 mod units;

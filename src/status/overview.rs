@@ -8,15 +8,15 @@ use std::{iter, ptr};
 use serde::Serialize;
 
 use crate::layer::TrialCounts;
-use crate::stack::{Part, Slot, SourceState};
+use crate::stack::{LayerId, Part, SourceState};
 use crate::time::{Age, Instant};
 
-use super::check::Watched;
+use super::check::RunningCheck;
+use super::collector::{CollectedStack, Collector};
 use super::health::{Readiness, Shared};
 use super::identity::Identity;
 use super::part::PartView;
-use super::results::Verdict;
-use super::survey::{Listed, Survey};
+use super::results::HealthState;
 use super::text::Text;
 use super::traffic::Traffic;
 use super::units::{Date, Since};
@@ -44,9 +44,10 @@ pub(super) struct Overview {
 pub(super) struct CheckView {
     pub(super) name: Text,
     pub(super) essential: bool,
-    pub(super) verdict: Verdict,
+    #[serde(rename = "verdict")]
+    pub(super) health_state: HealthState,
     #[serde(rename = "turned_seconds_ago")]
-    pub(super) turned: Option<Since>,
+    pub(super) changed: Option<Since>,
     #[serde(rename = "checked_seconds_ago")]
     pub(super) checked: Option<Age>,
     /// The last error. `None` unless the check is failing.
@@ -113,17 +114,22 @@ const KEYS_MAX: usize = 20;
 const CHANGES_MAX: usize = 10;
 
 impl Overview {
-    pub(super) fn new(shared: &Shared, survey: &Survey, all: &[Listed], stacks_max: usize) -> Self {
-        let (now, date) = (survey.now, Date::now());
-        let moment = Moment { survey, date };
+    pub(super) fn new(
+        shared: &Shared,
+        collector: &Collector,
+        all: &[CollectedStack],
+        stacks_max: usize,
+    ) -> Self {
+        let (now, date) = (collector.now, Date::now());
+        let views = ViewBuilder { collector, date };
         let checks = shared.checks.lock().clone();
-        let states = all.iter().map(|stack| moment.state(stack));
+        let states = all.iter().map(|stack| views.state(stack));
         let mut stacks: Vec<_> = states.zip(all.iter().enumerate()).collect();
         let degraded = stacks.iter().filter(|(state, _)| *state != State::Healthy);
         let stacks_degraded = degraded.count();
         stacks.sort_by_key(|(state, _)| *state);
         stacks.truncate(stacks_max);
-        stacks.sort_by_key(|(_, (place, _))| *place);
+        stacks.sort_by_key(|(_, (position, _))| *position);
         let stacks = stacks.into_iter();
         let sources = shared.registry.sources().into_iter();
         let identity = shared.identity.lock().clone();
@@ -133,41 +139,41 @@ impl Overview {
             time: date,
             uptime: Age::since(shared.began, now),
             changes: changes(&checks, all, now),
-            checks: checks.iter().map(|check| moment.check(check)).collect(),
-            sources: sources.map(|source| moment.source(source)).collect(),
+            checks: checks.iter().map(|check| views.check(check)).collect(),
+            sources: sources.map(|source| views.source(source)).collect(),
             stacks_total: all.len(),
             stacks_degraded,
             stacks: stacks
-                .map(|(state, (_, stack))| moment.stack(stack, state).with_settings(stack))
+                .map(|(state, (_, stack))| views.stack(stack, state).with_settings(stack))
                 .collect(),
         }
     }
 }
 
 /// Builds the views from the collector's last run.
-struct Moment<'a> {
-    survey: &'a Survey,
+struct ViewBuilder<'a> {
+    collector: &'a Collector,
     date: Date,
 }
 
-impl Moment<'_> {
+impl ViewBuilder<'_> {
     fn since(&self, then: Instant) -> Since {
-        let age = self.survey.now.saturating_duration_since(then);
+        let age = self.collector.now.saturating_duration_since(then);
         self.date.before(age)
     }
 
-    fn check(&self, check: &Watched) -> CheckView {
-        let (results, now) = (check.results.lock(), self.survey.now);
-        let verdict = results.verdict(now);
+    fn check(&self, check: &RunningCheck) -> CheckView {
+        let (results, now) = (check.results.lock(), self.collector.now);
+        let health_state = results.health_state(now);
         CheckView {
             name: check.name.clone(),
             essential: check.is_essential,
-            verdict,
-            turned: results.turned().map(|then| self.since(then)),
+            health_state,
+            changed: results.changed().map(|then| self.since(then)),
             checked: results.checked().map(|then| Age::since(then, now)),
             error: results
                 .error()
-                .filter(|_| verdict == Verdict::Fails)
+                .filter(|_| health_state == HealthState::Fails)
                 .cloned(),
         }
     }
@@ -183,8 +189,8 @@ impl Moment<'_> {
         }
     }
 
-    fn state(&self, stack: &Listed) -> State {
-        let history = self.survey.record(stack).map(|record| &record.history);
+    fn state(&self, stack: &CollectedStack) -> State {
+        let history = self.collector.record(stack).map(|record| &record.history);
         let parts = stack.stack.parts().iter();
         let mut degraded = parts.filter(|part| part.is_degraded()).peekable();
         let is_limited = degraded.peek().is_some();
@@ -202,19 +208,19 @@ impl Moment<'_> {
         }
     }
 
-    fn stack(&self, stack: &Listed, state: State) -> StackView {
-        let (parts, record) = (stack.stack.parts(), self.survey.record(stack));
+    fn stack(&self, stack: &CollectedStack, state: State) -> StackView {
+        let (parts, record) = (stack.stack.parts(), self.collector.record(stack));
         let role = parts.iter().find_map(|part| match part {
             Part::DeadlineServer(_) => Some("server"),
             Part::Retry(_) | Part::Breaker(_) => Some("client"),
             _ => None,
         });
-        let view = |(slot, part): (Slot, _)| {
+        let view = |(layer_id, part): (LayerId, _)| {
             PartView::new(
-                slot.to_string(),
+                layer_id.to_string(),
                 part,
-                self.trial(stack, slot),
-                self.survey.now,
+                self.dry_run(stack, layer_id),
+                self.collector.now,
             )
         };
         StackView {
@@ -222,26 +228,31 @@ impl Moment<'_> {
             degraded: state != State::Healthy,
             state,
             role,
-            recent: record.map(|record| Traffic::new(record, self.survey, self.date)),
-            parts: stack.stack.tables().map(view).collect(),
+            recent: record.map(|record| Traffic::new(record, self.collector, self.date)),
+            parts: stack.stack.layers_with_ids().map(view).collect(),
             keys: (!stack.keys.is_empty()).then(|| self.keys(&stack.keys)),
         }
     }
 
     /// Adds up one layer's dry-run counts over a stack and its keys. A layer that several keys
     /// share is counted once.
-    fn trial(&self, stack: &Listed, slot: Slot) -> Option<TrialCounts> {
+    fn dry_run(&self, stack: &CollectedStack, layer_id: LayerId) -> Option<TrialCounts> {
         let mut seen = HashSet::new();
         iter::once(stack)
             .chain(&stack.keys)
-            .filter_map(|listed| listed.stack.tables().find(|(each, _)| *each == slot))
-            .filter_map(|(_, part)| part.trial())
-            .filter(|trial| trial.is_on() && seen.insert(ptr::from_ref(*trial)))
-            .filter_map(|trial| trial.last_minute(self.survey.now))
+            .filter_map(|listed| {
+                listed
+                    .stack
+                    .layers_with_ids()
+                    .find(|(each, _)| *each == layer_id)
+            })
+            .filter_map(|(_, part)| part.dry_run())
+            .filter(|dry_run| dry_run.is_on() && seen.insert(ptr::from_ref(*dry_run)))
+            .filter_map(|dry_run| dry_run.last_minute(self.collector.now))
             .reduce(TrialCounts::plus)
     }
 
-    fn keys(&self, keys: &[Listed]) -> Keys {
+    fn keys(&self, keys: &[CollectedStack]) -> Keys {
         let mut keys: Vec<_> = keys.iter().map(|key| (self.state(key), key)).collect();
         keys.sort_by_key(|&(state, key)| (state, &key.name));
         let listed = keys.iter().take(KEYS_MAX);
@@ -254,7 +265,7 @@ impl Moment<'_> {
 }
 
 impl StackView {
-    fn with_settings(mut self, stack: &Listed) -> Self {
+    fn with_settings(mut self, stack: &CollectedStack) -> Self {
         self.parts = self
             .parts
             .into_iter()
@@ -266,16 +277,16 @@ impl StackView {
 }
 
 /// Returns the last change of each check and circuit, the newest first.
-fn changes(checks: &[Arc<Watched>], stacks: &[Listed], now: Instant) -> Vec<Change> {
+fn changes(checks: &[Arc<RunningCheck>], stacks: &[CollectedStack], now: Instant) -> Vec<Change> {
     let mut changes = Vec::new();
     for check in checks {
         let results = check.results.lock();
-        let event = match results.verdict(now) {
-            Verdict::Fails => "check fails",
-            Verdict::Passes | Verdict::Unknown => "check passes",
+        let event = match results.health_state(now) {
+            HealthState::Fails => "check fails",
+            HealthState::Passes | HealthState::Unknown => "check passes",
         };
-        let turned = results.turned();
-        changes.extend(turned.map(|turned| (turned, check.name.as_str(), None, event)));
+        let changed = results.changed();
+        changes.extend(changed.map(|changed| (changed, check.name.as_str(), None, event)));
     }
     for stack in stacks {
         let keys = stack.keys.iter().map(|key| (Some(&*key.name), key));
@@ -284,21 +295,21 @@ fn changes(checks: &[Arc<Watched>], stacks: &[Listed], now: Instant) -> Vec<Chan
                 Part::Breaker(breaker) => Some((breaker.turned()?, breaker.state().admits())),
                 _ => None,
             });
-            changes.extend(circuits.map(|(turned, admits)| {
+            changes.extend(circuits.map(|(changed, admits)| {
                 let event = if admits {
                     "circuit closed"
                 } else {
                     "circuit opened"
                 };
-                (turned, &*stack.name, key, event)
+                (changed, &*stack.name, key, event)
             }));
         }
     }
-    changes.sort_by_key(|(turned, ..)| Reverse(*turned));
+    changes.sort_by_key(|(changed, ..)| Reverse(*changed));
     let newest = changes.into_iter().take(CHANGES_MAX);
     newest
-        .map(|(turned, name, key, event)| Change {
-            age: Age::since(turned, now),
+        .map(|(changed, name, key, event)| Change {
+            age: Age::since(changed, now),
             name: Text::new(name),
             key: key.map(Text::new),
             event,

@@ -2,11 +2,11 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::board::Rendered;
 use super::health::Readiness;
 use super::overview::{Change, CheckView, Overview, SourceView, StackView, State};
+use super::page_cache::Rendered;
 use super::problems::Problems;
-use super::results::Verdict;
+use super::results::HealthState;
 use super::text::Escaped;
 
 const TEMPLATE: &str = include_str!("page.html");
@@ -61,11 +61,11 @@ impl Headline {
     }
 
     pub(super) const fn of_check(check: &CheckView) -> Self {
-        match check.verdict {
-            Verdict::Passes => Self::new("good", "✓", "Passes"),
-            Verdict::Unknown => Self::new("", "…", "No result yet"),
-            Verdict::Fails if check.essential => Self::new("bad", "✕", "Fails"),
-            Verdict::Fails => Self::new("warn", "!", "Fails"),
+        match check.health_state {
+            HealthState::Passes => Self::new("good", "✓", "Passes"),
+            HealthState::Unknown => Self::new("", "…", "No result yet"),
+            HealthState::Fails if check.essential => Self::new("bad", "✕", "Fails"),
+            HealthState::Fails => Self::new("warn", "!", "Fails"),
         }
     }
 
@@ -159,7 +159,7 @@ impl Display for CheckView {
         };
         let headline = Headline::of_check(self);
         write!(f, "<strong>{}</strong> {headline}", self.name)?;
-        if let (Verdict::Fails, Some(since)) = (self.verdict, self.turned) {
+        if let (HealthState::Fails, Some(since)) = (self.health_state, self.changed) {
             write!(f, " {since}")?;
         }
         if let Some(error) = &self.error {

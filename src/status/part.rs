@@ -6,7 +6,7 @@ use serde_json::{Value, to_value};
 use crate::layer::{Figures, TrialCounts};
 use crate::stack::Part;
 use crate::time::Instant;
-use crate::value::present_name;
+use crate::value::current_name;
 
 #[derive(Debug, Serialize)]
 pub(super) struct PartView {
@@ -16,11 +16,11 @@ pub(super) struct PartView {
     pub(super) table: String,
     pub(super) degraded: bool,
     #[serde(flatten)]
-    pub(super) figures: Option<Figures>,
+    pub(super) stats: Option<Figures>,
     /// The counts of a dry run, if one is active. For a `PerKeyLayer`, these are the counts of all
     /// its keys.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) trial: Option<TrialCounts>,
+    #[serde(rename = "trial", skip_serializing_if = "Option::is_none")]
+    pub(super) dry_run: Option<TrialCounts>,
     /// The layer's settings, as they are written in settings files. Null for the stack of a key.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub(super) settings: Value,
@@ -36,15 +36,15 @@ impl PartView {
     pub(super) fn new(
         table: String,
         part: &Part,
-        trial: Option<TrialCounts>,
+        dry_run: Option<TrialCounts>,
         now: Instant,
     ) -> Self {
         Self {
             kind: part.kind(),
             table,
-            trial,
+            dry_run,
             degraded: part.is_degraded(),
-            figures: part.figures(now),
+            stats: part.stats(now),
             settings: Value::Null,
         }
     }
@@ -53,17 +53,17 @@ impl PartView {
         // A config serializes as an object with one key: the kind of the layer.
         let mut settings = to_value(part.config()).unwrap_or_default();
         let settings = settings.get_mut(self.kind).map(Value::take);
-        self.settings = settings.map(with_present_names).unwrap_or_default();
+        self.settings = settings.map(with_current_names).unwrap_or_default();
         self
     }
 }
 
 /// Replaces the former names of settings, which configs still serialize, by the current names.
-fn with_present_names(settings: Value) -> Value {
+fn with_current_names(settings: Value) -> Value {
     let Value::Object(fields) = settings else {
         return settings;
     };
     let fields = fields.into_iter();
-    let renamed = fields.map(|(name, value)| (present_name(&name).to_owned(), value));
+    let renamed = fields.map(|(name, value)| (current_name(&name).to_owned(), value));
     Value::Object(renamed.collect())
 }

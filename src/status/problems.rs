@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use super::health::Readiness;
 use super::overview::{Keys, Overview, StackView, State};
 use super::page::Headline;
-use super::results::Verdict;
+use super::results::HealthState;
 use super::text::Escaped;
 use super::traffic::Traffic;
 use super::units::Share;
@@ -19,7 +19,7 @@ impl Problems<'_> {
     pub(super) fn exist(&self) -> bool {
         let (mut checks, mut sources) = (self.0.checks.iter(), self.0.sources.iter());
         self.0.stacks_degraded > 0
-            || checks.any(|check| check.verdict == Verdict::Fails)
+            || checks.any(|check| check.health_state == HealthState::Fails)
             || sources.any(|source| source.error.is_some())
     }
 }
@@ -29,7 +29,7 @@ impl Display for Problems<'_> {
         let Self(overview) = self;
         f.write_str(r#"<ul class="problems">"#)?;
         let checks = overview.checks.iter();
-        for check in checks.filter(|check| check.verdict == Verdict::Fails) {
+        for check in checks.filter(|check| check.health_state == HealthState::Fails) {
             let class = Headline::of_check(check).class;
             write!(f, r#"<li class="{class}">{check}</li>"#)?;
         }
@@ -60,13 +60,13 @@ fn explain(f: &mut Formatter<'_>, stack: &StackView) -> fmt::Result {
     let mut is_open = false;
     for part in stack.parts.iter().filter(|part| part.degraded) {
         is_open |= part.kind == "breaker";
-        match &part.figures {
+        match &part.stats {
             // Show only the circuit's state. Its counts are on the stack's card.
             Some(circuit) if part.kind == "breaker" => {
                 let state = circuit.text.split([',', ';']).next().unwrap_or_default();
                 write!(f, " circuit {}.", Escaped(state))?;
             }
-            Some(figures) => write!(f, " {figures}.")?,
+            Some(stats) => write!(f, " {stats}.")?,
             None => {}
         }
     }
@@ -94,12 +94,12 @@ fn explain_calls(f: &mut Formatter<'_>, traffic: &Traffic, is_open: bool) -> fmt
     if let Some(age) = traffic.failing.and(traffic.recovered) {
         write!(f, " No failure for {age}.")?;
     }
-    if let Some(why) = traffic.last_attempt_failure.filter(|_| is_open) {
-        write!(f, " Last failed attempts: {why}.")?;
+    if let Some(reason) = traffic.last_attempt_failure.filter(|_| is_open) {
+        write!(f, " Last failed attempts: {reason}.")?;
     }
     if let Some(slow) = &traffic.slow {
-        let (median, usual) = (slow.median, slow.usual_p99);
-        write!(f, " p50 is {median}, and p99 was {usual} before.")?;
+        let (median, baseline) = (slow.median, slow.baseline_p99);
+        write!(f, " p50 is {median}, and p99 was {baseline} before.")?;
     }
     f.write_str("</small>")
 }
@@ -119,9 +119,9 @@ pub(super) struct Reasons<'a>(pub(super) &'a Traffic);
 
 impl Display for Reasons<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (at, (why, calls)) in self.0.reasons.iter().enumerate() {
+        for (at, (reason, calls)) in self.0.reasons.iter().enumerate() {
             let share = Share(*calls, self.0.calls);
-            write!(f, "{}{share} {why}", if at == 0 { "" } else { ", " })?;
+            write!(f, "{}{share} {reason}", if at == 0 { "" } else { ", " })?;
         }
         Ok(())
     }

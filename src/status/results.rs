@@ -2,7 +2,7 @@
 //!
 //! 1. The first result sets the health state at once, and so does the first pass.
 //! 2. Later, the state changes only if two of the last three results agree.
-//! 3. A check fails if it has had no result for three runs, and for at least [`STALE_AFTER`].
+//! 3. A check fails if it has had no result for three runs, and for at least [`MIN_RESULT_TTL`].
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use super::text::Text;
 
 /// The shortest time without a result after which a check fails. A briefly busy runtime must not
 /// fail it.
-const STALE_AFTER: Duration = Duration::from_secs(30);
+const MIN_RESULT_TTL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Verdict {
+pub(super) enum HealthState {
     Passes,
     /// There is no result yet.
     Unknown,
@@ -27,22 +27,22 @@ pub(super) enum Verdict {
 
 /// The last results of one check.
 #[derive(Debug, Default)]
-pub(super) struct Results {
-    stale_after: Duration,
+pub(super) struct RecentResults {
+    result_ttl: Duration,
     has_passed: bool,
     passes: Option<bool>,
     /// The last two results. Cleared when the health state changes.
     recent: [Option<bool>; 2],
     checked: Option<Instant>,
-    turned: Option<Instant>,
+    changed: Option<Instant>,
     error: Option<Text>,
 }
 
-impl Results {
+impl RecentResults {
     /// `run` is the longest time from one result to the next.
     pub(super) fn new(run: Duration) -> Self {
         Self {
-            stale_after: run.saturating_mul(3).max(STALE_AFTER),
+            result_ttl: run.saturating_mul(3).max(MIN_RESULT_TTL),
             ..Self::default()
         }
     }
@@ -59,12 +59,12 @@ impl Results {
         let changes = match self.passes {
             None => true,
             Some(_) if !self.has_passed => passed,
-            Some(verdict) => verdict != passed && self.recent.contains(&Some(passed)),
+            Some(health_state) => health_state != passed && self.recent.contains(&Some(passed)),
         };
         self.has_passed |= passed;
         if changes {
-            let is_turn = self.passes.is_some() || !passed;
-            self.turned = is_turn.then_some(now);
+            let is_transition = self.passes.is_some() || !passed;
+            self.changed = is_transition.then_some(now);
             self.passes = Some(passed);
             self.recent = [None; 2];
         } else {
@@ -74,14 +74,14 @@ impl Results {
         changes
     }
 
-    pub(super) fn verdict(&self, now: Instant) -> Verdict {
+    pub(super) fn health_state(&self, now: Instant) -> HealthState {
         match (self.passes, self.checked) {
-            (Some(_), Some(at)) if now.saturating_duration_since(at) > self.stale_after => {
-                Verdict::Fails
+            (Some(_), Some(at)) if now.saturating_duration_since(at) > self.result_ttl => {
+                HealthState::Fails
             }
-            (Some(true), _) => Verdict::Passes,
-            (Some(false), _) => Verdict::Fails,
-            (None, _) => Verdict::Unknown,
+            (Some(true), _) => HealthState::Passes,
+            (Some(false), _) => HealthState::Fails,
+            (None, _) => HealthState::Unknown,
         }
     }
 
@@ -91,8 +91,8 @@ impl Results {
     }
 
     /// Returns when the health state last changed, or `None` if the check has always passed.
-    pub(super) const fn turned(&self) -> Option<Instant> {
-        self.turned
+    pub(super) const fn changed(&self) -> Option<Instant> {
+        self.changed
     }
 
     /// Returns the text of the last failure.
@@ -108,23 +108,23 @@ mod tests {
 
     /// Adds each result, `+` for a pass and `-` for a failure, and returns the health state after
     /// each.
-    fn verdicts(course: &str) -> String {
-        let (mut results, now) = (Results::new(Duration::ZERO), time::now());
+    fn health_states(sequence: &str) -> String {
+        let (mut results, now) = (RecentResults::new(Duration::ZERO), time::now());
         let step = |result| {
             let error = || Text::new("down");
             results.add((result == '+').then_some(()).ok_or_else(error), now);
-            match results.verdict(now) {
-                Verdict::Passes => '+',
-                Verdict::Unknown => '?',
-                Verdict::Fails => '-',
+            match results.health_state(now) {
+                HealthState::Passes => '+',
+                HealthState::Unknown => '?',
+                HealthState::Fails => '-',
             }
         };
-        course.chars().map(step).collect()
+        sequence.chars().map(step).collect()
     }
 
     #[test]
-    fn verdict_changes_after_two_equal_results_of_three() {
-        for (course, expected) in [
+    fn state_changes_when_two_of_three_results_agree() {
+        for (sequence, expected) in [
             ("+", "+"),
             ("-", "-"),
             ("+-+", "+++"),
@@ -136,17 +136,20 @@ mod tests {
             ("+--+-+", "++---+"),
             ("+--++--", "++--++-"),
         ] {
-            assert_eq!(verdicts(course), expected, "{course}");
+            assert_eq!(health_states(sequence), expected, "{sequence}");
         }
     }
 
     #[test]
-    fn verdict_without_recent_result_is_a_failure() {
-        let (mut results, now) = (Results::new(Duration::ZERO), time::now());
-        assert_eq!(results.verdict(now), Verdict::Unknown);
+    fn check_without_a_recent_result_fails() {
+        let (mut results, now) = (RecentResults::new(Duration::ZERO), time::now());
+        assert_eq!(results.health_state(now), HealthState::Unknown);
         assert!(results.add(Ok(()), now));
-        assert_eq!(results.verdict(now + STALE_AFTER), Verdict::Passes);
-        let later = now + STALE_AFTER + Duration::from_nanos(1);
-        assert_eq!(results.verdict(later), Verdict::Fails);
+        assert_eq!(
+            results.health_state(now + MIN_RESULT_TTL),
+            HealthState::Passes
+        );
+        let later = now + MIN_RESULT_TTL + Duration::from_nanos(1);
+        assert_eq!(results.health_state(later), HealthState::Fails);
     }
 }

@@ -19,10 +19,10 @@ use crate::time;
 use crate::value::Rng;
 
 use super::Health;
-use super::board::{Form, rendered};
 use super::events::Events;
 use super::health::Readiness;
 use super::page;
+use super::page_cache::{Format, rendered};
 
 pub(super) fn probes<S: Clone + Send + Sync + 'static>(health: &Health) -> Router<S> {
     finish(Router::new(), health)
@@ -77,7 +77,7 @@ fn json(code: StatusCode, text: impl IntoResponse) -> Response {
 }
 
 async fn state(State(Health { shared }): State<Health>) -> Response {
-    let state = rendered(&shared, Form::Json, Duration::ZERO).await;
+    let state = rendered(&shared, Format::Json, Duration::ZERO).await;
     json(StatusCode::OK, state.text.clone())
 }
 
@@ -85,7 +85,7 @@ async fn status(
     State(Health { shared }): State<Health>,
     OriginalUri(uri): OriginalUri,
 ) -> Response {
-    let content = rendered(&shared, Form::Page, Duration::ZERO).await;
+    let content = rendered(&shared, Format::Page, Duration::ZERO).await;
     let rng = Rng::thread();
     let nonce = format!("{:016x}{:016x}", rng.bits(), rng.bits());
     let policy = format!(
@@ -107,7 +107,7 @@ fn base(page: &Uri) -> String {
 }
 
 async fn events(State(Health { shared }): State<Health>) -> Response {
-    let Some(place) = shared.places.take(time::now()) else {
+    let Some(permit) = shared.stream_limit.take(time::now()) else {
         let text = "All event streams are in use. Reload the page to see the present state.\n";
         let code = StatusCode::SERVICE_UNAVAILABLE;
         return (code, [(RETRY_AFTER, "20")], text).into_response();
@@ -117,6 +117,6 @@ async fn events(State(Health { shared }): State<Health>) -> Response {
         // nginx would otherwise buffer events before it sends them.
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    let events = Body::new(Events::new(Arc::clone(&shared), place));
+    let events = Body::new(Events::new(Arc::clone(&shared), permit));
     (headers, events).into_response()
 }

@@ -41,7 +41,7 @@ impl Text {
         let mut letters = public.chars();
         let mut text = String::new();
         for letter in letters.by_ref().take(letters_max) {
-            if letter.is_control() || turns_text(letter) {
+            if letter.is_control() || is_bidi_control(letter) {
                 text.extend(letter.escape_default());
             } else {
                 text.push(letter);
@@ -73,7 +73,7 @@ fn public_text(error: &str) -> String {
 }
 
 /// Returns true for the characters that change the direction of the text after them.
-const fn turns_text(letter: char) -> bool {
+const fn is_bidi_control(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn markup_and_quotes_stay_text() {
+    fn markup_and_quotes_are_escaped() {
         let text = Text::new(r#"<b onclick="x('&')">"#);
         let html = "<bdi>&lt;b onclick=&quot;x(&#39;&amp;&#39;)&quot;&gt;</bdi>";
         assert_eq!(text.to_string(), html);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_cut_after_200_letters() {
+    fn long_text_is_truncated_after_200_characters() {
         assert_eq!(shown(&"ä".repeat(200)), "ä".repeat(200));
         assert_eq!(shown(&"ä".repeat(201)), "ä".repeat(200) + "…");
         let url = format!("https://user:{}@db/", "x".repeat(300));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_id_of_a_saga_is_exempt() {
+    fn saga_id_is_kept_while_secrets_are_removed() {
         let token = "0123456789abcdef0123456789abcdef";
         let public = public_text(&format!("the oldest is saga \"{token}\" at pay: {token}"));
         assert_eq!(public, format!("the oldest is saga \"{token}\" at pay: …"));

@@ -5,9 +5,9 @@ use serde::{Serialize, Serializer};
 use crate::telemetry::Reason;
 use crate::time::Age;
 
+use super::collector::{Collector, Record};
 use super::history::{CHART_SLOTS, Point, WINDOW_SLOTS};
-use super::survey::{Record, Survey};
-use super::units::{Date, Latency, Since, Why};
+use super::units::{Date, Latency, ReasonLabel, Since};
 
 /// The calls that ended in the last minute, as their callers saw them.
 #[derive(Debug, Serialize)]
@@ -18,14 +18,14 @@ pub(super) struct Traffic {
     pub(super) failed: u32,
     /// The number of calls for each failure reason, the most frequent first.
     #[serde(serialize_with = "as_map")]
-    pub(super) reasons: Vec<(Why, u32)>,
+    pub(super) reasons: Vec<(ReasonLabel, u32)>,
     #[serde(rename = "p50_seconds")]
     pub(super) p50: Option<Latency>,
     #[serde(rename = "p99_seconds")]
     pub(super) p99: Option<Latency>,
     #[serde(rename = "attempt_p99_seconds")]
     pub(super) attempt_p99: Option<Latency>,
-    pub(super) last_attempt_failure: Option<Why>,
+    pub(super) last_attempt_failure: Option<ReasonLabel>,
     #[serde(rename = "failing_for_seconds")]
     pub(super) failing: Option<Since>,
     pub(super) slow: Option<Slowdown>,
@@ -44,24 +44,26 @@ pub(super) struct Slowdown {
     #[serde(rename = "p50_seconds")]
     pub(super) median: Latency,
     #[serde(rename = "usual_p99_seconds")]
-    pub(super) usual_p99: Latency,
+    pub(super) baseline_p99: Latency,
 }
 
-fn as_map<S: Serializer>(reasons: &[(Why, u32)], to: S) -> Result<S::Ok, S::Error> {
+fn as_map<S: Serializer>(reasons: &[(ReasonLabel, u32)], to: S) -> Result<S::Ok, S::Error> {
     to.collect_map(reasons.iter().copied())
 }
 
 impl Traffic {
-    pub(super) fn new(record: &Record, survey: &Survey, date: Date) -> Self {
-        let (history, now) = (&record.history, survey.slot());
+    pub(super) fn new(record: &Record, collector: &Collector, date: Date) -> Self {
+        let (history, now) = (&record.history, collector.slot());
         let window = history.window();
-        let lifetime = survey.now.saturating_duration_since(record.began);
-        let span = survey.since(now.saturating_sub(WINDOW_SLOTS)).min(lifetime);
-        let since = |slot| date.before(survey.since(slot).min(lifetime));
+        let lifetime = collector.now.saturating_duration_since(record.began);
+        let span = collector
+            .since(now.saturating_sub(WINDOW_SLOTS))
+            .min(lifetime);
+        let since = |slot| date.before(collector.since(slot).min(lifetime));
         let reasons = window.calls.reasons().into_iter();
-        let good = history.points().rev().take_while(|point| point.failed == 0);
-        let good = good.last().filter(|point| point.slot < now);
-        let is_given_up = matches!(reasons.as_slice(), [(Reason::Cancelled, _), ..]);
+        let without_failures = history.points().rev().take_while(|point| point.failed == 0);
+        let without_failures = without_failures.last().filter(|point| point.slot < now);
+        let is_mostly_cancelled = matches!(reasons.as_slice(), [(Reason::Cancelled, _), ..]);
         let in_chart = |point: &Point| Point {
             slot: CHART_SLOTS.saturating_sub(now.saturating_sub(point.slot)),
             ..*point
@@ -71,19 +73,21 @@ impl Traffic {
             calls: window.calls.calls,
             calls_per_second: f64::from(window.calls.calls) / span.as_secs_f64().max(1.0),
             failed: window.calls.failed(),
-            reasons: reasons.map(|(why, calls)| (Why(why), calls)).collect(),
+            reasons: reasons
+                .map(|(reason, calls)| (ReasonLabel(reason), calls))
+                .collect(),
             p50: window.calls.percentile(50).map(Latency),
             p99: window.calls.percentile(99).map(Latency),
             attempt_p99: window.attempts.percentile(99).map(Latency),
-            last_attempt_failure: history.last_attempt_failure().map(Why),
+            last_attempt_failure: history.last_attempt_failure().map(ReasonLabel),
             failing: history.failing_since().map(since),
             slow: history.slow().map(|slow| Slowdown {
                 since: since(slow.since),
                 median: Latency(slow.median),
-                usual_p99: Latency(slow.usual_p99),
+                baseline_p99: Latency(slow.baseline_p99),
             }),
-            recovered: good
-                .filter(|_| !is_given_up)
+            recovered: without_failures
+                .filter(|_| !is_mostly_cancelled)
                 .map(|point| since(point.slot).1),
             chart: complete.map(in_chart).collect(),
         }

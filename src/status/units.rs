@@ -119,9 +119,9 @@ impl Display for Share {
 
 /// The reason of a failure as a label: `circuit_open`, `status_500`. The page shows it with spaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Why(pub(super) Reason);
+pub(super) struct ReasonLabel(pub(super) Reason);
 
-impl Why {
+impl ReasonLabel {
     pub(super) fn label(self) -> String {
         match self.0 {
             Reason::Rejected(kind) => kind.label().to_owned(),
@@ -136,7 +136,7 @@ impl Why {
     }
 }
 
-impl Display for Why {
+impl Display for ReasonLabel {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             Reason::Cancelled => f.write_str("given up by the caller"),
@@ -145,7 +145,7 @@ impl Display for Why {
     }
 }
 
-impl Serialize for Why {
+impl Serialize for ReasonLabel {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&self.label())
     }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_is_rounded_to_neither_none_nor_all() {
+    fn percentage_is_never_rounded_to_0_or_100() {
         let shares = [0, 1, 50, 5_000, 9_999, 10_000].map(|part| Share(part, 10_000).to_string());
         assert_eq!(
             shares.join(", "),

@@ -131,7 +131,7 @@ mod hyper_util {
 
     fn of_client(error: &Error) -> Outcome {
         match client_error(error) {
-            ClientError::OfCaller => return Outcome::Ignored,
+            ClientError::InvalidRequest => return Outcome::Ignored,
             ClientError::LostConnection => return Outcome::Failure(NOT_SENT.with_counted(false)),
             ClientError::NoConnection => return Outcome::Failure(NOT_SENT),
             ClientError::Other => {}

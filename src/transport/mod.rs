@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_connection_inside_another_error_proves_nothing() {
+    fn wrapped_refused_connection_may_have_run() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let expected = Outcome::Failure(Failure::transient());
         assert_eq!(outcome(&MailFailed(refused)), expected);

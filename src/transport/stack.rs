@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn rejections_are_read_before_errors() {
+    fn open_circuit_rejection_is_ignored_in_any_error_type() {
         let open = || Rejection::new(Kind::CircuitOpen, Executed::No, "x".into());
         assert_eq!(of_error(&BoxError::from(open())), Outcome::Ignored);
         assert_eq!(
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn rejection_of_another_stack_proves_nothing() {
+    fn rejection_of_another_stack_may_have_run() {
         let open = Rejection::new(Kind::CircuitOpen, Executed::No, "x".into());
         let error = Error::Inner(BoxError::from(open));
         assert_eq!(was_executed(of_error(&error)), Some(Executed::Unknown));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn shed_call_never_ran_and_waits_longer() {
+    fn load_shed_error_is_an_overload_that_never_ran() {
         let shed = || BoxError::from(Overloaded::new());
         assert!(was_shed(&shed()) && was_shed(&Error::Inner(shed())));
         assert!(!was_shed(&BoxError::from("busy")));

@@ -25,9 +25,9 @@ const RENAMED: &[(&str, &str)] = &[
 ];
 
 /// Returns the current name of a setting.
-pub(crate) fn present_name(name: &str) -> &str {
+pub(crate) fn current_name(name: &str) -> &str {
     let renamed = RENAMED.iter().find(|(former, _)| *former == name);
-    renamed.map_or(name, |(_, present)| present)
+    renamed.map_or(name, |(_, current)| current)
 }
 
 impl ConfigError {
@@ -92,7 +92,7 @@ impl fmt::Display for ConfigError {
         write!(
             f,
             "{} is {}, but must be {}",
-            present_name(self.field),
+            current_name(self.field),
             self.value,
             self.allowed
         )

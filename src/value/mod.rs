@@ -7,14 +7,14 @@ mod name;
 mod quantile;
 mod rate;
 #[cfg(feature = "serde")]
-mod rate_forms;
+mod rate_serde;
 mod ratio;
 #[cfg(feature = "serde")]
-mod ratio_forms;
+mod ratio_serde;
 mod rng;
 
 pub use config_error::ConfigError;
-pub(crate) use config_error::present_name;
+pub(crate) use config_error::current_name;
 pub use name::Name;
 #[cfg(any(feature = "balance", feature = "stack-file"))]
 pub(crate) use name::spelling;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(from = "String", into = "String"))]
-pub struct Name(Arc<Parts>);
+pub struct Name(Arc<NameData>);
 
 /// The contents of a [`Name`]. They are behind one thin pointer, so that rejections stay small.
 #[derive(PartialEq, Eq, Hash, PartialOrd, Ord)]
-struct Parts {
+struct NameData {
     name: Arc<str>,
     family: Option<Arc<str>>,
     timed: bool,
@@ -40,7 +40,7 @@ impl Name {
     /// ```
     #[must_use]
     pub fn in_family(self, family: impl Into<Arc<str>>) -> Self {
-        Self(Arc::new(Parts {
+        Self(Arc::new(NameData {
             timed: self.is_timed(),
             name: self.into(),
             family: Some(family.into()),
@@ -63,7 +63,7 @@ impl Name {
     /// ```
     #[must_use]
     pub fn timed(self) -> Self {
-        Self(Arc::new(Parts {
+        Self(Arc::new(NameData {
             name: Arc::clone(&self.0.name),
             family: self.0.family.clone(),
             timed: true,
@@ -83,7 +83,7 @@ impl Name {
 
 impl From<Arc<str>> for Name {
     fn from(name: Arc<str>) -> Self {
-        Self(Arc::new(Parts {
+        Self(Arc::new(NameData {
             name,
             family: None,
             timed: false,

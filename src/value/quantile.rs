@@ -94,8 +94,8 @@ mod tests {
     fn quantile_is_at_most_a_sixteenth_too_long() {
         for seed in 0..32 {
             let (rng, mut quantiles) = (Rng::seeded(seed), Quantiles::new());
-            let draw = |_| rng.duration(Duration::ZERO..=MICRO * (1 << seed));
-            let mut all: Vec<_> = (0..1000).map(draw).collect();
+            let random_duration = |_| rng.duration(Duration::ZERO..=MICRO * (1 << seed));
+            let mut all: Vec<_> = (0..1000).map(random_duration).collect();
             for duration in &all {
                 quantiles.record(*duration);
             }

@@ -119,18 +119,18 @@ impl Rate {
     /// That is the limit with the same period, or else the removed limit with the nearest period. A
     /// limit that is only added has none.
     pub(crate) fn predecessor(&self, new: &[Self], old: &[Self]) -> Option<usize> {
-        let places = || old.iter().enumerate();
-        let same_period = || places().filter(|(_, old)| old.period == self.period);
+        let indexed = || old.iter().enumerate();
+        let same_period = || indexed().filter(|(_, old)| old.period == self.period);
         let is_gone = |old: &Self| new.iter().all(|new| new.period != old.period);
         let distance = |old: &Self| old.period.div_duration_f64(self.period).ln().abs();
         let same = same_period().find(|(_, old)| old.count == self.count);
         let changed = || same_period().find(|(_, rate)| rate.rank(old) == self.rank(new));
         let replaced = || {
-            let gone = places().filter(|(_, old)| is_gone(old));
+            let gone = indexed().filter(|(_, old)| is_gone(old));
             gone.min_by(|(_, a), (_, b)| distance(a).total_cmp(&distance(b)))
         };
-        let (place, _) = same.or_else(changed).or_else(replaced)?;
-        Some(place)
+        let (index, _) = same.or_else(changed).or_else(replaced)?;
+        Some(index)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {

@@ -121,8 +121,8 @@ mod tests {
     fn values_from_0_to_1_are_accepted() {
         assert_eq!(Ratio::new(0.0).unwrap(), Ratio::ZERO);
         assert_eq!(Ratio::new(1.0).unwrap(), Ratio::ONE);
-        for wrong in [-0.000_001, 1.000_001, f64::NAN, f64::INFINITY] {
-            let error = Ratio::new(wrong).unwrap_err().to_string();
+        for invalid in [-0.000_001, 1.000_001, f64::NAN, f64::INFINITY] {
+            let error = Ratio::new(invalid).unwrap_err().to_string();
             assert!(
                 error.contains("ratio") && error.contains("0 ..= 1"),
                 "{error}"

@@ -13,7 +13,7 @@ use crate::sync::Lock;
 use crate::time::nanos;
 
 #[cfg(not(feature = "random"))]
-use plain::draw;
+use plain::with_thread_rng;
 
 /// A random source. Clones of a seeded source share the same sequence.
 #[derive(Clone, Default)]
@@ -40,7 +40,7 @@ impl Rng {
     pub fn bits(&self) -> u64 {
         match &self.seeded {
             Some(rng) => rng.lock().next_u64(),
-            None => draw(rand::Rng::next_u64),
+            None => with_thread_rng(rand::Rng::next_u64),
         }
     }
 
@@ -60,7 +60,7 @@ impl Rng {
         }
         Duration::from_nanos(match &self.seeded {
             Some(rng) => rng.lock().random_range(low..=high),
-            None => draw(|rng| rng.random_range(low..=high)),
+            None => with_thread_rng(|rng| rng.random_range(low..=high)),
         })
     }
 }
@@ -78,8 +78,8 @@ impl fmt::Debug for Rng {
 /// Calls the closure with the generator of the current thread.
 #[cfg(feature = "random")]
 #[inline]
-fn draw<T>(draw: impl FnOnce(&mut rand::rngs::ThreadRng) -> T) -> T {
-    draw(&mut rand::rng())
+fn with_thread_rng<T>(f: impl FnOnce(&mut rand::rngs::ThreadRng) -> T) -> T {
+    f(&mut rand::rng())
 }
 
 /// A generator for builds without a layer that needs the one of `rand`. This saves compiling the
@@ -98,8 +98,8 @@ mod plain {
             RefCell::new(Xoshiro256PlusPlus::seed_from_u64(RandomState::new().hash_one(0)));
     }
 
-    pub(super) fn draw<T>(draw: impl FnOnce(&mut Xoshiro256PlusPlus) -> T) -> T {
-        RNG.with_borrow_mut(draw)
+    pub(super) fn with_thread_rng<T>(f: impl FnOnce(&mut Xoshiro256PlusPlus) -> T) -> T {
+        RNG.with_borrow_mut(f)
     }
 }
 
@@ -110,13 +110,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn same_seed_gives_same_draws_and_clones_share_them() {
+    fn same_seed_gives_same_values_and_clones_share_them() {
         let (a, b) = (Rng::seeded(7), Rng::seeded(7));
-        let twin = a.clone();
+        let clone = a.clone();
         let range = Duration::ZERO..=Duration::from_secs(1);
         let from_a = [
             a.duration(range.clone()),
-            twin.duration(range.clone()),
+            clone.duration(range.clone()),
             a.duration(range.clone()),
         ];
         let from_b = [(); 3].map(|()| b.duration(range.clone()));
@@ -124,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn draws_stay_in_range_and_extremes_do_not_panic() {
+    fn durations_stay_in_range_and_extremes_do_not_panic() {
         let rng = Rng::thread();
         for _ in 0..1000 {
-            let drawn = rng.duration(Duration::from_nanos(3)..=Duration::from_nanos(5));
-            assert!((3..=5).contains(&drawn.as_nanos()));
+            let value = rng.duration(Duration::from_nanos(3)..=Duration::from_nanos(5));
+            assert!((3..=5).contains(&value.as_nanos()));
         }
         assert_eq!(
             rng.duration(Duration::ZERO..=Duration::ZERO),
@@ -139,10 +139,10 @@ mod tests {
     }
 
     #[test]
-    fn threads_draw_from_separate_sequences() {
-        let thousand = || [(); 1000].map(|()| plain::draw(rand::Rng::next_u64));
+    fn threads_have_separate_sequences() {
+        let thousand = || [(); 1000].map(|()| plain::with_thread_rng(rand::Rng::next_u64));
         let threads: Vec<_> = (0..8).map(|_| std::thread::spawn(thousand)).collect();
-        let draws = threads.into_iter().flat_map(|each| each.join().unwrap());
-        assert_eq!(draws.collect::<HashSet<_>>().len(), 8000);
+        let values = threads.into_iter().flat_map(|each| each.join().unwrap());
+        assert_eq!(values.collect::<HashSet<_>>().len(), 8000);
     }
 }

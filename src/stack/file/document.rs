@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use crate::time::Instant;
-use crate::value::{present_name as present, spelling};
+use crate::value::{current_name, spelling};
 
 use super::SettingsError;
 use super::report::Unused;
@@ -59,12 +59,12 @@ pub(super) struct Document {
     pub(super) stacks: Table,
     pub(super) unused: Unused,
     /// The `chaos` tables by their paths, each with the time of its last change.
-    pub(super) faults: BTreeMap<Vec<String>, (Value, Instant)>,
+    pub(super) chaos_tables: BTreeMap<Vec<String>, (Value, Instant)>,
 }
 
 /// A key and its value, with their byte offsets in the text.
 #[derive(Default)]
-pub(super) struct Spot<'a> {
+pub(super) struct KeyLocation<'a> {
     /// The full name, such as `payments.retry.attempts`.
     pub(super) field: String,
     pub(super) value: &'a str,
@@ -82,7 +82,7 @@ impl Document {
             unused: Unused::new(origin),
             origin: origin.clone(),
             stacks: Table::new(),
-            faults: BTreeMap::new(),
+            chaos_tables: BTreeMap::new(),
             text,
             variables,
         };
@@ -107,23 +107,26 @@ impl Document {
 
     /// Locates `path` in the text, or the longest prefix of it that exists. This parses the text
     /// again, so use it only for errors.
-    pub(super) fn find(&self, path: &[&str]) -> Spot<'_> {
+    pub(super) fn find(&self, path: &[&str]) -> KeyLocation<'_> {
         let Ok(root) = DeTable::parse(&self.text) else {
-            return Spot::default();
+            return KeyLocation::default();
         };
         let root = DeValue::Table(root.into_inner());
-        let mut spot = Spot::default();
+        let mut location = KeyLocation::default();
         let mut names = Vec::new();
         let mut outer = &root;
         for step in path {
             let position = step.parse::<usize>().ok();
             let value = if let DeValue::Table(keys) = outer {
-                let former = || keys.iter().find(|(key, _)| present(key.get_ref()) == *step);
+                let former = || {
+                    keys.iter()
+                        .find(|(key, _)| current_name(key.get_ref()) == *step)
+                };
                 keys.get_key_value(*step)
                     .or_else(former)
                     .map(|(key, value)| {
                         names.push(&**key.get_ref());
-                        spot.key_start = key.span().start;
+                        location.key_start = key.span().start;
                         value
                     })
             } else {
@@ -132,13 +135,13 @@ impl Document {
             // Skip a missing step: the text may have a single value as shorthand for a list or a
             // table.
             if let Some(value) = value {
-                spot.value = self.text.get(value.span()).unwrap_or_default();
-                spot.value_start = value.span().start;
+                location.value = self.text.get(value.span()).unwrap_or_default();
+                location.value_start = value.span().start;
                 outer = value.get_ref();
             }
         }
-        spot.field = names.join(".");
-        spot
+        location.field = names.join(".");
+        location
     }
 
     /// Adds the location to an error: the line of a file, or the name of a variable.
@@ -156,13 +159,13 @@ impl Document {
     }
 
     /// Reports that the value at `path` must be `allowed`.
-    pub(super) fn wrong_value(&self, path: &[&str], allowed: &str) -> SettingsError {
-        let spot = self.find(path);
-        let is_variable = spot.value.contains("${");
+    pub(super) fn invalid_value(&self, path: &[&str], allowed: &str) -> SettingsError {
+        let location = self.find(path);
+        let is_variable = location.value.contains("${");
         let hint = "; for environment variables, see `Registry::load_env`";
         let allowed = [allowed, if is_variable { hint } else { "" }].concat();
-        let error = SettingsError::wrong_value(&spot.field, spot.value, &allowed);
-        self.at(spot.value_start, error)
+        let error = SettingsError::invalid_value(&location.field, location.value, &allowed);
+        self.at(location.value_start, error)
     }
 
     /// Reports that the last name of `path` is not one of the `known` names.
@@ -173,9 +176,9 @@ impl Document {
         nearest: Option<&str>,
         known: Vec<&str>,
     ) -> SettingsError {
-        let spot = self.find(path);
-        let error = SettingsError::name(&spot.field, missing, nearest, known);
-        self.at(spot.key_start, error)
+        let location = self.find(path);
+        let error = SettingsError::name(&location.field, missing, nearest, known);
+        self.at(location.key_start, error)
     }
 }
 

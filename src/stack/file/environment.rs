@@ -28,9 +28,9 @@ pub(super) fn document(
                 .split(SEPARATOR)
                 .map(|key| quoted(&spelling(key)))
                 .collect();
-            lines.push(format!("{} = {}\n", keys.join("."), written(value)));
+            lines.push(format!("{} = {}\n", keys.join("."), to_toml(value)));
             names.push(name.clone());
-        } else if rest.starts_with('_') && names_a_part(&spelling(rest), stacks) {
+        } else if rest.starts_with('_') && names_a_layer(&spelling(rest), stacks) {
             let why = format!(
                 "write two underscores between the names, as in {prefix}__STACK__PART__SETTING"
             );
@@ -44,7 +44,7 @@ pub(super) fn document(
     )
 }
 
-fn names_a_part(name: &str, stacks: &[StackHandle]) -> bool {
+fn names_a_layer(name: &str, stacks: &[StackHandle]) -> bool {
     stacks.iter().any(|stack| {
         let prefix = spelling(stack.name()) + "_";
         name.strip_prefix(&prefix).is_some_and(|rest| {
@@ -58,7 +58,7 @@ fn names_a_part(name: &str, stacks: &[StackHandle]) -> bool {
 
 /// Formats a variable's value as one line of TOML. Quotes the value if it is not valid TOML
 /// already.
-fn written(value: &str) -> String {
+fn to_toml(value: &str) -> String {
     let value = value.trim().replace(['\r', '\n'], " ");
     if value.parse::<Value>().is_ok() {
         value

@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// The maximum number of characters of a name or a value that a message quotes.
-const QUOTED: usize = 100;
+const MAX_QUOTED_CHARS: usize = 100;
 
 /// The maximum number of known names that a message lists.
-const LISTED: usize = 24;
+const MAX_LISTED_NAMES: usize = 24;
 
 /// Settings that were rejected, from a file or another source. Nothing has changed then.
 ///
@@ -25,7 +25,7 @@ const LISTED: usize = 24;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SettingsError {
     path: Option<PathBuf>,
-    place: Option<Place>,
+    position: Option<Position>,
     details: Box<Details>,
 }
 
@@ -40,7 +40,7 @@ struct Details {
 
 /// A line and a column, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Position {
     line: usize,
     column: usize,
 }
@@ -65,33 +65,36 @@ enum Problem {
 }
 
 /// Truncates and escapes a name or a value, so that a message can quote it.
-pub(super) fn short(text: &str) -> String {
-    printable(text, QUOTED)
+pub(super) fn quotable(text: &str) -> String {
+    printable(text, MAX_QUOTED_CHARS)
 }
 
 /// Returns at most `most` characters. Line breaks and terminal control characters are escaped.
-fn printable(text: &str, most: usize) -> String {
+fn printable(text: &str, max_chars: usize) -> String {
     let mut shown = String::new();
-    for letter in text.chars().take(most) {
+    for letter in text.chars().take(max_chars) {
         match letter {
             '"' | '\'' | '\\' => shown.push(letter),
             _ => shown.extend(letter.escape_debug()),
         }
     }
-    shown + text.chars().nth(most).map_or("", |_| "...")
+    shown + text.chars().nth(max_chars).map_or("", |_| "...")
 }
 
 impl SettingsError {
     pub(super) fn unreadable(why: impl AsRef<str>) -> Self {
-        Self::new(Problem::Unreadable(printable(why.as_ref(), 3 * QUOTED)))
+        Self::new(Problem::Unreadable(printable(
+            why.as_ref(),
+            3 * MAX_QUOTED_CHARS,
+        )))
     }
 
     /// Reports that `field` is `value`, but must be `allowed`.
-    pub(super) fn wrong_value(field: &str, value: &str, allowed: &str) -> Self {
+    pub(super) fn invalid_value(field: &str, value: &str, allowed: &str) -> Self {
         Self::new(Problem::Value {
-            field: short(field),
-            value: short(value.lines().next().unwrap_or_default()),
-            allowed: printable(allowed, 3 * QUOTED),
+            field: quotable(field),
+            value: quotable(value.lines().next().unwrap_or_default()),
+            allowed: printable(allowed, 3 * MAX_QUOTED_CHARS),
         })
     }
 
@@ -104,22 +107,26 @@ impl SettingsError {
     ) -> Self {
         known.sort_unstable();
         known.dedup();
-        if known.len() > LISTED {
-            known.truncate(LISTED);
+        if known.len() > MAX_LISTED_NAMES {
+            known.truncate(MAX_LISTED_NAMES);
             known.push("...");
         }
         Self::new(Problem::Name {
-            field: short(field),
+            field: quotable(field),
             missing,
-            nearest: nearest.map(short),
-            known: known.into_iter().map(short).collect::<Vec<_>>().join(", "),
+            nearest: nearest.map(quotable),
+            known: known
+                .into_iter()
+                .map(quotable)
+                .collect::<Vec<_>>()
+                .join(", "),
         })
     }
 
     fn new(problem: Problem) -> Self {
         Self {
             path: None,
-            place: None,
+            position: None,
             details: Box::new(Details {
                 variable: String::new(),
                 problem,
@@ -131,7 +138,7 @@ impl SettingsError {
     /// Adds the line and the column. `before` is the text up to the error.
     pub(super) fn after(mut self, before: &str) -> Self {
         let line = before.rsplit('\n').next().unwrap_or_default();
-        self.place = Some(Place {
+        self.position = Some(Position {
             line: before.matches('\n').count().saturating_add(1),
             column: line.chars().count().saturating_add(1),
         });
@@ -146,12 +153,12 @@ impl SettingsError {
 
     /// Names the environment variable.
     pub(super) fn in_variable(mut self, name: &str) -> Self {
-        self.details.variable = format!("{}: ", short(name));
+        self.details.variable = format!("{}: ", quotable(name));
         self
     }
 
     pub(super) fn with_advice(mut self, advice: &str) -> Self {
-        self.details.advice = format!(" ({})", short(advice));
+        self.details.advice = format!(" ({})", quotable(advice));
         self
     }
 
@@ -163,12 +170,12 @@ impl SettingsError {
 
     /// Returns the line, counted from 1. `None` if the error has no line.
     pub fn line(&self) -> Option<usize> {
-        self.place.map(|place| place.line)
+        self.position.map(|position| position.line)
     }
 
     /// Returns the column in characters, counted from 1. `None` if the error has no line.
     pub fn column(&self) -> Option<usize> {
-        self.place.map(|place| place.column)
+        self.position.map(|position| position.column)
     }
 
     /// Returns the stack, layer or setting, such as `payments.retry.attempts`.
@@ -209,7 +216,7 @@ impl fmt::Display for SettingsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(path) = &self.path {
             write!(f, "{}:", path.display())?;
-            if let Some(Place { line, column }) = self.place {
+            if let Some(Position { line, column }) = self.position {
                 write!(f, "{line}:{column}:")?;
             }
             f.write_str(" ")?;

@@ -197,12 +197,17 @@ impl Registry {
 
     /// Applies the contents of a watched file or a text. Reports each of their errors once.
     pub(super) fn reload(&self, origin: &Origin, contents: Contents) {
-        let may_be_cut = matches!(origin, Origin::File(_));
+        let may_be_truncated = matches!(origin, Origin::File(_));
         let mut sources = self.sources.lock();
         sources.reserve(origin);
         let known = sources.known_error(origin, &contents);
-        let result =
-            sources.load_contents(origin, contents, may_be_cut, &self.stacks(), Phase::Running);
+        let result = sources.load_contents(
+            origin,
+            contents,
+            may_be_truncated,
+            &self.stacks(),
+            Phase::Running,
+        );
         drop(sources);
         if known.is_none() || result.as_ref().err().map(ToString::to_string) != known {
             drop(report(origin, result));

@@ -1,37 +1,41 @@
 //! Suggests the intended name for a misspelled one.
 
 /// The longest name, in bytes, that is compared with others.
-const LONGEST: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 
-/// Returns the known name of which `wrong` is probably a misspelling.
-pub(super) fn nearest<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
+/// Returns the known name of which `typed` is probably a misspelling.
+pub(super) fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     within(
-        wrong.chars().count().div_ceil(3),
-        wrong,
+        typed.chars().count().div_ceil(3),
+        typed,
         known.iter().copied(),
     )
 }
 
 /// As [`nearest`], but stricter, because an unknown stack name may belong to a stack that is built
 /// later. The names must be closer and have the same digits: `shard-2` is not a typo of `shard-1`.
-pub(super) fn misspelled<'a>(wrong: &str, known: &[&'a str]) -> Option<&'a str> {
+pub(super) fn misspelled<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     let digits = |name: &str| name.matches(char::is_numeric).collect::<String>();
-    let own = digits(wrong);
+    let own = digits(typed);
     let known = known.iter().copied().filter(|name| digits(name) == own);
-    within((wrong.chars().count() / 3).min(2), wrong, known)
+    within((typed.chars().count() / 3).min(2), typed, known)
 }
 
-fn within<'a>(slips: usize, wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    if wrong.len() > LONGEST {
+fn within<'a>(
+    max_edits: usize,
+    typed: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    if typed.len() > MAX_NAME_BYTES {
         return None;
     }
-    let wrong = wrong.to_lowercase();
-    let length = wrong.chars().count();
+    let typed = typed.to_lowercase();
+    let length = typed.chars().count();
     let (distance, nearest) = known
-        .filter(|name| name.chars().count().abs_diff(length) <= slips)
-        .map(|name| (distance(&wrong, &name.to_lowercase()), name))
+        .filter(|name| name.chars().count().abs_diff(length) <= max_edits)
+        .map(|name| (distance(&typed, &name.to_lowercase()), name))
         .min()?;
-    (distance <= slips).then_some(nearest)
+    (distance <= max_edits).then_some(nearest)
 }
 
 /// Returns the Levenshtein distance: the number of letters to add, remove or replace to turn `a`
@@ -73,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn only_slips_have_a_nearest_name() {
+    fn only_typos_have_a_nearest_name() {
         let known = ["attempts", "max_delay", "jitter"];
         assert_eq!(nearest("attemps", &known), Some("attempts"));
         assert_eq!(nearest("Max-Delay", &known), Some("max_delay"));
@@ -83,10 +87,10 @@ mod tests {
     }
 
     #[test]
-    fn names_of_other_stacks_are_not_slips() {
+    fn names_of_other_stacks_are_not_typos() {
         let known = ["orders", "shard-1", "Mail-API", "db"];
-        for (slip, meant) in [("odrers", "orders"), ("mail_api", "Mail-API"), ("DB", "db")] {
-            assert_eq!(misspelled(slip, &known), Some(meant));
+        for (typo, meant) in [("odrers", "orders"), ("mail_api", "Mail-API"), ("DB", "db")] {
+            assert_eq!(misspelled(typo, &known), Some(meant));
         }
         for other in ["shard-2", "orders2", "export", "offers-eu", "s3"] {
             assert_eq!(misspelled(other, &known), None, "{other}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::ConfigError;
 use crate::layer::Phase;
 use crate::stack::handle::Sources;
-use crate::stack::slot::{Configs, Slot, TableName};
+use crate::stack::layer_id::{Configs, LayerId, TableName};
 use crate::stack::{PartConfig, Preset, StackHandle, defaults};
 use crate::time;
 use crate::value::Name;
@@ -13,32 +13,32 @@ use crate::value::Name;
 use super::SettingsError;
 use super::document::Document;
 use super::report::Differences;
-use super::section::{KEYS, PRESET, Section, written};
+use super::section::{KEYS, PRESET, Section, to_table};
 
 /// Validated new settings for one stack, and for the stacks of its keys.
 pub(super) struct Plan {
     stack: StackHandle,
-    basis: Basis,
+    input: PlanInput,
 }
 
 /// The input of a plan. It is kept to configure keys that are added later.
-struct Basis {
+struct PlanInput {
     name: Name,
     /// The documents that have a table with this name, in their order.
     documents: Vec<Arc<Document>>,
-    code: Code,
+    code: CodeSettings,
     /// The result for the stack itself. Most keys have the same.
     change: Change,
 }
 
 /// A stack's settings as its code set them, without any overrides from sources.
-struct Code {
+struct CodeSettings {
     sources: Sources,
-    parts: Vec<CodePart>,
+    parts: Vec<CodeLayer>,
 }
 
-struct CodePart {
-    slot: Slot,
+struct CodeLayer {
+    layer_id: LayerId,
     table: TableName,
     config: PartConfig,
 }
@@ -60,74 +60,74 @@ impl Plan {
     ) -> Result<Self, SettingsError> {
         let has_table =
             |document: &&Arc<Document>| Section::root(document).get(stack.name()).is_some();
-        let mut basis = Basis {
+        let mut input = PlanInput {
             name: stack.name().clone(),
             documents: documents.iter().filter(has_table).cloned().collect(),
-            code: Code::of(stack),
+            code: CodeSettings::of(stack),
             change: Change::default(),
         };
-        basis.change = basis.checked(stack, None)?;
+        input.change = input.checked(stack, None)?;
         // A key's own settings are unknown until its first call. So check its table against the
         // overflow stack's settings.
-        for section in basis.sections(None).iter().filter(|_| stack.keys.is_some()) {
+        for section in input.sections(None).iter().filter(|_| stack.keys.is_some()) {
             for (key, _) in section.get(KEYS).into_iter().flat_map(|keys| keys.entries) {
-                basis.checked(stack, Some(key))?;
+                input.checked(stack, Some(key))?;
             }
         }
         let stack = stack.clone();
-        Ok(Self { stack, basis })
+        Ok(Self { stack, input })
     }
 
     /// Changes the stack in place, and the stacks of its keys.
     pub(super) fn apply(self, log: &mut Differences, phase: Phase) {
-        let Self { stack, basis } = self;
-        log.overridden(&basis.sections(None), &stack);
+        let Self { stack, input } = self;
+        log.overridden(&input.sections(None), &stack);
         let mut unchanged = Vec::new();
-        let store = || unchanged = basis.store(basis.change.clone(), &stack, None, phase);
+        let store = || unchanged = input.store(input.change.clone(), &stack, None, phase);
         let Some(keys) = &stack.keys else {
-            return log.record(&basis.name, &stack, store);
+            return log.record(&input.name, &stack, store);
         };
         let mut changes = keys.changes().lock();
         // All are planned before any is stored, because keys can share a layer, such as a quota.
         let own = stack.keys();
         let planned: Vec<_> = own
             .iter()
-            .map(|(key, own)| basis.for_key(key, own))
+            .map(|(key, own)| input.for_key(key, own))
             .collect();
-        log.record(&basis.name, &stack, store);
+        log.record(&input.name, &stack, store);
         for ((key, own), change) in own.iter().zip(planned) {
             let Some(change) = change else { continue };
             let is_named = change.sources.has_key_table || own.sources.lock().has_key_table;
-            let store = || drop(basis.store(change, own, Some(key), phase));
+            let store = || drop(input.store(change, own, Some(key), phase));
             if is_named {
-                log.record(&format!("{}.{KEYS}.{key}", basis.name), own, store);
+                log.record(&format!("{}.{KEYS}.{key}", input.name), own, store);
             } else {
                 store();
             }
             own.share_settings(&stack);
         }
-        let last_file = basis.code.sources.before_file.clone();
+        let last_file = input.code.sources.before_file.clone();
         let later = move |key: &str, own: &StackHandle| {
-            if let Some(change) = basis.for_key(key, own) {
-                basis.store(change, own, Some(key), Phase::Running);
+            if let Some(change) = input.for_key(key, own) {
+                input.store(change, own, Some(key), Phase::Running);
             }
         };
         changes.record_file(Box::new(later), &last_file, &unchanged);
     }
 }
 
-impl Basis {
+impl PlanInput {
     fn sections(&self, key: Option<&str>) -> Vec<Section<'_>> {
         Section::all(&self.documents, &self.name, key)
     }
 
     fn checked(&self, stack: &StackHandle, key: Option<&str>) -> Result<Change, SettingsError> {
         let sections = self.sections(key);
-        let change = self.code.under(&sections, |_, _| None)?;
-        let Err((slot, error)) = stack.check(&change.configs, &change.sources) else {
+        let change = self.code.merge(&sections, |_, _| None)?;
+        let Err((layer_id, error)) = stack.check(&change.configs, &change.sources) else {
             return Ok(change);
         };
-        let table = change.sources.table_name(slot);
+        let table = change.sources.table_name(layer_id);
         let allowed = self.code.explain(&error, &sections);
         let in_section = sections
             .iter()
@@ -146,31 +146,35 @@ impl Basis {
     fn for_key(&self, key: &str, stack: &StackHandle) -> Option<Change> {
         let sections = self.sections(Some(key));
         let has_key_table = sections.len() > self.documents.len();
-        let known = |slot: Slot, code: &PartConfig| {
+        let known = |layer_id: LayerId, code: &PartConfig| {
             let is_same = self
                 .code
                 .parts
                 .iter()
-                .any(|shared| shared.slot == slot && shared.config.is_same(code));
+                .any(|shared| shared.layer_id == layer_id && shared.config.is_same(code));
             self.change
                 .configs
-                .get(&slot)
+                .get(&layer_id)
                 .filter(|_| is_same && !has_key_table)
                 .cloned()
         };
-        let mut change = Code::of(stack).under(&sections, known).ok()?;
+        let mut change = CodeSettings::of(stack).merge(&sections, known).ok()?;
         change.sources.has_key_table = has_key_table;
-        let is_valid = |config: &PartConfig| defaults::alone(config.clone()).validate().is_ok();
-        let in_range = |(slot, config)| {
+        let is_valid = |config: &PartConfig| {
+            defaults::derive_for_layer(config.clone())
+                .validate()
+                .is_ok()
+        };
+        let in_range = |(layer_id, config)| {
             let checked = || {
                 self.code
-                    .under(&sections, |_, _| None)
+                    .merge(&sections, |_, _| None)
                     .ok()?
                     .configs
-                    .remove(&slot)
+                    .remove(&layer_id)
                     .filter(is_valid)
             };
-            Some((slot, Some(config).filter(is_valid).or_else(checked)?))
+            Some((layer_id, Some(config).filter(is_valid).or_else(checked)?))
         };
         change.configs = change.configs.into_iter().filter_map(in_range).collect();
         Some(change)
@@ -184,25 +188,25 @@ impl Basis {
         stack: &StackHandle,
         key: Option<&str>,
         phase: Phase,
-    ) -> Vec<Slot> {
+    ) -> Vec<LayerId> {
         let mut unchanged = Vec::new();
-        for (slot, part) in stack
-            .tables()
-            .filter(|(_, part)| part.tables_id().is_some())
+        for (layer_id, part) in stack
+            .layers_with_ids()
+            .filter(|(_, part)| part.overrides_id().is_some())
         {
-            let Some(config) = change.configs.remove(&slot) else {
+            let Some(config) = change.configs.remove(&layer_id) else {
                 continue;
             };
-            let is_named = change.sources.before_file.contains_key(&slot);
-            let table = change.sources.table_name(slot);
+            let is_named = change.sources.before_file.contains_key(&layer_id);
+            let table = change.sources.table_name(layer_id);
             let since = self
                 .sections(key)
                 .iter()
                 .filter_map(|section| section.since(&table))
                 .max()
                 .unwrap_or_else(time::now);
-            if !part.follow(&self.name, is_named.then_some(config), since, phase) {
-                unchanged.push(slot);
+            if !part.apply_table(&self.name, is_named.then_some(config), since, phase) {
+                unchanged.push(layer_id);
             }
         }
         let may_be_first_use = key.is_none() || change.sources.has_key_table;
@@ -223,17 +227,17 @@ impl Basis {
     }
 }
 
-impl Code {
+impl CodeSettings {
     fn of(stack: &StackHandle) -> Self {
         let sources = stack.sources.lock().clone();
         let parts = stack
-            .tables()
-            .map(|(slot, part)| CodePart {
-                slot,
-                table: sources.table_name(slot),
+            .layers_with_ids()
+            .map(|(layer_id, part)| CodeLayer {
+                layer_id,
+                table: sources.table_name(layer_id),
                 config: part
-                    .code()
-                    .or_else(|| sources.before_file.get(&slot).cloned())
+                    .code_config()
+                    .or_else(|| sources.before_file.get(&layer_id).cloned())
                     .unwrap_or_else(|| part.config()),
             })
             .collect();
@@ -242,10 +246,10 @@ impl Code {
 
     /// Merges these sections into the code's settings, and returns the change. `known` returns the
     /// result for a layer whose table need not be parsed again.
-    fn under(
+    fn merge(
         &self,
         sections: &[Section<'_>],
-        known: impl Fn(Slot, &PartConfig) -> Option<PartConfig>,
+        known: impl Fn(LayerId, &PartConfig) -> Option<PartConfig>,
     ) -> Result<Change, SettingsError> {
         let mut sources = self.sources.clone();
         let mut configs = Configs::new();
@@ -255,30 +259,31 @@ impl Code {
             sources.file_preset = section.preset()?.or(sources.file_preset);
         }
         let preset = sources.file_preset.map_or_else(Vec::new, Preset::configs);
-        for CodePart {
-            slot,
+        for CodeLayer {
+            layer_id,
             table,
             config: code,
         } in &self.parts
         {
-            let in_preset = preset.iter().any(|config| config.kind() == slot.kind);
+            let in_preset = preset.iter().any(|config| config.kind() == layer_id.kind);
             let mut naming = sections
                 .iter()
                 .filter(|each| each.entries.contains_key(&**table));
             if in_preset || naming.clone().next().is_some() {
                 let base = || {
                     if in_preset {
-                        code.cleared()
+                        code.base_for_preset()
                     } else {
                         code.clone()
                     }
                 };
-                let read = || naming.try_fold(base(), |base, section| section.over(&base, table));
-                configs.insert(*slot, known(*slot, code).map_or_else(read, Ok)?);
-                sources.before_file.insert(*slot, code.clone());
-            } else if last_file.contains_key(slot) {
+                let read =
+                    || naming.try_fold(base(), |base, section| section.merge_into(&base, table));
+                configs.insert(*layer_id, known(*layer_id, code).map_or_else(read, Ok)?);
+                sources.before_file.insert(*layer_id, code.clone());
+            } else if last_file.contains_key(layer_id) {
                 // No source names this layer any more.
-                configs.insert(*slot, code.clone());
+                configs.insert(*layer_id, code.clone());
             }
         }
         Ok(Change { configs, sources })
@@ -294,7 +299,7 @@ impl Code {
                 keys.is_ok_and(|keys| keys.contains_key(name))
             };
             let part = self.parts.iter().find(|part| part.table == kind)?;
-            written(&part.config)
+            to_table(&part.config)
                 .remove(name)
                 .filter(|_| !sections.iter().any(sets_it))
         });

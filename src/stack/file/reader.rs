@@ -13,14 +13,14 @@ use toml::Value;
 
 /// A value that was rejected.
 #[derive(Debug)]
-pub(super) struct Misread {
+pub(super) struct ReadError {
     /// The keys, and the positions in lists, that lead to the value.
     pub(super) path: Vec<String>,
-    pub(super) why: Why,
+    pub(super) expectation: Expectation,
 }
 
 #[derive(Debug)]
-pub(super) enum Why {
+pub(super) enum Expectation {
     /// The value must have this form.
     Form(String),
     /// The value must be one of these choices.
@@ -29,13 +29,13 @@ pub(super) enum Why {
     Name(&'static [&'static str]),
 }
 
-pub(super) fn read<T: for<'de> Deserialize<'de>>(value: &Value) -> Result<T, Misread> {
+pub(super) fn read<T: for<'de> Deserialize<'de>>(value: &Value) -> Result<T, ReadError> {
     let step = None;
     T::deserialize(Reader { value, step })
 }
 
 /// Reads a boolean: `true` or `false`, also as text, `"on"` or `"off"`.
-pub(super) fn switch(value: &Value) -> Option<bool> {
+pub(super) fn boolean(value: &Value) -> Option<bool> {
     match value {
         Value::Boolean(is_on) => Some(*is_on),
         Value::String(text) => match &*text.trim().to_lowercase() {
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Adds this value's step to the path of an error.
-    fn place<T>(self, result: Result<T, Misread>) -> Result<T, Misread> {
+    fn add_step<T>(self, result: Result<T, ReadError>) -> Result<T, ReadError> {
         result.map_err(|error| match self.step {
             Some(Step::Key(key)) => error.within(key),
             Some(Step::Position(position)) => error.within(&position.to_string()),
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn list<'de, V: Visitor<'de>>(items: &[Value], visitor: V) -> Result<V::Value, Misread> {
+    fn list<'de, V: Visitor<'de>>(items: &[Value], visitor: V) -> Result<V::Value, ReadError> {
         let items = items
             .iter()
             .enumerate()
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl IntoDeserializer<'_, Misread> for Reader<'_> {
+impl IntoDeserializer<'_, ReadError> for Reader<'_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -94,10 +94,10 @@ impl IntoDeserializer<'_, Misread> for Reader<'_> {
 
 macro_rules! whole_numbers {
     ($($method:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
             let text = self.value.as_str().map(|text| text.trim().replace('_', ""));
             match text.and_then(|text| text.parse().ok()) {
-                Some(number) => self.place(visitor.visit_i64(number)),
+                Some(number) => self.add_step(visitor.visit_i64(number)),
                 None => self.deserialize_any(visitor),
             }
         }
@@ -105,10 +105,10 @@ macro_rules! whole_numbers {
 }
 
 impl<'de> Deserializer<'de> for Reader<'_> {
-    type Error = Misread;
+    type Error = ReadError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
-        self.place(match self.value {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
+        self.add_step(match self.value {
             Value::String(text) => visitor.visit_str(text),
             Value::Integer(number) => visitor.visit_i64(*number),
             Value::Float(number) => visitor.visit_f64(*number),
@@ -126,20 +126,20 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 
     whole_numbers!(deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
-        match switch(self.value) {
-            Some(is_on) => self.place(visitor.visit_bool(is_on)),
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
+        match boolean(self.value) {
+            Some(is_on) => self.add_step(visitor.visit_bool(is_on)),
             None => self.deserialize_any(visitor),
         }
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         let items = match self.value {
             Value::Array(items) => items,
-            off if switch(off) == Some(false) => &[][..],
+            off if boolean(off) == Some(false) => &[][..],
             one => std::slice::from_ref(one),
         };
-        self.place(Self::list(items, visitor))
+        self.add_step(Self::list(items, visitor))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -147,7 +147,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         _name: &'static str,
         choices: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Misread> {
+    ) -> Result<V::Value, ReadError> {
         let typed = match self.value {
             Value::String(name) => Some((name, None)),
             Value::Table(keys) if keys.len() == 1 => keys
@@ -159,16 +159,16 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         let choice = typed.and_then(|(typed, settings)| {
             let name = choices
                 .iter()
-                .find(|name| letters(name).eq(letters(typed)))?;
+                .find(|name| normalized(name).eq(normalized(typed)))?;
             Some(Choice { name, settings })
         });
-        self.place(match choice {
+        self.add_step(match choice {
             Some(choice) => visitor.visit_enum(choice),
-            None => Err(Why::Choice(choices).into()),
+            None => Err(Expectation::Choice(choices).into()),
         })
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misread> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         visitor.visit_some(self)
     }
 
@@ -176,7 +176,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         self,
         _name: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Misread> {
+    ) -> Result<V::Value, ReadError> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -187,7 +187,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 }
 
 /// Returns a name without its case and its separators.
-fn letters(name: &str) -> impl Iterator<Item = char> {
+fn normalized(name: &str) -> impl Iterator<Item = char> {
     name.chars()
         .filter(|letter| !" _-".contains(*letter))
         .map(|letter| letter.to_ascii_lowercase())
@@ -200,33 +200,33 @@ struct Choice<'a> {
 }
 
 impl<'de> EnumAccess<'de> for Choice<'_> {
-    type Error = Misread;
+    type Error = ReadError;
     type Variant = Self;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Misread> {
-        let name = IntoDeserializer::<Misread>::into_deserializer(self.name);
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), ReadError> {
+        let name = IntoDeserializer::<ReadError>::into_deserializer(self.name);
         Ok((seed.deserialize(name)?, self))
     }
 }
 
 impl<'de> VariantAccess<'de> for Choice<'_> {
-    type Error = Misread;
+    type Error = ReadError;
 
-    fn unit_variant(self) -> Result<(), Misread> {
+    fn unit_variant(self) -> Result<(), ReadError> {
         match self.settings.map(|settings| settings.value) {
             None => Ok(()),
             Some(Value::Table(keys)) if keys.is_empty() => Ok(()),
             Some(Value::Array(items)) if items.is_empty() => Ok(()),
-            Some(_) => Err(Why::Form(format!("\"{}\"", self.name)).into()),
+            Some(_) => Err(Expectation::Form(format!("\"{}\"", self.name)).into()),
         }
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Misread> {
-        let form = || Why::Form(format!("a table such as {{ {} = .. }}", self.name));
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, ReadError> {
+        let form = || Expectation::Form(format!("a table such as {{ {} = .. }}", self.name));
         seed.deserialize(self.settings.ok_or_else(form)?)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Misread> {
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, ReadError> {
         self.struct_variant(&[], visitor)
     }
 
@@ -234,27 +234,27 @@ impl<'de> VariantAccess<'de> for Choice<'_> {
         self,
         known: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Misread> {
+    ) -> Result<V::Value, ReadError> {
         let has_keys =
             |settings: &Reader<'_>| settings.value.is_table() || settings.value.is_array();
         let Some(settings) = self.settings.filter(has_keys) else {
             let name = self.name;
             let keys = known.join(" = .., ");
             let form = format!("a table such as {{ {name} = {{ {keys} = .. }} }}");
-            return Err(Why::Form(form).into());
+            return Err(Expectation::Form(form).into());
         };
         let keys = settings.value.as_table().into_iter().flatten();
         match keys
             .map(|(key, _)| key)
             .find(|key| !known.contains(&&***key))
         {
-            Some(unknown) => settings.place(Err(Error::unknown_field(unknown, known))),
+            Some(unknown) => settings.add_step(Err(Error::unknown_field(unknown, known))),
             None => settings.deserialize_any(visitor),
         }
     }
 }
 
-impl Misread {
+impl ReadError {
     fn within(mut self, step: &str) -> Self {
         self.path.insert(0, step.to_owned());
         self
@@ -273,20 +273,20 @@ impl Misread {
             "a boolean" => "true or false".to_owned(),
             _ => expected,
         };
-        Why::Form(form).into()
+        Expectation::Form(form).into()
     }
 }
 
-impl From<Why> for Misread {
-    fn from(why: Why) -> Self {
+impl From<Expectation> for ReadError {
+    fn from(expectation: Expectation) -> Self {
         let path = Vec::new();
-        Self { path, why }
+        Self { path, expectation }
     }
 }
 
-impl Error for Misread {
+impl Error for ReadError {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Why::Form(format!("valid: {message}")).into()
+        Expectation::Form(format!("valid: {message}")).into()
     }
 
     fn invalid_type(_: Unexpected<'_>, expected: &dyn Expected) -> Self {
@@ -302,18 +302,18 @@ impl Error for Misread {
     }
 
     fn unknown_field(name: &str, known: &'static [&'static str]) -> Self {
-        Self::from(Why::Name(known)).within(name)
+        Self::from(Expectation::Name(known)).within(name)
     }
 
     fn missing_field(name: &'static str) -> Self {
-        Why::Form(format!("a table with `{name}`")).into()
+        Expectation::Form(format!("a table with `{name}`")).into()
     }
 }
 
-impl fmt::Display for Misread {
+impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
 }
 
-impl std::error::Error for Misread {}
+impl std::error::Error for ReadError {}

@@ -11,11 +11,11 @@ use crate::telemetry::{Gauge, Scope, event, minor_event, warning};
 
 use super::SettingsError;
 use super::document::Origin;
-use super::error::short;
-use super::section::{KEYS, Section, written};
+use super::error::quotable;
+use super::section::{KEYS, Section, to_table};
 
 /// The maximum number of changes or tables that a report names.
-const NAMED: usize = 20;
+const MAX_NAMED: usize = 20;
 
 /// The keys that lead to a table, such as `payments` and `retry`.
 pub(super) type Path = Vec<String>;
@@ -95,20 +95,20 @@ impl Differences {
         }
         let before: Vec<_> = stack.parts().iter().map(Part::config).collect();
         change();
-        for ((table, part), old) in stack.tables().zip(before) {
+        for ((table, part), old) in stack.layers_with_ids().zip(before) {
             let new = part.config();
             if new == old {
                 continue;
             }
-            let old = written(&old);
-            let new = written(&new);
+            let old = to_table(&old);
+            let new = to_table(&new);
             for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
                 let text =
                     |value: Option<&Value>| value.map_or("default".to_owned(), Value::to_string);
                 let old = text(old.get(key));
                 let new = text(new.get(key));
                 if old != new {
-                    self.push(format!("{}.{table}.{key}: {old} -> {new}", short(name)));
+                    self.push(format!("{}.{table}.{key}: {old} -> {new}", quotable(name)));
                 }
             }
         }
@@ -119,14 +119,14 @@ impl Differences {
         if sections.len() < 2 {
             return;
         }
-        for (slot, table) in stack.table_names() {
+        for (layer_id, table) in stack.table_names() {
             let mut earlier = BTreeMap::new();
             for section in sections {
                 let origin = &section.document.origin;
-                for (key, value) in section.settings(&table, slot.kind).unwrap_or_default() {
+                for (key, value) in section.settings(&table, layer_id.kind).unwrap_or_default() {
                     let loser = earlier.insert(key.clone(), (origin, value.clone()));
                     if let Some((loser, _)) = loser.filter(|(_, lost)| *lost != value) {
-                        let name = short(stack.name());
+                        let name = quotable(stack.name());
                         self.push(format!("{name}.{table}.{key}: {origin} overrides {loser}"));
                     }
                 }
@@ -136,14 +136,14 @@ impl Differences {
 
     fn push(&mut self, line: String) {
         if !self.is_full() {
-            let is_last = self.0.len() == NAMED;
+            let is_last = self.0.len() == MAX_NAMED;
             self.0
                 .push(if is_last { "and more".to_owned() } else { line });
         }
     }
 
     fn is_full(&self) -> bool {
-        self.0.len() > NAMED
+        self.0.len() > MAX_NAMED
     }
 }
 
@@ -154,7 +154,7 @@ pub(super) struct Unused(Lock<UnusedTables>);
 #[derive(Debug)]
 struct UnusedTables {
     paths: BTreeSet<Path>,
-    count: Level,
+    count: CountGauge,
 }
 
 impl Unused {
@@ -165,7 +165,7 @@ impl Unused {
         );
         Self(Lock::new(UnusedTables {
             paths: BTreeSet::new(),
-            count: Level::new(gauge),
+            count: CountGauge::new(gauge),
         }))
     }
 
@@ -189,8 +189,8 @@ impl Unused {
         let mut paths = all.paths.iter().filter(|path| with_keys || !is_key(path));
         let mut names: Vec<_> = paths
             .by_ref()
-            .take(NAMED)
-            .map(|path| short(&path.join(".")))
+            .take(MAX_NAMED)
+            .map(|path| quotable(&path.join(".")))
             .collect();
         let more = paths.count();
         if more > 0 {
@@ -212,12 +212,12 @@ pub(super) fn owned(path: &[&str]) -> Path {
 
 /// A gauge that is set to a count. It returns to zero when it is dropped.
 #[derive(Debug)]
-pub(super) struct Level {
+pub(super) struct CountGauge {
     gauge: Gauge,
     value: f64,
 }
 
-impl Level {
+impl CountGauge {
     const fn new(gauge: Gauge) -> Self {
         Self { gauge, value: 0.0 }
     }
@@ -237,7 +237,7 @@ impl Level {
     }
 }
 
-impl Drop for Level {
+impl Drop for CountGauge {
     fn drop(&mut self) {
         self.set(0);
     }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use toml::{Table, Value};
 
 use crate::error::ConfigError;
-use crate::stack::slot::TableName;
+use crate::stack::layer_id::TableName;
 use crate::stack::{PartConfig, Preset};
 use crate::time::Instant;
 use crate::value::Rate;
-use crate::value::present_name as present;
+use crate::value::current_name;
 
 use super::SettingsError;
 use super::document::Document;
 use super::names::nearest;
-use super::reader::{Misread, Why, read, switch};
+use super::reader::{Expectation, ReadError, boolean, read};
 use super::report::owned;
 
 /// The keys that a section can have beside the names of layers.
@@ -83,7 +83,7 @@ impl<'a> Section<'a> {
             self.path_to(&[name, "timeout"]).join(".")
         );
         self.get(name)
-            .ok_or_else(|| self.wrong_value(&[name], &allowed))
+            .ok_or_else(|| self.invalid_value(&[name], &allowed))
     }
 
     pub(super) fn path_to<'p>(&self, inner: &[&'p str]) -> Vec<&'p str>
@@ -106,19 +106,19 @@ impl<'a> Section<'a> {
     /// Returns when a `chaos` table last changed.
     pub(super) fn since(&self, table: &str) -> Option<Instant> {
         let path = owned(&self.path_to(&[table]));
-        let (_, since) = self.document.faults.get(&path)?;
+        let (_, since) = self.document.chaos_tables.get(&path)?;
         Some(*since)
     }
 
     /// Returns the `chaos` tables in this section and below it, with their paths.
-    pub(super) fn faults(&self) -> Vec<(Vec<String>, Value)> {
+    pub(super) fn chaos_tables(&self) -> Vec<(Vec<String>, Value)> {
         let mut found = Vec::new();
         for (name, value) in self.entries {
             // Layers are named in a stack's table (depth 1), or in a key's table (depth 3).
             if matches!(self.path.len(), 1 | 3) && name.starts_with("chaos") {
                 found.push((owned(&self.path_to(&[name])), value.clone()));
             } else if let Some(inner) = self.get(name).filter(|_| self.path.len() < 3) {
-                found.extend(inner.faults());
+                found.extend(inner.chaos_tables());
             }
         }
         found
@@ -129,14 +129,14 @@ impl<'a> Section<'a> {
             .get(PRESET)
             .map(read)
             .transpose()
-            .map_err(|error| self.misread(PRESET, &error.path, &error.why))
+            .map_err(|error| self.read_error(PRESET, &error.path, &error.expectation))
     }
 
     pub(super) fn is_optional(&self) -> Result<bool, SettingsError> {
         let Some(value) = self.entries.get(OPTIONAL) else {
             return Ok(false);
         };
-        switch(value).ok_or_else(|| self.wrong_value(&[OPTIONAL], "true or false"))
+        boolean(value).ok_or_else(|| self.invalid_value(&[OPTIONAL], "true or false"))
     }
 
     /// Returns the settings in a layer's table. Former names of settings are replaced by the
@@ -147,7 +147,7 @@ impl<'a> Section<'a> {
         let keys = match self.entries.get(table) {
             None => return Ok(Table::new()),
             Some(Value::Table(keys)) => keys,
-            Some(value) => match (switch(value), main) {
+            Some(value) => match (boolean(value), main) {
                 // Set both `on` and `share`, so that the effect does not depend on the code's
                 // settings.
                 (is_on, _) if kind == "switch" => {
@@ -163,21 +163,29 @@ impl<'a> Section<'a> {
                 (None, None) => {
                     let header = self.path_to(&[table]).join(".");
                     let allowed = format!("\"off\", or a table of settings: [{header}]");
-                    return Err(self.wrong_value(&[table], &allowed));
+                    return Err(self.invalid_value(&[table], &allowed));
                 }
             },
         };
-        let is_twice = |name: &&String| present(name) != *name && keys.contains_key(present(name));
+        let is_twice =
+            |name: &&String| current_name(name) != *name && keys.contains_key(current_name(name));
         if let Some(name) = keys.keys().find(is_twice) {
-            let allowed = format!("left out, because `{}` is the same setting", present(name));
-            return Err(self.wrong_value(&[table, name], &allowed));
+            let allowed = format!(
+                "left out, because `{}` is the same setting",
+                current_name(name)
+            );
+            return Err(self.invalid_value(&[table, name], &allowed));
         }
-        Ok(with_present_names(keys.clone()))
+        Ok(with_current_names(keys.clone()))
     }
 
     /// Returns `base` with this section's settings for the layer merged into it.
-    pub(super) fn over(&self, base: &PartConfig, table: &str) -> Result<PartConfig, SettingsError> {
-        let mut keys = written(base);
+    pub(super) fn merge_into(
+        &self,
+        base: &PartConfig,
+        table: &str,
+    ) -> Result<PartConfig, SettingsError> {
+        let mut keys = to_table(base);
         // Unset settings stay unset, so that they are derived from this section's settings.
         let unset = base.unset();
         keys.retain(|name, _| !unset.contains(&name));
@@ -195,7 +203,7 @@ impl<'a> Section<'a> {
         keys.extend(own);
         config(base.kind(), keys).map_err(|error| {
             let within_part = error.path.get(1..).unwrap_or_default();
-            self.misread(table, within_part, &error.why)
+            self.read_error(table, within_part, &error.expectation)
         })
     }
 
@@ -219,7 +227,7 @@ impl<'a> Section<'a> {
             .into_iter()
             .chain(path.iter().map(String::as_str))
             .collect();
-        Some(self.wrong_value(&path, allowed))
+        Some(self.invalid_value(&path, allowed))
     }
 
     /// Reports a setting from the code that contradicts this section.
@@ -229,22 +237,26 @@ impl<'a> Section<'a> {
         error: &ConfigError,
         allowed: &str,
     ) -> SettingsError {
-        let field = self.path_to(&[table, present(error.field())]).join(".");
-        let error = SettingsError::wrong_value(&field, error.value(), allowed);
+        let field = self
+            .path_to(&[table, current_name(error.field())])
+            .join(".");
+        let error = SettingsError::invalid_value(&field, error.value(), allowed);
         self.document
             .at(self.document.find(&self.path).key_start, error)
     }
 
-    fn misread(&self, key: &str, inner: &[String], why: &Why) -> SettingsError {
+    fn read_error(&self, key: &str, inner: &[String], expectation: &Expectation) -> SettingsError {
         let path: Vec<_> = [key]
             .into_iter()
             .chain(inner.iter().map(String::as_str))
             .collect();
-        match why {
-            Why::Form(form) => self.wrong_value(&path, form),
-            Why::Choice(all) => self.wrong_value(&path, &format!("one of `{}`", all.join("`, `"))),
-            Why::Name(known) => {
-                let known: Vec<_> = known.iter().map(|name| present(name)).collect();
+        match expectation {
+            Expectation::Form(form) => self.invalid_value(&path, form),
+            Expectation::Choice(all) => {
+                self.invalid_value(&path, &format!("one of `{}`", all.join("`, `")))
+            }
+            Expectation::Name(known) => {
+                let known: Vec<_> = known.iter().map(|name| current_name(name)).collect();
                 let nearest = path.last().and_then(|name| nearest(name, &known));
                 let missing = "there is no such setting";
                 self.document
@@ -253,36 +265,36 @@ impl<'a> Section<'a> {
         }
     }
 
-    fn wrong_value(&self, inner: &[&str], allowed: &str) -> SettingsError {
-        self.document.wrong_value(&self.path_to(inner), allowed)
+    fn invalid_value(&self, inner: &[&str], allowed: &str) -> SettingsError {
+        self.document.invalid_value(&self.path_to(inner), allowed)
     }
 }
 
 /// Reads the settings of a layer.
-pub(super) fn config(kind: &str, keys: Table) -> Result<PartConfig, Misread> {
+pub(super) fn config(kind: &str, keys: Table) -> Result<PartConfig, ReadError> {
     read(&Table::from_iter([(kind.to_owned(), keys.into())]).into())
 }
 
 /// Serializes a layer's settings to a table, with the current names of the settings. Some defaults
 /// are left out.
-pub(super) fn written(config: &PartConfig) -> Table {
+pub(super) fn to_table(config: &PartConfig) -> Table {
     match Table::try_from(config).map(|mut root| root.remove(config.kind())) {
-        Ok(Some(Value::Table(keys))) => with_present_names(keys),
+        Ok(Some(Value::Table(keys))) => with_current_names(keys),
         other => unreachable!("settings were written as {other:?}"),
     }
 }
 
-fn with_present_names(keys: Table) -> Table {
+fn with_current_names(keys: Table) -> Table {
     keys.into_iter()
-        .map(|(name, value)| (present(&name).to_owned(), value))
+        .map(|(name, value)| (current_name(&name).to_owned(), value))
         .collect()
 }
 
 /// Returns the path to a setting, which may be in an inner table or in a list of limits.
 fn find(value: &Value, name: &str) -> Option<Vec<String>> {
-    let name = present(name);
+    let name = current_name(name);
     let within = |step: String, inner: &Value| Some([vec![step], find(inner, name)?].concat());
-    let is_wrong_limit = |limit: &Value| {
+    let is_invalid_limit = |limit: &Value| {
         let error = read::<Rate>(limit)
             .ok()
             .and_then(|rate| rate.validate().err());
@@ -294,9 +306,9 @@ fn find(value: &Value, name: &str) -> Option<Vec<String>> {
             .iter()
             .find_map(|(key, inner)| within(key.clone(), inner)),
         Value::Array(limits) => {
-            let position = limits.iter().position(is_wrong_limit)?;
+            let position = limits.iter().position(is_invalid_limit)?;
             within(position.to_string(), limits.get(position)?)
         }
-        limit => is_wrong_limit(limit).then(Vec::new),
+        limit => is_invalid_limit(limit).then(Vec::new),
     }
 }

@@ -11,7 +11,7 @@ use crate::time::{self, Instant};
 
 use super::document::{Document, Origin};
 use super::plan::Plan;
-use super::report::{Applied, Differences, Level, report};
+use super::report::{Applied, CountGauge, Differences, report};
 use super::section::Section;
 use super::text::{self, Contents};
 use super::{SettingsError, tables};
@@ -27,15 +27,15 @@ struct Source {
     origin: Origin,
     id: Id,
     /// The settings that currently apply, and the time of their load.
-    good: Option<(Arc<Document>, Instant)>,
+    current: Option<(Arc<Document>, Instant)>,
     /// The error of the last change, and the time of the first of consecutive errors.
     rejected: Option<(SettingsError, Instant)>,
-    gauge: Level,
+    gauge: CountGauge,
     /// The last contents of a file.
     seen: Option<Contents>,
     /// True if the rejected contents should be tried again. A new stack, or a change of another
     /// source, may have made them valid.
-    is_due: bool,
+    should_retry: bool,
 }
 
 /// The priority of a source's kind, and its name among the sources of that kind.
@@ -85,11 +85,11 @@ impl SourceList {
         &mut self,
         origin: &Origin,
         contents: Contents,
-        may_be_cut: bool,
+        may_be_truncated: bool,
         stacks: &[StackHandle],
         phase: Phase,
     ) -> Result<Applied, SettingsError> {
-        let source = self.get(origin).filter(|_| may_be_cut);
+        let source = self.get(origin).filter(|_| may_be_truncated);
         let document = text::decode(&contents)
             .and_then(|text| {
                 if let Some(source) = source {
@@ -106,7 +106,7 @@ impl SourceList {
         if self.get(origin).is_some() {
             let source = self.entry(origin);
             source.seen = Some(contents);
-            source.is_due = false;
+            source.should_retry = false;
         }
         result
     }
@@ -134,7 +134,7 @@ impl SourceList {
     /// Returns true if a load of these contents would have the same result as the last one.
     pub(super) fn has_seen(&self, origin: &Origin, contents: &Contents) -> bool {
         self.get(origin)
-            .is_some_and(|source| !source.is_due && source.seen.as_ref() == Some(contents))
+            .is_some_and(|source| !source.should_retry && source.seen.as_ref() == Some(contents))
     }
 
     /// Returns the error that these contents had at the last load.
@@ -148,7 +148,7 @@ impl SourceList {
     /// Applies all sources to a new stack. If they contradict its code, it keeps the settings of
     /// the code. In that case, returns a closure that reports the error. Call it after releasing
     /// the lock.
-    pub(in crate::stack) fn welcome(
+    pub(in crate::stack) fn apply_to_new_stack(
         &mut self,
         stack: &StackHandle,
     ) -> Option<impl FnOnce() + use<>> {
@@ -176,11 +176,11 @@ impl SourceList {
     pub(in crate::stack) fn states(&self) -> Vec<SourceState> {
         let state = |source: &Source| SourceState {
             name: source.origin.to_string(),
-            applied: source.good.as_ref().map(|(_, at)| *at),
+            applied: source.current.as_ref().map(|(_, at)| *at),
             rejected: (source.rejected.as_ref()).map(|(error, since)| (error.to_string(), *since)),
             unused: source
                 .document()
-                .map_or_else(Vec::new, |good| good.unused.names(true)),
+                .map_or_else(Vec::new, |current| current.unused.names(true)),
         };
         self.0.iter().map(state).collect()
     }
@@ -196,7 +196,7 @@ impl SourceList {
     ) -> Result<Applied, SettingsError> {
         let source = self.0.iter().find(|source| source.id == *id);
         let last = source.and_then(Source::document).cloned();
-        let new = new.map(|new| Arc::new(with_dates(new, last.as_deref())));
+        let new = new.map(|new| Arc::new(with_change_times(new, last.as_deref())));
         let unused = match &new {
             Some(new) => tables::check(new, last.as_deref(), stacks)?,
             None => BTreeSet::new(),
@@ -232,7 +232,7 @@ impl SourceList {
             .as_ref()
             .map_or_else(Vec::new, |new| new.unused.names(false));
         if let Some(source) = self.0.iter_mut().find(|source| source.id == *id) {
-            source.good = new.map(|new| (new, time::now()));
+            source.current = new.map(|new| (new, time::now()));
         }
         self.retry_rejected();
         Ok(Applied {
@@ -247,7 +247,7 @@ impl SourceList {
     fn retry_rejected(&mut self) {
         for source in &mut self.0 {
             let error = source.rejected.as_ref();
-            source.is_due |= error.is_some_and(|(error, _)| error.field().is_some());
+            source.should_retry |= error.is_some_and(|(error, _)| error.field().is_some());
         }
     }
 
@@ -282,18 +282,18 @@ impl SourceList {
 impl Source {
     fn new(origin: &Origin, id: Id) -> Self {
         Self {
-            gauge: Level::of_rejection(origin),
+            gauge: CountGauge::of_rejection(origin),
             origin: origin.clone(),
             id,
-            good: None,
+            current: None,
             rejected: None,
             seen: None,
-            is_due: false,
+            should_retry: false,
         }
     }
 
     fn document(&self) -> Option<&Arc<Document>> {
-        self.good.as_ref().map(|(document, _)| document)
+        self.current.as_ref().map(|(document, _)| document)
     }
 
     fn record(&mut self, error: Option<&SettingsError>) {
@@ -319,13 +319,13 @@ impl Source {
 
 /// Records when each `chaos` table last changed, so that its faults end at the same time in stacks
 /// that are built later.
-fn with_dates(mut new: Document, last: Option<&Document>) -> Document {
-    for (path, table) in Section::root(&new).faults() {
-        let since = match last.and_then(|last| last.faults.get(&path)) {
+fn with_change_times(mut new: Document, last: Option<&Document>) -> Document {
+    for (path, table) in Section::root(&new).chaos_tables() {
+        let since = match last.and_then(|last| last.chaos_tables.get(&path)) {
             Some((before, since)) if *before == table => *since,
             _ => time::now(),
         };
-        new.faults.insert(path, (table, since));
+        new.chaos_tables.insert(path, (table, since));
     }
     new
 }

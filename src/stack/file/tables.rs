@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use toml::Table;
 
 use crate::stack::StackHandle;
-use crate::stack::slot::TableName;
+use crate::stack::layer_id::TableName;
 
 use super::SettingsError;
 use super::document::Document;
 use super::names::{misspelled, nearest};
-use super::reader::{Misread, Why};
+use super::reader::{Expectation, ReadError};
 use super::report::Path;
 use super::section::{KEYS, OPTIONAL, PRESET, Section, config};
 
 /// The maximum number of unknown names that are checked for typos. It keeps the time of a load
 /// linear.
-const COMPARED: usize = 32;
+const MAX_TYPO_CHECKS: usize = 32;
 
 /// Checks a document, and returns the tables that no stack has used so far. `last` is the previous
 /// document of the same source.
@@ -37,7 +37,7 @@ pub(super) fn check(
     }
     let known: Vec<_> = by_name.keys().map(|name| &**name).collect();
     let mut unused = BTreeSet::new();
-    let mut compared = 0..COMPARED;
+    let mut typo_checks = 0..MAX_TYPO_CHECKS;
     for name in document.stacks.keys() {
         let section = Section::root(document).table(name)?;
         let mut check = Check {
@@ -46,7 +46,7 @@ pub(super) fn check(
             last,
             unused: &mut unused,
         };
-        if check.stacks.is_empty() && check.is_strict(&[name]) && compared.next().is_some() {
+        if check.stacks.is_empty() && check.is_strict(&[name]) && typo_checks.next().is_some() {
             if let Some(meant) = misspelled(name, &known) {
                 let missing = "there is no stack with this name";
                 let error = document.unknown(&[name], missing, Some(meant), known);
@@ -76,7 +76,7 @@ impl Check<'_> {
         let has_no_keys = self.stacks.iter().all(|stack| stack.keys.is_none());
         if has_no_keys && !self.stacks.is_empty() && self.is_strict(&path) {
             let allowed = "left out, because this stack is not a `PerKeyLayer`";
-            return Err(stack.document.wrong_value(&path, allowed));
+            return Err(stack.document.invalid_value(&path, allowed));
         }
         let keys = stack.table(KEYS)?;
         for key in keys.entries.keys() {
@@ -102,10 +102,10 @@ impl Check<'_> {
         {
             let path = section.path_to(&[table]);
             if !own.iter().any(|name| name == table) {
-                let may_come = self.stacks.is_empty() || !self.is_strict(&path);
-                match kind_of(table).filter(|_| may_come) {
-                    Some(kind) => check_alone(section, table, kind)?,
-                    None => return Err(self.no_such_part(section, table, &own)),
+                let may_be_added = self.stacks.is_empty() || !self.is_strict(&path);
+                match kind_of(table).filter(|_| may_be_added) {
+                    Some(kind) => check_without_stack(section, table, kind)?,
+                    None => return Err(self.no_such_layer(section, table, &own)),
                 }
             }
             let was_unused = self.last.is_some_and(|last| last.unused.contains(&path));
@@ -129,7 +129,12 @@ impl Check<'_> {
         !was_there && !self.is_optional
     }
 
-    fn no_such_part(&self, section: &Section<'_>, table: &str, own: &[TableName]) -> SettingsError {
+    fn no_such_layer(
+        &self,
+        section: &Section<'_>,
+        table: &str,
+        own: &[TableName],
+    ) -> SettingsError {
         let all = [kinds(), &[PRESET]].concat();
         let known = match self.stacks {
             [] => all.clone(),
@@ -157,14 +162,18 @@ impl Check<'_> {
 /// Checks the table of a layer that no stack has yet. Most ranges depend on the code's settings,
 /// and are checked when the stack is built. Only an invalid zero is rejected here, because it is
 /// invalid in every stack.
-fn check_alone(section: &Section<'_>, table: &str, kind: &str) -> Result<(), SettingsError> {
+fn check_without_stack(
+    section: &Section<'_>,
+    table: &str,
+    kind: &str,
+) -> Result<(), SettingsError> {
     let Ok(default) = config(kind, Table::new()) else {
         let allowed = "left out, because the program was built without the feature of this part";
         return Err(section
             .document
-            .wrong_value(&section.path_to(&[table]), allowed));
+            .invalid_value(&section.path_to(&[table]), allowed));
     };
-    let Err(error) = section.over(&default, table)?.validate() else {
+    let Err(error) = section.merge_into(&default, table)?.validate() else {
         return Ok(());
     };
     let is_zero = matches!(error.allowed(), "at least 1" | "above zero");
@@ -186,8 +195,8 @@ fn kind_of(table: &str) -> Option<&'static str> {
 /// Returns all kinds of layers. They are taken from the deserializer's error for an unknown kind.
 fn kinds() -> &'static [&'static str] {
     match config("", Table::new()) {
-        Err(Misread {
-            why: Why::Choice(kinds),
+        Err(ReadError {
+            expectation: Expectation::Choice(kinds),
             ..
         }) => kinds,
         other => unreachable!("a part without a kind was read as {other:?}"),

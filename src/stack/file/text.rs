@@ -84,8 +84,9 @@ pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
 pub(super) fn check_end(text: &str, last: &str) -> Result<(), SettingsError> {
     let has_end = |text: &str| text.trim_end_matches([' ', '\t']).ends_with('\n');
     let is_start_of_last = last.strip_prefix(text).is_some_and(|rest| !rest.is_empty());
-    let is_cut = (has_end(last) && !has_end(text)) || (is_start_of_last && !text.ends_with('\n'));
-    if is_cut {
+    let is_truncated =
+        (has_end(last) && !has_end(text)) || (is_start_of_last && !text.ends_with('\n'));
+    if is_truncated {
         let why = "the file ends within a line, as after a write that stopped; \
                    if it is complete, add a line break at its end";
         return Err(SettingsError::unreadable(why).after(text));
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn all_encodings_with_a_mark_give_the_same_text() {
+    fn all_supported_encodings_give_the_same_text() {
         let text = "# größer 🦀\r\n[payments]\r\n";
         for bytes in [
             text.as_bytes().to_vec(),
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn undecodable_text_is_named_with_its_line() {
+    fn decoding_error_has_its_line_and_column() {
         let code_page = b"[payments]\n# gr\xF6\xDFer\n";
         assert!(error(code_page).starts_with("f:2:5: this character is not UTF-8"));
         let unmarked: Vec<u8> = "ab".encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 
 /// The time for which a changed file must stay the same. Some programs empty a file, and then write
 /// it.
-const SETTLED: Duration = Duration::from_millis(250);
+const DEBOUNCE: Duration = Duration::from_millis(250);
 
 /// Applies a settings file whenever it changes; created by [`Registry::watch`].
 #[derive(Debug)]
@@ -46,7 +46,7 @@ async fn watch(registry: Registry, path: PathBuf) {
     loop {
         let mut contents = read(&path).await;
         while !registry.has_seen(&origin, &contents) {
-            sleep(SETTLED).await;
+            sleep(DEBOUNCE).await;
             let again = read(&path).await;
             if again == contents {
                 registry.reload(&origin, again);

@@ -24,8 +24,8 @@ use crate::sync::Lock;
 use crate::transport::Unsent;
 
 use super::Sending;
-use super::origin::Origin;
-use super::witness::Witness;
+use super::client_info::ClientInfo;
+use super::redirect_check::RedirectCheck;
 
 pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -97,7 +97,7 @@ pub(super) struct Original {
     timeout: Option<Duration>,
     /// True if a later middleware can read the extensions of an attempt. A client reads none but
     /// the timeout.
-    has_readers: bool,
+    keeps_extensions: bool,
 }
 
 impl Original {
@@ -108,31 +108,31 @@ impl Original {
         Self {
             url,
             timeout: request.timeout().copied(),
-            has_readers: false,
+            keeps_extensions: false,
         }
     }
 
     #[cfg(feature = "reqwest-middleware")]
     pub(super) fn for_chain(request: &reqwest::Request) -> Self {
         Self {
-            has_readers: true,
+            keeps_extensions: true,
             ..Self::for_client(request)
         }
     }
 
     /// Converts the method, URL and headers of an attempt. reqwest's conversion prints and parses
     /// the URL, which takes 7,600 instructions (`benches/server`, table `reqwest`).
-    fn restore(&self, head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
-        let convert = |head| reqwest::Request::try_from(http::Request::from_parts(head, ""));
-        if head.uri != self.url.as_str() {
-            return convert(head);
+    fn restore(&self, parts: http::request::Parts) -> reqwest::Result<reqwest::Request> {
+        let convert = |parts| reqwest::Request::try_from(http::Request::from_parts(parts, ""));
+        if parts.uri != self.url.as_str() {
+            return convert(parts);
         }
-        if self.has_readers {
-            return guess::reqwest::request_at(head, &self.url);
+        if self.keeps_extensions {
+            return guess::reqwest::request_at(parts, &self.url);
         }
-        let mut request = reqwest::Request::new(head.method, self.url.clone());
-        *request.headers_mut() = head.headers;
-        *request.version_mut() = head.version;
+        let mut request = reqwest::Request::new(parts.method, self.url.clone());
+        *request.headers_mut() = parts.headers;
+        *request.version_mut() = parts.version;
         if self.timeout.is_some() {
             *request.timeout_mut() = self.timeout;
         }
@@ -154,7 +154,7 @@ fn in_memory(body: &dyn Any) -> Option<&Bytes> {
 pub(super) struct Outgoing {
     request: reqwest::Request,
     /// `None` if this is the second request of one attempt, which only a cache's fetch can send.
-    witness: Option<Witness>,
+    redirect_check: Option<RedirectCheck>,
 }
 
 impl Outgoing {
@@ -164,19 +164,19 @@ impl Outgoing {
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let (head, body) = request.into_parts();
-        let mut witness = Witness::default();
+        let (parts, body) = request.into_parts();
+        let mut redirect_check = RedirectCheck::default();
         let body: Option<Body> = match in_memory(&body) {
-            Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
-            Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
-            None => Some(Body::wrap(witness.mark(body))),
+            Some(bytes) if bytes.is_empty() && parts.method.is_safe() => None,
+            Some(bytes) => Some(Bytes::from_owner(redirect_check.mark(bytes.clone())).into()),
+            None => Some(Body::wrap(redirect_check.mark(body))),
         };
-        let mut request = original.restore(head)?;
+        let mut request = original.restore(parts)?;
         *request.body_mut() = body;
-        witness.note(&request);
+        redirect_check.record_request(&request);
         Ok(Self {
             request,
-            witness: Some(witness),
+            redirect_check: Some(redirect_check),
         })
     }
 
@@ -190,8 +190,8 @@ impl Outgoing {
     {
         Box::pin(async move {
             let attempt = pin!(send(self.request));
-            match &mut self.witness {
-                Some(witness) => witness.watch(attempt).await,
+            match &mut self.redirect_check {
+                Some(redirect_check) => redirect_check.watch(attempt).await,
                 None => attempt.await,
             }
         })
@@ -252,8 +252,8 @@ struct Attempts<F: ?Sized> {
     /// The number of attempts that have started, minus those that provably were not sent.
     sent: Lock<u32>,
     /// When the request's own timeout expires, if that timeout was removed for a cache's fetch.
-    lifted: Lock<Option<Deadline>>,
-    origin: Origin,
+    request_deadline: Lock<Option<Deadline>>,
+    client_info: ClientInfo,
     original: Original,
     send: F,
 }
@@ -266,22 +266,22 @@ pub struct Transport<'a> {
 
 impl<'a> Transport<'a> {
     pub(super) fn new(
-        origin: Origin,
+        client_info: ClientInfo,
         original: Original,
         send: impl Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a,
     ) -> Self {
         let attempts = Arc::new(Attempts {
             sent: Lock::new(0),
-            lifted: Lock::new(None),
-            origin,
+            request_deadline: Lock::new(None),
+            client_info,
             original,
             send,
         });
         Self { attempts }
     }
 
-    pub(super) fn origin(&self) -> &Origin {
-        &self.attempts.origin
+    pub(super) fn client_info(&self) -> &ClientInfo {
+        &self.attempts.client_info
     }
 
     /// Returns whether any attempt so far can have run.
@@ -319,12 +319,12 @@ impl<'a> Transport<'a> {
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
         // Only a request with a timeout needs the lock.
-        let lifted = self
+        let request_deadline = self
             .attempts
             .original
             .timeout
-            .and_then(|_| *self.attempts.lifted.lock());
-        let response = Response::from(response.map(|body| match lifted {
+            .and_then(|_| *self.attempts.request_deadline.lock());
+        let response = Response::from(response.map(|body| match request_deadline {
             // A cache may forward a streamed body to the caller, so the caller's timeout must still
             // limit that body.
             Some(end) => {
@@ -342,9 +342,9 @@ impl<'a> Transport<'a> {
     /// Removes one caller's timeout from a cache's fetch, which the stack's own limits bound. It
     /// sets `Duration::MAX`, because with `None` the client's timeout would apply, and that may be
     /// shorter.
-    fn lift_timeout(&self, fetch: &mut reqwest::Request) {
+    fn remove_timeout(&self, fetch: &mut reqwest::Request) {
         let timeout = self.attempts.original.timeout;
-        *self.attempts.lifted.lock() = timeout.map(Deadline::within);
+        *self.attempts.request_deadline.lock() = timeout.map(Deadline::within);
         *fetch.timeout_mut() = timeout.map(|_| Duration::MAX);
     }
 }
@@ -370,12 +370,12 @@ where
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let fetch = CacheFetch::of(request.extensions());
-        let mut spare = None;
+        let mut unconditional_copy = None;
         let sent: Sent<'a> = match Outgoing::new(request, &self.attempts.original) {
             Ok(mut outgoing) => {
                 if let Some(fetch) = fetch {
-                    spare = Some(UnconditionalCopy::of(&outgoing.request, fetch));
-                    self.lift_timeout(&mut outgoing.request);
+                    unconditional_copy = Some(UnconditionalCopy::of(&outgoing.request, fetch));
+                    self.remove_timeout(&mut outgoing.request);
                 }
                 (self.attempts.send)(outgoing)
             }
@@ -384,7 +384,7 @@ where
         AttemptFuture {
             transport: self.clone(),
             sent,
-            spare,
+            unconditional_copy,
             is_counted: false,
         }
     }
@@ -395,7 +395,7 @@ pub struct AttemptFuture<'a> {
     transport: Transport<'a>,
     sent: Sent<'a>,
     /// A copy to send if the request is redirected and gets a 304. Only a cache's fetch has one.
-    spare: Option<UnconditionalCopy>,
+    unconditional_copy: Option<UnconditionalCopy>,
     /// True from the first poll, which sends the request.
     is_counted: bool,
 }
@@ -405,7 +405,7 @@ impl<'a> AttemptFuture<'a> {
         Self {
             transport,
             sent: Box::pin(async { Err(error.into()) }),
-            spare: None,
+            unconditional_copy: None,
             is_counted: true,
         }
     }
@@ -426,14 +426,16 @@ impl Future for AttemptFuture<'_> {
                 this.transport.count(-1);
             }
             let mut response = result?;
-            let spare = this.spare.take();
-            let Some(mut request) = spare.and_then(|it| it.needed_after(&mut response)) else {
+            let unconditional_copy = this.unconditional_copy.take();
+            let Some(mut request) =
+                unconditional_copy.and_then(|it| it.needed_after(&mut response))
+            else {
                 return Poll::Ready(Ok(with_url(response)));
             };
-            this.transport.lift_timeout(&mut request);
+            this.transport.remove_timeout(&mut request);
             let outgoing = Outgoing {
                 request,
-                witness: None,
+                redirect_check: None,
             };
             this.sent = (this.transport.attempts.send)(outgoing);
         }

@@ -36,10 +36,10 @@ use super::{HttpStack, Sending};
 /// ```
 #[derive(Clone)]
 pub struct ClientStack {
-    parts: Arc<Parts<dyn HttpStack>>,
+    shared: Arc<Shared<dyn HttpStack>>,
 }
 
-struct Parts<S: ?Sized> {
+struct Shared<S: ?Sized> {
     handle: StackHandle,
     stack: S,
 }
@@ -47,7 +47,7 @@ struct Parts<S: ?Sized> {
 impl ClientStack {
     /// Returns a handle that reads and changes the settings of all layers, and of all keys.
     pub fn handle(&self) -> &StackHandle {
-        &self.parts.handle
+        &self.shared.handle
     }
 }
 
@@ -58,7 +58,7 @@ where
     fn from(stack: StackLayer<L>) -> Self {
         let handle = stack.handle().clone();
         Self {
-            parts: Arc::new(Parts { handle, stack }),
+            shared: Arc::new(Shared { handle, stack }),
         }
     }
 }
@@ -70,7 +70,7 @@ where
     fn from(stack: PerKeyLayer<K, L>) -> Self {
         let handle = stack.handle();
         Self {
-            parts: Arc::new(Parts { handle, stack }),
+            shared: Arc::new(Shared { handle, stack }),
         }
     }
 }
@@ -78,7 +78,7 @@ where
 #[diagnostic::do_not_recommend]
 impl HttpStack for ClientStack {
     fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
-        self.parts.stack.send(transport, request)
+        self.shared.stack.send(transport, request)
     }
 }
 

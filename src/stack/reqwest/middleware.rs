@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::Extensions;
 use reqwest::{Request, Response};
 use reqwest_middleware::{
-    ClientBuilder, ClientWithMiddleware, Error as TheirError, Middleware, Next,
+    ClientBuilder, ClientWithMiddleware, Error as MiddlewareError, Middleware, Next,
 };
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service};
@@ -18,9 +18,9 @@ use crate::stack::readable::Readable;
 use crate::stack::{Client, HasFront, KeyOf, PerKeyLayer, StackLayer};
 use crate::sync::{Lock, unsharded};
 
+use super::attempt_queue::run_queued;
 use super::call::{self, Original, Outgoing, Sent, Transport};
-use super::origin::Origin;
-use super::relay::relay;
+use super::client_info::ClientInfo;
 use super::{ClientStack, ForHttp, HttpStack, Sending};
 
 /// Sends each request as [`send_with`](super::SendWith::send_with) does. A middleware that is added
@@ -39,10 +39,10 @@ where
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         let extensions = Lock::new(extensions);
         let sending = start(self, request, &next, &extensions)?;
-        sending.await.map_err(to_theirs)
+        sending.await.map_err(to_middleware_error)
     }
 }
 
@@ -57,10 +57,10 @@ where
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         let extensions = Lock::new(extensions);
         let sending = start(self, request, &next, &extensions)?;
-        sending.await.map_err(to_theirs)
+        sending.await.map_err(to_middleware_error)
     }
 }
 
@@ -73,19 +73,19 @@ impl Middleware for ClientStack {
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         if self.handle().parts().iter().any(|it| it.kind() == "cache") {
             let allowed = "added by `stack::BuildWith::build_with`";
-            let wrong = ConfigError::new("a stack with a cache", "added by `with`", allowed);
-            return Err(TheirError::middleware(wrong));
+            let error = ConfigError::new("a stack with a cache", "added by `with`", allowed);
+            return Err(MiddlewareError::middleware(error));
         }
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let extensions = Lock::new(extensions);
         let send = |outgoing| send_next(outgoing, &next, &extensions);
-        relay(self, original, request, send)
+        run_queued(self, original, request, send)
             .await
-            .map_err(to_theirs)
+            .map_err(to_middleware_error)
     }
 }
 
@@ -97,7 +97,7 @@ fn start<'a>(
     extensions: &'a Lock<&mut Extensions>,
 ) -> reqwest::Result<Sending<'a>> {
     let send = move |outgoing| send_next(outgoing, next, extensions);
-    let transport = Transport::new(Origin::default(), Original::for_chain(&request), send);
+    let transport = Transport::new(ClientInfo::default(), Original::for_chain(&request), send);
     let request = to_http(request, &extensions.lock())?;
     Ok(stack.send(transport, request))
 }
@@ -115,7 +115,7 @@ fn send_next<'a>(
         let mut own = extensions.lock().clone();
         let result = next.run(request, &mut own).await;
         **extensions.lock() = own;
-        result.map_err(from_theirs)
+        result.map_err(from_middleware_error)
     })
 }
 
@@ -140,7 +140,7 @@ impl BuildWith for ClientBuilder {
         attempts: impl FnOnce(Self) -> Self,
     ) -> ClientWithMiddleware {
         let outer = self.build();
-        let last = Last {
+        let last = StackMiddleware {
             stack: Box::new(stack),
             client: attempts(Self::new(outer.as_ref().clone())).build(),
             // A random id: each `RandomState` has different hash keys.
@@ -152,39 +152,39 @@ impl BuildWith for ClientBuilder {
 
 /// The last middleware of the outer chain. It owns the stack, and the chain that runs for each
 /// attempt.
-struct Last {
+struct StackMiddleware {
     stack: Box<dyn HttpStack>,
     client: ClientWithMiddleware,
     id: u64,
 }
 
 #[async_trait]
-impl Middleware for Last {
+impl Middleware for StackMiddleware {
     async fn handle(
         &self,
         request: Request,
         extensions: &mut Extensions,
         _: Next<'_>,
-    ) -> Result<Response, TheirError> {
-        let origin = Origin::known(self.id, self.client.as_ref(), &request);
+    ) -> Result<Response, MiddlewareError> {
+        let client_info = ClientInfo::known(self.id, self.client.as_ref(), &request);
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let written = Arc::new(Lock::new(extensions.clone()));
         let client = self.client.clone();
         let latest = Arc::clone(&written);
-        let transport = Transport::new(origin, original, move |outgoing| {
+        let transport = Transport::new(client_info, original, move |outgoing| {
             let client = client.clone();
             let latest = Arc::clone(&latest);
             outgoing.send(move |request| async move {
                 let mut own = latest.lock().clone();
                 let result = client.execute_with_extensions(request, &mut own).await;
                 *latest.lock() = own;
-                result.map_err(from_theirs)
+                result.map_err(from_middleware_error)
             })
         });
         let result = self.stack.send(transport, request).await;
         *extensions = written.lock().clone();
-        result.map_err(to_theirs)
+        result.map_err(to_middleware_error)
     }
 }
 
@@ -196,18 +196,18 @@ fn to_http(request: Request, extensions: &Extensions) -> reqwest::Result<call::R
 }
 
 /// Unwraps reqwest's error, because the classifier does not recognise it inside a wrapper.
-fn from_theirs(error: TheirError) -> BoxError {
+fn from_middleware_error(error: MiddlewareError) -> BoxError {
     match error {
-        TheirError::Reqwest(error) => error.into(),
-        other @ TheirError::Middleware(_) => other.into(),
+        MiddlewareError::Reqwest(error) => error.into(),
+        other @ MiddlewareError::Middleware(_) => other.into(),
     }
 }
 
-fn to_theirs(error: Error<BoxError>) -> TheirError {
+fn to_middleware_error(error: Error<BoxError>) -> MiddlewareError {
     match error {
-        Error::Rejected(rejection) => TheirError::middleware(rejection),
+        Error::Rejected(rejection) => MiddlewareError::middleware(rejection),
         Error::Inner(error) => match error.downcast() {
-            Ok(theirs) => *theirs,
+            Ok(original) => *original,
             Err(error) => call::to_reqwest_error(error).into(),
         },
     }

@@ -1,13 +1,13 @@
 //! Sends reqwest's own requests through a stack.
 
+#[cfg(feature = "reqwest-middleware")]
+mod attempt_queue;
 mod call;
+mod client_info;
 mod client_stack;
 #[cfg(feature = "reqwest-middleware")]
 mod middleware;
-mod origin;
-#[cfg(feature = "reqwest-middleware")]
-mod relay;
-mod witness;
+mod redirect_check;
 
 use std::error::Error as _;
 use std::iter::successors;
@@ -29,7 +29,7 @@ use super::outage::of_last_attempt;
 use super::readable::Readable;
 use super::{CallError, Client, KeyOf, PerKeyLayer, StackLayer};
 use call::{BoxFuture, Original, Request, Transport};
-use origin::Origin;
+use client_info::ClientInfo;
 
 pub use client_stack::ClientStack;
 #[cfg(feature = "reqwest-middleware")]
@@ -119,15 +119,19 @@ fn start(
     stack: &dyn HttpStack,
 ) -> reqwest::Result<(Transport<'static>, Sending<'static>)> {
     let (client, request) = builder.build_split();
-    let origin = Origin::any(&client, request.as_ref().ok());
+    let client_info = ClientInfo::any(&client, request.as_ref().ok());
     let request = request?;
-    let attempts = Transport::new(origin, Original::for_client(&request), move |outgoing| {
-        let client = client.clone();
-        outgoing.send(move |request| {
-            let response = client.execute(request);
-            async { Ok(response.await?) }
-        })
-    });
+    let attempts = Transport::new(
+        client_info,
+        Original::for_client(&request),
+        move |outgoing| {
+            let client = client.clone();
+            outgoing.send(move |request| {
+                let response = client.execute(request);
+                async { Ok(response.await?) }
+            })
+        },
+    );
     let sending = stack.send(attempts.clone(), call::to_http(request)?);
     Ok((attempts, sending))
 }
@@ -212,8 +216,12 @@ where
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send(&self, transport: Transport<'static>, mut request: Request) -> Sending<'static> {
-        transport.origin().add_users(self.handle(), &mut request);
-        transport.origin().describe(self.handle(), &mut request);
+        transport
+            .client_info()
+            .add_users(self.handle(), &mut request);
+        transport
+            .client_info()
+            .describe(self.handle(), &mut request);
         let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
         transport.call_through(service, request)
     }

@@ -28,7 +28,7 @@ use crate::transport::Unsent;
 
 /// Checks one attempt for signs of a redirect.
 #[derive(Default)]
-pub(super) struct Witness {
+pub(super) struct RedirectCheck {
     /// `None` for a safe request without a body.
     body: Option<BodyMark>,
     /// The URL of a request with a body.
@@ -38,7 +38,7 @@ pub(super) struct Witness {
     redirects: Option<RedirectWatch>,
 }
 
-impl Witness {
+impl RedirectCheck {
     /// Wraps the body of the attempt, to learn when it is dropped.
     pub(super) fn mark<B>(&mut self, body: B) -> Marked<B> {
         let (body, mark) = Marked::new(body);
@@ -47,7 +47,7 @@ impl Witness {
     }
 
     /// Records the URL and the kind of body of the request that is about to be sent.
-    pub(super) fn note(&mut self, request: &Request) {
+    pub(super) fn record_request(&mut self, request: &Request) {
         let Some(body) = request.body() else {
             return;
         };

@@ -13,14 +13,14 @@ use super::call::Request;
 
 /// The client of one call, and the request's own timeout.
 #[derive(Default)]
-pub(super) struct Origin {
+pub(super) struct ClientInfo {
     client: Option<Client>,
     /// `None` if only its `Debug` text identifies the client.
     id: Option<u64>,
     timeout: Option<Duration>,
 }
 
-impl Origin {
+impl ClientInfo {
     /// Describes a request whose client has no id, as with `send_with`.
     pub(super) fn any(client: &Client, request: Option<&reqwest::Request>) -> Self {
         Self {

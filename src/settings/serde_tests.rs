@@ -25,7 +25,7 @@ fn wait(form: Value) -> Result<Duration, String> {
 }
 
 #[test]
-fn durations_are_read_as_people_write_them() {
+fn durations_are_read_in_all_supported_forms() {
     for (form, milliseconds) in [
         (json!("250ms"), 250),
         (json!("1m30s"), 90_000),
@@ -54,7 +54,7 @@ fn sum_beyond_the_longest_duration_is_an_error() {
 }
 
 #[test]
-fn months_and_minutes_are_not_guessed() {
+fn ambiguous_unit_capital_m_is_rejected() {
     for form in ["5M", "5 M", "1H30M"] {
         let error = wait(json!(form)).unwrap_err();
         assert!(error.contains("`M` can mean both"), "{form}: {error}");
@@ -63,7 +63,7 @@ fn months_and_minutes_are_not_guessed() {
 }
 
 #[test]
-fn a_wrong_duration_is_named_with_what_is_expected() {
+fn invalid_duration_error_shows_the_expected_form() {
     for form in [
         json!("5 parsecs"),
         json!(""),
@@ -81,7 +81,7 @@ fn a_wrong_duration_is_named_with_what_is_expected() {
 }
 
 #[test]
-fn every_duration_survives_being_written() {
+fn durations_round_trip() {
     let odd = Duration::new(31_557_600 + 86_400 + 3_661, 1_002_003);
     for duration in [Duration::ZERO, Duration::from_nanos(1), odd, Duration::MAX] {
         let written = serde_json::to_value(Wait(duration)).unwrap();
@@ -123,7 +123,7 @@ fn ratios_are_numbers_or_percentages() {
 }
 
 #[test]
-fn off_survives_being_written() {
+fn optional_values_and_off_round_trip() {
     for optional in [
         Optional {
             wait: None,

@@ -11,17 +11,17 @@ use crate::stack::Registry;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
 
+use super::collector::Collector;
 use super::health::Shared;
 use super::history::SLOT;
 use super::overview::Overview;
 use super::page;
-use super::survey::Survey;
 
 /// The histories of the stacks, and the last renderings. Calls through the stacks never take these
 /// locks.
 #[derive(Debug)]
-pub(super) struct Board {
-    survey: Lock<Survey>,
+pub(super) struct PageCache {
+    collector: Lock<Collector>,
     /// The number of stacks at the collector's last run. `None` before the first run.
     stacks: Lock<Option<usize>>,
     page: Lock<Option<Arc<Rendered>>>,
@@ -29,7 +29,7 @@ pub(super) struct Board {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Form {
+pub(super) enum Format {
     /// The content of the page, as one server-sent event.
     Page,
     Json,
@@ -48,12 +48,12 @@ const JSON_STACKS_MAX: usize = 1_000;
 
 /// With more stacks, the work moves to a blocking thread, and requests share its result.
 const FEW_STACKS: usize = 100;
-const STACKS_A_SECOND: usize = 2_000;
+const STACKS_PER_SECOND: usize = 2_000;
 
-impl Board {
+impl PageCache {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            survey: Lock::new(Survey::new(now)),
+            collector: Lock::new(Collector::new(now)),
             stacks: Lock::default(),
             page: Lock::default(),
             json: Lock::default(),
@@ -63,80 +63,84 @@ impl Board {
     /// Makes the stacks count their calls. Returns false if that was done before.
     pub(super) fn start(&self, registry: &Registry) -> bool {
         let now = time::now();
-        let mut survey = self.survey.lock();
+        let mut collector = self.collector.lock();
         let is_first = self.stacks.lock().is_none();
         if is_first {
-            survey.start(registry, now);
-            *self.stacks.lock() = Some(survey.len());
+            collector.start(registry, now);
+            *self.stacks.lock() = Some(collector.len());
         }
         is_first
     }
 
     /// Returns the time for which all requests get the same rendering.
-    fn rendering_lasts(&self) -> Duration {
+    fn rendering_ttl(&self) -> Duration {
         match self.stacks.lock().unwrap_or(0) {
             0..=FEW_STACKS => Duration::ZERO,
-            many => Duration::from_secs(many.div_ceil(STACKS_A_SECOND) as u64).min(SLOT),
+            many => Duration::from_secs(many.div_ceil(STACKS_PER_SECOND) as u64).min(SLOT),
         }
     }
 
-    const fn last(&self, form: Form) -> &Lock<Option<Arc<Rendered>>> {
-        match form {
-            Form::Page => &self.page,
-            Form::Json => &self.json,
+    const fn last(&self, format: Format) -> &Lock<Option<Arc<Rendered>>> {
+        match format {
+            Format::Page => &self.page,
+            Format::Json => &self.json,
         }
     }
 
-    fn fresh(&self, form: Form, age_max: Duration, now: Instant) -> Option<Arc<Rendered>> {
-        let age_max = age_max.max(self.rendering_lasts());
-        let last = self.last(form).lock().clone();
+    fn fresh(&self, format: Format, age_max: Duration, now: Instant) -> Option<Arc<Rendered>> {
+        let age_max = age_max.max(self.rendering_ttl());
+        let last = self.last(format).lock().clone();
         last.filter(|last| now.saturating_duration_since(last.at) < age_max)
     }
 }
 
 /// Returns a rendering that is younger than `age_max`. With many stacks, it may be older; see
-/// `rendering_lasts`.
-pub(super) async fn rendered(shared: &Arc<Shared>, form: Form, age_max: Duration) -> Arc<Rendered> {
+/// `rendering_ttl`.
+pub(super) async fn rendered(
+    shared: &Arc<Shared>,
+    format: Format,
+    age_max: Duration,
+) -> Arc<Rendered> {
     let now = time::now();
-    match shared.board.fresh(form, age_max, now) {
+    match shared.page_cache.fresh(format, age_max, now) {
         Some(fresh) => fresh,
-        None => compute(shared, move |shared| render(shared, form, age_max, now)).await,
+        None => compute(shared, move |shared| render(shared, format, age_max, now)).await,
     }
 }
 
-fn render(shared: &Shared, form: Form, age_max: Duration, now: Instant) -> Arc<Rendered> {
-    let (board, degraded_at) = (&shared.board, *shared.degraded_at.lock());
-    let mut survey = board.survey.lock();
+fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> Arc<Rendered> {
+    let (page_cache, degraded_at) = (&shared.page_cache, *shared.degraded_at.lock());
+    let mut collector = page_cache.collector.lock();
     // Another request may have rendered it in the meantime.
-    if let Some(fresh) = board.fresh(form, age_max, now) {
+    if let Some(fresh) = page_cache.fresh(format, age_max, now) {
         return fresh;
     }
-    let stacks = survey.run(&shared.registry, degraded_at, now);
-    *board.stacks.lock() = Some(survey.len());
-    let overview = |stacks_max| Overview::new(shared, &survey, &stacks, stacks_max);
-    let (title, text) = match form {
-        Form::Page => page::event(&overview(PAGE_STACKS_MAX)),
-        Form::Json => match serde_json::to_string(&overview(JSON_STACKS_MAX)) {
+    let stacks = collector.run(&shared.registry, degraded_at, now);
+    *page_cache.stacks.lock() = Some(collector.len());
+    let overview = |stacks_max| Overview::new(shared, &collector, &stacks, stacks_max);
+    let (title, text) = match format {
+        Format::Page => page::event(&overview(PAGE_STACKS_MAX)),
+        Format::Json => match serde_json::to_string(&overview(JSON_STACKS_MAX)) {
             Ok(text) => (String::new(), text),
             Err(error) => unreachable!("the state has only strings as keys: {error}"),
         },
     };
-    let (at, text) = (survey.now, text.into());
+    let (at, text) = (collector.now, text.into());
     let new = Arc::new(Rendered { at, title, text });
-    *board.last(form).lock() = Some(Arc::clone(&new));
+    *page_cache.last(format).lock() = Some(Arc::clone(&new));
     new
 }
 
 /// Runs the collector at the end of each time slot, even while no client has the page open.
-pub(super) async fn survey_often(shared: Weak<Shared>) {
+pub(super) async fn collect_periodically(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let now = time::now();
         let next = compute(&shared, move |shared| {
             let degraded_at = *shared.degraded_at.lock();
-            let mut survey = shared.board.survey.lock();
-            survey.run(&shared.registry, degraded_at, now);
-            *shared.board.stacks.lock() = Some(survey.len());
-            survey.next_run()
+            let mut collector = shared.page_cache.collector.lock();
+            collector.run(&shared.registry, degraded_at, now);
+            *shared.page_cache.stacks.lock() = Some(collector.len());
+            collector.next_run()
         });
         let Some(next) = next.await else { return };
         drop(shared);
@@ -150,7 +154,7 @@ async fn compute<T: Send + 'static>(
     shared: &Arc<Shared>,
     work: impl Fn(&Shared) -> T + Copy + Send + 'static,
 ) -> T {
-    if !shared.board.rendering_lasts().is_zero() {
+    if !shared.page_cache.rendering_ttl().is_zero() {
         let shared = Arc::clone(shared);
         // Fails if the runtime shuts down.
         if let Ok(result) = spawn_blocking(move || work(&shared)).await {

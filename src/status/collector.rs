@@ -13,7 +13,7 @@ use super::history::{History, SLOT};
 
 /// The histories of all stacks. It keeps no stack alive.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct Collector {
     began: Instant,
     /// The time of the last run.
     pub(super) now: Instant,
@@ -35,7 +35,7 @@ pub(super) struct Record {
 
 /// A stack of the registry, or of one of its keys.
 #[derive(Debug)]
-pub(super) struct Listed {
+pub(super) struct CollectedStack {
     pub(super) name: Arc<str>,
     pub(super) stack: StackHandle,
     pub(super) keys: Vec<Self>,
@@ -43,7 +43,7 @@ pub(super) struct Listed {
     id: Option<Id>,
 }
 
-impl Survey {
+impl Collector {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             began: now,
@@ -54,7 +54,7 @@ impl Survey {
 
     /// Starts to count. Calls that the stacks have counted for another page are left out.
     pub(super) fn start(&mut self, registry: &Registry, now: Instant) {
-        *registry.is_shown.lock() = true;
+        *registry.has_status_page.lock() = true;
         *self = Self::new(now);
         self.run(registry, Ratio::ONE, now);
         for record in self.records.values_mut() {
@@ -68,7 +68,7 @@ impl Survey {
         registry: &Registry,
         degraded_at: Ratio,
         now: Instant,
-    ) -> Vec<Listed> {
+    ) -> Vec<CollectedStack> {
         let stacks = registry.stacks().into_iter();
         let stacks = stacks.map(|stack| self.read(stack.name().clone().into(), stack).0);
         let stacks = stacks.collect();
@@ -83,7 +83,7 @@ impl Survey {
 
     /// Reads a stack's counters into its history. Returns the stack and its new calls, including
     /// those of its keys.
-    fn read(&mut self, name: Arc<str>, stack: StackHandle) -> (Listed, StackCounts) {
+    fn read(&mut self, name: Arc<str>, stack: StackHandle) -> (CollectedStack, StackCounts) {
         let (mut new, mut keys) = (StackCounts::default(), Vec::new());
         for (key, stack) in stack.keys() {
             let (key, counts) = self.read(key, stack);
@@ -91,10 +91,10 @@ impl Survey {
             keys.push(key);
         }
         let (slot, began) = (self.slot(), self.now);
-        let id = stack.show().map(|meters| {
-            let id = Arc::as_ptr(&meters.calls).addr();
+        let id = stack.start_counting().map(|counters| {
+            let id = Arc::as_ptr(&counters.calls).addr();
             let record = self.records.entry(id).or_insert_with(|| Record {
-                reader: StackReader::new(meters),
+                reader: StackReader::new(counters),
                 history: History::default(),
                 began,
                 is_listed: true,
@@ -104,7 +104,7 @@ impl Survey {
             record.history.add(slot, &new);
             id
         });
-        let listed = Listed {
+        let listed = CollectedStack {
             name,
             stack,
             keys,
@@ -113,7 +113,7 @@ impl Survey {
         (listed, new)
     }
 
-    pub(super) fn record(&self, stack: &Listed) -> Option<&Record> {
+    pub(super) fn record(&self, stack: &CollectedStack) -> Option<&Record> {
         self.records.get(&stack.id?)
     }
 

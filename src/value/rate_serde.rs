@@ -58,13 +58,13 @@ impl<'de> Visitor<'de> for One {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Rate, E> {
-        let wrong = Unexpected::Str(text);
-        let rate = parse(text).ok_or_else(|| E::invalid_value(wrong, &self))?;
+        let unexpected = Unexpected::Str(text);
+        let rate = parse(text).ok_or_else(|| E::invalid_value(unexpected, &self))?;
         // A later check would name a field that the text does not have.
         rate.validate().map(|()| rate).map_err(|error| {
             let (field, allowed) = (error.field(), error.allowed());
             let expected = format!(r#"a rate such as "100/min", whose {field} is {allowed}"#);
-            E::invalid_value(wrong, &expected.as_str())
+            E::invalid_value(unexpected, &expected.as_str())
         })
     }
 
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_read_as_people_type_them() {
+    fn rates_are_read_in_all_supported_forms() {
         let minute = Rate::per_minute(100);
         for (value, rate) in [
             (json!("100/min"), minute),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn every_other_form_shows_a_right_one() {
+    fn invalid_rate_error_shows_a_valid_example() {
         let texts = "|off|100|/min|100/|100 per|100/60|100/M|100/never|100/min/key|1,000/min|1.5/s|\
             -1/s|0/s|1/0s|1k/s|4294967296/s|100 rps|100r/s|1/100years|１００/s";
         let texts = texts.split('|').map(|text| json!(text));

@@ -10,7 +10,7 @@ use super::{Part, StackHandle};
 
 /// The counters of a stack that a status page shows.
 #[derive(Clone, Debug)]
-pub(crate) struct Meters {
+pub(crate) struct StackCounters {
     /// The counters of the outermost layer, which sees each call as its caller does.
     pub(crate) calls: Arc<Recent>,
     /// The counters of the layer that classifies responses. `None` if that is the outermost layer,
@@ -21,7 +21,7 @@ pub(crate) struct Meters {
 }
 
 /// The kinds of layers that see whole calls, the outermost first.
-const OUTERMOST: [&str; 12] = [
+const CALL_COUNTING_LAYERS: [&str; 12] = [
     "deadline_server",
     "retry",
     "hedge",
@@ -37,7 +37,7 @@ const OUTERMOST: [&str; 12] = [
 ];
 
 /// The kinds of layers that classify responses as failures.
-const JUDGES: [&str; 6] = [
+const CLASSIFYING_LAYERS: [&str; 6] = [
     "deadline_server",
     "retry",
     "hedge",
@@ -55,27 +55,32 @@ impl StackHandle {
 
     /// Makes the outermost layer record the latency histogram.
     pub(super) fn sample_durations(&self) {
-        if let Some(calls) = self.first_of(&OUTERMOST) {
+        if let Some(calls) = self.first_of(&CALL_COUNTING_LAYERS) {
             calls.sample_durations();
         }
     }
 
     /// Starts counting calls for a status page. Returns `None` if no layer of the stack counts
     /// calls.
-    pub(crate) fn show(&self) -> Option<Meters> {
-        let show = |kinds| self.first_of(kinds).map(|calls| Arc::clone(calls.show()));
-        let calls = show(&OUTERMOST)?;
-        Some(Meters {
-            responses: show(&JUDGES).filter(|judge| !Arc::ptr_eq(judge, &calls)),
-            attempts: show(&["breaker", "timeout"]),
+    pub(crate) fn start_counting(&self) -> Option<StackCounters> {
+        let start = |kinds| self.first_of(kinds).map(|calls| Arc::clone(calls.show()));
+        let calls = start(&CALL_COUNTING_LAYERS)?;
+        Some(StackCounters {
+            responses: start(&CLASSIFYING_LAYERS)
+                .filter(|responses| !Arc::ptr_eq(responses, &calls)),
+            attempts: start(&["breaker", "timeout"]),
             calls,
         })
     }
 
     /// Starts counting calls for a status page, if `other` is already counting them.
-    pub(super) fn show_with(&self, other: &Self) {
-        if other.first_of(&OUTERMOST).and_then(Calls::shown).is_some() {
-            self.show();
+    pub(super) fn start_counting_with(&self, other: &Self) {
+        if other
+            .first_of(&CALL_COUNTING_LAYERS)
+            .and_then(Calls::shown)
+            .is_some()
+        {
+            self.start_counting();
         }
     }
 }

@@ -4,14 +4,14 @@ use crate::stack::{Registry, StackHandle};
 use crate::value::Name;
 
 #[derive(Debug, Default)]
-pub(super) struct Keys {
+pub(super) struct IdempotencyLayers {
     pub(super) registries: Vec<Registry>,
     /// Strong references to the stacks. A registry keeps no stack alive, and a stopping server
     /// drops its stacks while their handlers still run.
     stacks: Vec<StackHandle>,
 }
 
-impl Keys {
+impl IdempotencyLayers {
     /// Takes strong references to the stacks that exist now.
     pub(super) fn hold(&mut self) {
         let stacks = self.registries.iter().flat_map(Registry::stacks);
@@ -20,7 +20,7 @@ impl Keys {
 }
 
 #[cfg(feature = "idempotency")]
-impl Keys {
+impl IdempotencyLayers {
     /// Waits until each idempotency layer has been idle once, with no handler running.
     pub(super) async fn idle(&self) {
         for (_, layer) in self.layers() {
@@ -64,7 +64,7 @@ impl Keys {
 
 #[cfg(not(feature = "idempotency"))]
 #[expect(clippy::unused_self, reason = "the shape of the type with handlers")]
-impl Keys {
+impl IdempotencyLayers {
     pub(super) fn idle(&self) -> std::future::Ready<()> {
         std::future::ready(())
     }

@@ -16,9 +16,9 @@ impl<Layers> StackBuilder<Layers> {
     /// is known to add no credentials, which matters to a cache.
     #[doc(hidden)] // public for `mainstay-opentelemetry`
     pub fn known_layer<M>(self, add: impl FnOnce(Self) -> StackBuilder<M>) -> StackBuilder<M> {
-        let has_own_layers = self.has_own_layers;
+        let has_custom_layers = self.has_custom_layers;
         let mut added = add(self);
-        added.has_own_layers = has_own_layers;
+        added.has_custom_layers = has_custom_layers;
         added
     }
 }
@@ -64,7 +64,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         Timeout,
         In,
     > {
-        self.has_own_layers = true;
+        self.has_custom_layers = true;
         self.map_outer(|(around, deadline, bodies)| ((around, layer), deadline, bodies))
     }
 
@@ -164,7 +164,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
     where
         Last: Innermost<New>,
     {
-        self.has_own_layers = true;
+        self.has_custom_layers = true;
         self.has_attempt_layers = true;
         self.map_inner(|(trace, deadline, errors)| (trace, deadline, errors.below(layer)))
     }

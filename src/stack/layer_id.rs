@@ -9,7 +9,7 @@ use super::PartConfig;
 /// Identifies a layer by its kind and its position among the layers of that kind. It prints as the
 /// name of the layer's table: `rate` for the first rate limit, and `rate_2` for the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Slot {
+pub(crate) struct LayerId {
     pub(super) kind: &'static str,
     /// The position among the layers of this kind, counted from 1.
     pub(super) number: usize,
@@ -18,9 +18,9 @@ pub(crate) struct Slot {
 pub(super) type TableName = Cow<'static, str>;
 
 /// New settings for some layers of a stack.
-pub(super) type Configs = BTreeMap<Slot, PartConfig>;
+pub(super) type Configs = BTreeMap<LayerId, PartConfig>;
 
-impl Slot {
+impl LayerId {
     /// Returns a function that numbers the layers of each kind: each call returns the next id.
     pub(super) fn numbering() -> impl FnMut(&'static str) -> Self {
         let mut counts = BTreeMap::<_, usize>::new();
@@ -37,7 +37,7 @@ impl Slot {
     }
 }
 
-impl fmt::Display for Slot {
+impl fmt::Display for LayerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.number {
             1 => f.write_str(self.kind),

@@ -20,7 +20,7 @@ use crate::telemetry::CallSpan;
 
 use super::HttpStack;
 use super::call::{BoxFuture, Original, Outgoing, Request, Sent, Transport};
-use super::origin::Origin;
+use super::client_info::ClientInfo;
 
 #[derive(Default)]
 struct Queue {
@@ -47,7 +47,7 @@ struct Queued {
 }
 
 /// Runs a call through `stack`, and sends each attempt with `send`.
-pub(super) async fn relay<'a>(
+pub(super) async fn run_queued<'a>(
     stack: &dyn HttpStack,
     original: Original,
     request: Request,
@@ -55,7 +55,7 @@ pub(super) async fn relay<'a>(
 ) -> Result<Response, Error<BoxError>> {
     let queue = Arc::new(Lock::<Queue>::default());
     let weak = Arc::downgrade(&queue);
-    let transport = Transport::new(Origin::default(), original, move |outgoing| {
+    let transport = Transport::new(ClientInfo::default(), original, move |outgoing| {
         Box::pin(enqueue(Weak::clone(&weak), outgoing))
     });
     let mut call = stack.send(transport, request);
