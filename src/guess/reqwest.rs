@@ -12,7 +12,7 @@ use reqwest::{Body, Request, Url};
 use tower::BoxError;
 
 /// Returns the final URL after any redirects, from the extensions of a converted response.
-pub(crate) fn final_url(extensions: &Extensions) -> Option<Url> {
+pub(crate) fn response_url(extensions: &Extensions) -> Option<Url> {
     let mut probe = http::Response::new(Bytes::new());
     *probe.extensions_mut() = extensions.clone();
     let probe = reqwest::Response::from(probe);
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn url_is_found_among_the_extensions_of_a_response() {
         let response = || http::Response::builder().extension(7_u8);
-        let found = |response: http::response::Builder| final_url(response.extensions_ref()?);
+        let found = |response: http::response::Builder| response_url(response.extensions_ref()?);
         assert_eq!(found(response().url(url())), Some(url()));
         assert_eq!(found(response()), None);
     }

@@ -23,8 +23,8 @@ pub(super) struct StreamPermit;
 impl StreamLimit {
     /// Returns a permit, or `None` if all are taken.
     ///
-    /// A permit also expires after [`STREAM_LIFETIME`], because the connection of a client that is gone
-    /// may stay open much longer.
+    /// A permit also expires after [`STREAM_LIFETIME`], because the connection of a client that is
+    /// gone may stay open much longer.
     pub(super) fn take(&self, now: Instant) -> Option<Arc<StreamPermit>> {
         let mut permits = self.0.lock();
         permits.retain(|(taken, permit)| {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use http::Extensions;
 
 #[cfg(feature = "reqwest")]
-use crate::guess::reqwest::final_url;
+use crate::guess::reqwest::response_url;
 
 /// Keeps only the URL. Other extensions belong to one call, and may hold its permits.
 #[cfg(feature = "reqwest")]
 pub(super) fn only_url(extensions: &Extensions) -> Extensions {
     use reqwest::ResponseBuilderExt;
 
-    let only = final_url(extensions).and_then(|url| {
+    let only = response_url(extensions).and_then(|url| {
         let mut builder = http::Response::builder().url(url);
         builder.extensions_mut().map(std::mem::take)
     });
@@ -26,13 +26,13 @@ pub(super) fn is_redirected(extensions: &Extensions, requested: &str) -> bool {
     extensions
         .get::<crate::http::reqwest::NotRedirected>()
         .is_none()
-        && final_url(extensions).is_some_and(|got| reqwest::Url::parse(requested) != Ok(got))
+        && response_url(extensions).is_some_and(|got| reqwest::Url::parse(requested) != Ok(got))
 }
 
 /// Returns the URL that the response came from, if reqwest has sent the request.
 #[cfg(feature = "reqwest")]
 pub(super) fn final_url(extensions: &Extensions) -> Option<String> {
-    final_url(extensions).map(String::from)
+    response_url(extensions).map(String::from)
 }
 
 /// Returns `url` as reqwest normalises it. That is the cache key of a reqwest request for `url`.
