@@ -9,7 +9,7 @@ use http::{HeaderMap, Response};
 use tower::Layer;
 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::http::{ErrorStatus, Respond, RespondSettings, coordination_header, key_status};
+use crate::http::{Answer, Respond, RespondSettings, coordination_header, key_status};
 
 use super::Code;
 use super::code::GRPC_STATUS;
@@ -115,7 +115,7 @@ impl<S> Layer<S> for RespondLayer {
     }
 }
 
-impl<B: Default> ErrorStatus<B> for Code {
+impl<B: Default> Answer<B> for Code {
     /// Not needed: every gRPC call is a POST.
     type Reads = ();
 

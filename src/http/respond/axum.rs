@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use crate::error::{Error, Rejection};
 
-use super::{ErrorStatus, RespondSettings};
+use super::{Answer, RespondSettings};
 
 /// Responds as [`RespondLayer::new`](super::RespondLayer::new) does.
 impl IntoResponse for Rejection {

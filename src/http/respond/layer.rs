@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{ErrorStatus, Registries, Respond, RespondSettings};
+use super::{Answer, Registries, Respond, RespondSettings};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -195,7 +195,7 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
     (RespondLayer::new(), layer, ErrorLayer::new())
 }
 
-impl<B: From<Bytes>> ErrorStatus<B> for StatusCode {
+impl<B: From<Bytes>> Answer<B> for StatusCode {
     type Reads = Method;
 
     fn error_response(
