@@ -64,7 +64,7 @@ impl BreakerConfig {
     }
 
     /// Adjusts the settings that are not set and that would contradict one that is, in a stack.
-    pub(crate) fn follow_set(&mut self) {
+    pub(crate) fn derive_defaults(&mut self) {
         let window = match self.window {
             Window::Count { calls } => calls.max(1),
             Window::Time { .. } => u32::MAX,

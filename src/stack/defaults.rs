@@ -151,7 +151,7 @@ fn derive_dependent_settings(configs: &mut [PartConfig], is_client: bool) {
         match config {
             PartConfig::Breaker(breaker) => {
                 breaker.probe_lease.derive(at_least_limit);
-                breaker.follow_set();
+                breaker.derive_defaults();
             }
             PartConfig::BodyTimeout(body) => {
                 body.first.derive(at_least_limit);
