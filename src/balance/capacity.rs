@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::time::{self, Instant};
 
 /// A limit expires after this multiple of the latency of the call that produced it.
-const MEMORY: u32 = 50;
+const TTL_FACTOR: u32 = 50;
 
 /// A temporary limit, set after many calls to an endpoint hung or were rejected. Rare timeouts are
 /// not a sign of overload, because some calls always take longer than others.
@@ -33,12 +33,12 @@ impl Capacity {
         Self {
             calls: ahead.max(1),
             late_after: Duration::MAX,
-            until: time::after(now, latency.saturating_mul(MEMORY)).unwrap_or(now),
+            until: time::after(now, latency.saturating_mul(TTL_FACTOR)).unwrap_or(now),
         }
     }
 
     /// Combines this limit with an earlier one, if that still applies.
-    pub(super) fn and(self, earlier: Option<Self>, now: Instant) -> Self {
+    pub(super) fn merge(self, earlier: Option<Self>, now: Instant) -> Self {
         let earlier = earlier.filter(|it| now < it.until).unwrap_or(self);
         Self {
             calls: self.calls.min(earlier.calls),

@@ -13,11 +13,11 @@ use crate::error::ConfigError;
 use crate::telemetry::{Causes, Paths, warning, without_url_secrets};
 use crate::time;
 
-use super::checked::Finding;
+use super::check_results::CheckResult;
 use super::pool::{Pool, Shared};
 use super::task::BoxFuture;
 
-type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
+type CheckFn<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 
 /// Asks each endpoint regularly whether it is ready. Pass it to `active_check` of a balancer.
 ///
@@ -56,7 +56,7 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 /// | the runtime of the checks ends | their results are discarded; the next call restarts the checks |
 #[must_use]
 pub struct ActiveCheck<S> {
-    ask: Ask<S>,
+    check_fn: CheckFn<S>,
     interval: Duration,
     timeout: Duration,
     threshold: u32,
@@ -70,12 +70,12 @@ impl<S> ActiveCheck<S> {
         F: Future<Output = Result<bool, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let ask = move |endpoint| -> BoxFuture<_> {
-            let answer = check(endpoint);
-            Box::pin(async { answer.await.map_err(Into::into) })
+        let check_fn = move |endpoint| -> BoxFuture<_> {
+            let result = check(endpoint);
+            Box::pin(async { result.await.map_err(Into::into) })
         };
         Self {
-            ask: Arc::new(ask),
+            check_fn: Arc::new(check_fn),
             interval: Duration::from_secs(1),
             timeout: Duration::from_secs(2),
             threshold: 2,
@@ -126,43 +126,44 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
     }
 
     async fn run(self: Arc<Self>, pool: Weak<Pool<S>>, shared: Arc<Shared>) {
-        let _running = Running::new(&shared);
+        let _running = RunningGuard::new(&shared);
         // Each check has its own task, so that a hang or a panic does not delay the other checks.
-        let (mut tasks, mut places) = (JoinSet::new(), HashMap::new());
+        let (mut tasks, mut targets) = (JoinSet::new(), HashMap::new());
         while let Some(endpoints) = pool.upgrade().map(|pool| pool.endpoints()) {
             while let Some(ended) = tasks.try_join_next_with_id() {
                 let task = ended
                     .as_ref()
                     .map_or_else(JoinError::id, |(task, ())| *task);
-                if let (Some(place), Err(_)) = (places.remove(&task), ended) {
-                    self.record(&shared, place, Finding::Error("a panic".into()));
+                if let (Some(target), Err(_)) = (targets.remove(&task), ended) {
+                    self.record(&shared, target, CheckResult::Error("a panic".into()));
                 }
             }
-            let busy: HashSet<u32> = places.values().map(|(id, _)| *id).collect();
+            let busy: HashSet<u32> = targets.values().map(|(id, _)| *id).collect();
             for (index, (id, endpoint)) in endpoints.into_iter().enumerate() {
                 if !busy.contains(&id) {
-                    let check = Arc::clone(&self).ask(endpoint, (id, index), Arc::clone(&shared));
-                    places.insert(tasks.spawn(check).id(), (id, index));
+                    let check =
+                        Arc::clone(&self).check_once(endpoint, (id, index), Arc::clone(&shared));
+                    targets.insert(tasks.spawn(check).id(), (id, index));
                 }
             }
             sleep(self.interval).await;
         }
     }
 
-    async fn ask(self: Arc<Self>, endpoint: S, place: (u32, usize), shared: Arc<Shared>) {
-        let finding = match timeout(self.timeout, (self.ask)(endpoint)).await {
-            Ok(Ok(true)) => Finding::Ready,
-            Ok(Ok(false)) => Finding::NotReady,
+    async fn check_once(self: Arc<Self>, endpoint: S, target: (u32, usize), shared: Arc<Shared>) {
+        let check_result = match timeout(self.timeout, (self.check_fn)(endpoint)).await {
+            Ok(Ok(true)) => CheckResult::Ready,
+            Ok(Ok(false)) => CheckResult::NotReady,
             Ok(Err(error)) => {
                 let text = Causes(&*error).to_string().replace(char::is_control, " ");
-                Finding::Error(without_url_secrets(&text, Paths::Keep).into())
+                CheckResult::Error(without_url_secrets(&text, Paths::Keep).into())
             }
-            Err(_) => Finding::Error("timed out".into()),
+            Err(_) => CheckResult::Error("timed out".into()),
         };
-        self.record(&shared, place, finding);
+        self.record(&shared, target, check_result);
     }
 
-    fn record(&self, shared: &Shared, (id, hint): (u32, usize), finding: Finding) {
+    fn record(&self, shared: &Shared, (id, hint): (u32, usize), check_result: CheckResult) {
         let now = time::now();
         let mut state = shared.state.lock();
         let Some(index) = state.policy.find(id, hint) else {
@@ -171,9 +172,9 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
         let was_ignored = state.policy.ignores_checks;
         state
             .policy
-            .record_check(index, finding, self.threshold, now);
+            .record_check(index, check_result, self.threshold, now);
         let is_ignored = state.policy.ignores_checks;
-        state.meters.each.get(index).inspect(|it| it.keep_alive());
+        state.stats.each.get(index).inspect(|it| it.keep_alive());
         shared.release(state);
         if is_ignored && !was_ignored {
             warning(
@@ -196,17 +197,18 @@ impl<S> fmt::Debug for ActiveCheck<S> {
 }
 
 /// Discards the check results when the check task ends, because nothing would update them.
-struct Running<'a>(&'a Shared);
+struct RunningGuard<'a>(&'a Shared);
 
-impl<'a> Running<'a> {
+impl<'a> RunningGuard<'a> {
     fn new(shared: &'a Shared) -> Self {
-        shared.change(|policy, now| policy.set_checked(true, now));
+        shared.change(|policy, now| policy.set_active_checks(true, now));
         Self(shared)
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
-        self.0.change(|policy, now| policy.set_checked(false, now));
+        self.0
+            .change(|policy, now| policy.set_active_checks(false, now));
     }
 }

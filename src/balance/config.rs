@@ -9,7 +9,7 @@ use crate::value::spelling;
 
 use super::member::Listing;
 
-const HEAVIEST: u32 = 1_000_000;
+const MAX_WEIGHT: u32 = 1_000_000;
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Settings of a [`Balance`](super::Balance), or of its form as a layer.
@@ -100,8 +100,8 @@ impl BalanceConfig {
                 "at most 1h",
             ));
         }
-        let is_wrong = |status: &&u16| !matches!(status, 1..=16 | 400..=599);
-        if let Some(status) = self.failover_on.iter().find(is_wrong) {
+        let is_invalid = |status: &&u16| !matches!(status, 1..=16 | 400..=599);
+        if let Some(status) = self.failover_on.iter().find(is_invalid) {
             let allowed = "HTTP statuses from 400 to 599, or gRPC codes from 1 to 16";
             return Err(ConfigError::new("failover_on", status, allowed));
         }
@@ -152,7 +152,7 @@ fn read_weights<'de, D: serde::Deserializer<'de>>(
         type Value = Self;
 
         fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            write!(f, "a whole number from 0 to {HEAVIEST}")
+            write!(f, "a whole number from 0 to {MAX_WEIGHT}")
         }
 
         fn visit_i64<E: Error>(self, number: i64) -> Result<Self, E> {
@@ -174,7 +174,7 @@ pub(super) fn check_weight(
     name: &str,
     weight: u32,
 ) -> Result<(), ConfigError> {
-    if weight > HEAVIEST {
+    if weight > MAX_WEIGHT {
         let value = format!("{weight} for {name:?}");
         return Err(ConfigError::new(field, value, "at most 1000000"));
     }

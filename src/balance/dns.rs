@@ -21,10 +21,10 @@ use super::task::BoxFuture;
 use super::{Endpoint, Endpoints};
 
 /// The shortest time between two lookups.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest wait for one lookup.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(30);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Resolver = Arc<dyn Fn(String) -> BoxFuture<io::Result<Vec<SocketAddr>>> + Send + Sync>;
 type Connect<S> = Box<dyn FnMut(SocketAddr) -> Result<Endpoint<S>, BoxError> + Send>;
@@ -118,7 +118,7 @@ impl<S> Dns<S> {
             let allowed = "a host with a port, such as `stock:8080`";
             return Err(ConfigError::new("dns", format_args!("{name:?}"), allowed));
         }
-        if !(PAUSE..=Duration::from_secs(86_400)).contains(&self.interval) {
+        if !(MIN_INTERVAL..=Duration::from_secs(86_400)).contains(&self.interval) {
             return Err(ConfigError::duration(
                 "interval",
                 self.interval,
@@ -143,15 +143,19 @@ impl<S: Clone + Send + 'static> Dns<S> {
             });
             // Removes secrets, because the status page shows the error, and a custom resolver may
             // use a URL with a token.
-            let problem = updated.err().map(without_secrets);
-            let problem = problem.map(|error| format!("{}: {error}", self.name));
-            let problem = problem.map(|text| text.replace(char::is_control, " "));
-            let has_failed = problem.is_some();
-            report(&shared, problem);
-            sleep(PAUSE).await;
+            let lookup_error = updated.err().map(without_secrets);
+            let lookup_error = lookup_error.map(|error| format!("{}: {error}", self.name));
+            let lookup_error = lookup_error.map(|text| text.replace(char::is_control, " "));
+            let has_failed = lookup_error.is_some();
+            report(&shared, lookup_error);
+            sleep(MIN_INTERVAL).await;
             if !has_failed {
                 let interval = Rng::thread().duration(self.interval.mul_f64(0.8)..=self.interval);
-                let _ = timeout(interval.saturating_sub(PAUSE), shared.doubts.notified()).await;
+                let _ = timeout(
+                    interval.saturating_sub(MIN_INTERVAL),
+                    shared.lookup_needed.notified(),
+                )
+                .await;
             }
         }
     }
@@ -184,7 +188,7 @@ impl<S: Clone + Send + 'static> Dns<S> {
 
 /// Runs the resolver in a task, so that its panic does not end the lookups.
 async fn look_up(resolver: Resolver, name: String) -> Result<Vec<SocketAddr>, BoxError> {
-    let lookup = tokio::spawn(async move { timeout(LOOKUP_LIMIT, resolver(name)).await });
+    let lookup = tokio::spawn(async move { timeout(LOOKUP_TIMEOUT, resolver(name)).await });
     let addresses = lookup.await???;
     if addresses.is_empty() {
         return Err("the name has no addresses".into());
@@ -193,10 +197,10 @@ async fn look_up(resolver: Resolver, name: String) -> Result<Vec<SocketAddr>, Bo
 }
 
 /// Stores the error of a lookup for the status page, and logs it once.
-fn report(shared: &Shared, problem: Option<String>) {
-    let before = std::mem::replace(&mut shared.state.lock().problem, problem.clone());
+fn report(shared: &Shared, lookup_error: Option<String>) {
+    let before = std::mem::replace(&mut shared.state.lock().lookup_error, lookup_error.clone());
     let scope = shared.calls.scope();
-    match (problem, before) {
+    match (lookup_error, before) {
         (Some(now), before) if before.as_ref() != Some(&now) => {
             warning(scope, "a DNS lookup failed", format_args!("{now}"));
         }

@@ -9,7 +9,7 @@ use super::config::check_weight;
 use super::member::Listing;
 use super::pool::Pool;
 
-const MOST_ENDPOINTS: usize = 10_000;
+const MAX_ENDPOINTS: usize = 10_000;
 const LONGEST_NAME: usize = 300;
 const LAST_TIER: u8 = 7;
 
@@ -73,9 +73,9 @@ impl<S, I: IntoIterator<Item = Endpoint<S>>> Endpoints<S> for I {
 pub(super) fn split<S>(
     endpoints: impl IntoIterator<Item = Endpoint<S>>,
 ) -> Result<(Vec<Listing>, Vec<S>), ConfigError> {
-    let endpoints = endpoints.into_iter().take(MOST_ENDPOINTS + 1);
+    let endpoints = endpoints.into_iter().take(MAX_ENDPOINTS + 1);
     let (listings, services): (Vec<_>, _) = endpoints.map(|it| (it.listing, it.service)).unzip();
-    if !(1..=MOST_ENDPOINTS).contains(&listings.len()) {
+    if !(1..=MAX_ENDPOINTS).contains(&listings.len()) {
         let value = if listings.is_empty() {
             "empty"
         } else {

@@ -17,8 +17,8 @@ use crate::time;
 use crate::value::Rng;
 
 use super::EndpointName;
-use super::ending::Ending;
-use super::pool::{Picked, Pool, Unpicked};
+use super::ejection::AttemptOutcome;
+use super::pool::{PickError, Picked, Pool};
 
 type ResponseOf<S, Req> = <S as Service<Req>>::Response;
 type ResultOf<S, Req> = Result<ResponseOf<S, Req>, <S as Service<Req>>::Error>;
@@ -37,7 +37,11 @@ pub trait Route<E, Req, K> {
 
     /// Attaches the notes to a response, and returns its status and whether it is an error
     /// response.
-    fn inspect(classify: &K, response: &mut ResponseOf<Self::Service, Req>, notes: Notes) -> Head;
+    fn inspect(
+        classify: &K,
+        response: &mut ResponseOf<Self::Service, Req>,
+        notes: Notes,
+    ) -> ResponseInfo;
 }
 
 /// The extensions to attach to a response. Only a successful response gets the body report.
@@ -46,7 +50,7 @@ pub struct Notes(EndpointName, Option<BodyReport>);
 
 /// The properties of a response that its [`Outcome`] does not include.
 #[derive(Debug)]
-pub struct Head {
+pub struct ResponseInfo {
     is_error: bool,
     status: Option<u16>,
 }
@@ -56,14 +60,14 @@ pub(super) fn inspect<Res, Err>(
     classify: &impl Classify<Res, Err>,
     response: &mut Res,
     Notes(name, report): Notes,
-) -> Head {
+) -> ResponseInfo {
     let is_error = classify.is_error_response(response);
     classify.note(response, name);
     if let Some(report) = report.filter(|_| !is_error) {
         classify.note(response, report);
     }
     let status = classify.response_status(response);
-    Head { is_error, status }
+    ResponseInfo { is_error, status }
 }
 
 /// The response future of a balancer.
@@ -109,7 +113,7 @@ impl<E, Req, K, R: Route<E, Req, K>> ResponseFuture<E, Req, K, R> {
             seed: rng.bits(),
             deadline: Deadline::current().unwrap_or(Deadline::NEVER),
             call: Call {
-                tally: Tally::new(pool),
+                call_guard: Tally::new(pool),
                 picked: None,
             },
         }
@@ -154,25 +158,28 @@ impl<E: Clone, Req, K, R: Route<E, Req, K>> Future for ResponseFuture<E, Req, K,
             (Err(_), Outcome::Ignored) | (_, Outcome::Failure(_)) => End::Error,
             _ => End::Ok,
         };
-        let mut ending = ending(outcome, result.is_ok());
-        let mut listed = None;
+        let mut attempt_outcome = attempt_outcome(outcome, result.is_ok());
+        let mut failover_status = None;
         if let (Ok(response), Some(picked)) = (&mut result, &mut this.call.picked) {
-            let (shared, ticket) = (&this.call.tally.shared().shared, picked.ticket);
-            let report = (ending == Ending::Success).then(|| {
+            let (shared, ticket) = (&this.call.call_guard.shared().shared, picked.ticket);
+            let report = (attempt_outcome == AttemptOutcome::Success).then(|| {
                 let (listener, streams) = (Arc::clone(shared), mem::take(&mut picked.streams));
                 BodyReport::new(listener, (ticket.id, ticket.epoch), streams)
             });
-            let head = R::inspect(this.classify, response, Notes(picked.name.clone(), report));
-            if ticket.may_move && shared.is_listed(head.status) {
-                (listed, end) = (head.status, End::Error);
-                if !matches!(ending, Ending::Overload(_) | Ending::Limited(_)) {
-                    ending = Ending::Failure(ending.wait());
+            let info = R::inspect(this.classify, response, Notes(picked.name.clone(), report));
+            if ticket.may_fail_over && shared.is_failover_status(info.status) {
+                (failover_status, end) = (info.status, End::Error);
+                if !matches!(
+                    attempt_outcome,
+                    AttemptOutcome::Overload(_) | AttemptOutcome::Limited(_)
+                ) {
+                    attempt_outcome = AttemptOutcome::Failure(attempt_outcome.wait());
                 }
-            } else if head.is_error && ending == Ending::Success {
-                ending = Ending::ErrorResponse;
+            } else if info.is_error && attempt_outcome == AttemptOutcome::Success {
+                attempt_outcome = AttemptOutcome::ErrorResponse;
             }
         }
-        this.call.end(ending, end, listed);
+        this.call.end(attempt_outcome, end, failover_status);
         Poll::Ready(result)
     }
 }
@@ -183,12 +190,12 @@ impl<E, Req, K, R: Route<E, Req, K>> fmt::Debug for ResponseFuture<E, Req, K, R>
     }
 }
 
-fn ending(outcome: Outcome, is_response: bool) -> Ending {
+fn attempt_outcome(outcome: Outcome, is_response: bool) -> AttemptOutcome {
     let failure = match outcome {
-        Outcome::Success => return Ending::Success,
-        Outcome::Ignored if is_response => return Ending::Neutral,
+        Outcome::Success => return AttemptOutcome::Success,
+        Outcome::Ignored if is_response => return AttemptOutcome::Neutral,
         // Quick errors would otherwise attract calls. An example is a client built without TLS.
-        Outcome::Ignored => return Ending::Doubtful,
+        Outcome::Ignored => return AttemptOutcome::Ambiguous,
         Outcome::Failure(failure) => failure,
     };
     let wait = match failure.requested_pushback() {
@@ -196,21 +203,21 @@ fn ending(outcome: Outcome, is_response: bool) -> Ending {
         Pushback::None | Pushback::Never => Duration::ZERO,
     };
     if failure.is_overload() && !failure.is_counted() {
-        Ending::Limited(wait)
+        AttemptOutcome::Limited(wait)
     } else if failure.is_overload() {
-        Ending::Overload(wait)
+        AttemptOutcome::Overload(wait)
     } else if failure.was_executed() == Executed::No {
-        Ending::Refused(wait)
+        AttemptOutcome::NotRun(wait)
     } else if failure.is_counted() {
-        Ending::Failure(wait)
+        AttemptOutcome::Failure(wait)
     } else {
-        Ending::Doubtful
+        AttemptOutcome::Ambiguous
     }
 }
 
 /// Reports an attempt once, however it ends.
 struct Call<E> {
-    tally: Tally<Pool<E>>,
+    call_guard: Tally<Pool<E>>,
     picked: Option<Picked>,
 }
 
@@ -225,7 +232,7 @@ impl<E> Call<E> {
     where
         E: Clone,
     {
-        let pool = &*self.tally;
+        let pool = &*self.call_guard;
         let endpoint = loop {
             if let Some(wait) = waiting {
                 ready!(wait.as_mut().poll(cx));
@@ -233,15 +240,15 @@ impl<E> Call<E> {
             let has_list = waiting.take().is_some();
             *waiting = Some(match pool.pick(key, seed, &mut self.picked) {
                 Ok(endpoint) => break endpoint,
-                Err(Unpicked::Held(until)) => Box::pin(time::sleep_until("balance", until)),
-                Err(Unpicked::NoList) if has_list => {
+                Err(PickError::WaitUntil(until)) => Box::pin(time::sleep_until("balance", until)),
+                Err(PickError::NoList) if has_list => {
                     unreachable!("a list is never empty, and some endpoint of it is serving")
                 }
-                Err(Unpicked::NoList) => {
+                Err(PickError::NoList) => {
                     time::runtime::needed_by("balance");
                     pool.lookups.start();
                     let shared = Arc::clone(&pool.shared);
-                    Box::pin(async move { drop(shared.unlisted.acquire().await) })
+                    Box::pin(async move { drop(shared.first_list.acquire().await) })
                 }
             });
         };
@@ -253,22 +260,22 @@ impl<E> Call<E> {
         Poll::Ready(endpoint)
     }
 
-    /// Records the end of the attempt. `listed` is the response's status, if `failover_on` lists
-    /// it.
-    fn end(&mut self, ending: Ending, end: End, listed: Option<u16>) {
+    /// Records the end of the attempt. `failover_status` is the response's status, if `failover_on`
+    /// lists it.
+    fn end(&mut self, attempt_outcome: AttemptOutcome, end: End, failover_status: Option<u16>) {
         if let Some(Picked { ticket, name, .. }) = self.picked.take() {
-            let shared = &self.tally.shared().shared;
-            let next_tier = shared.finish(ticket, ending, end, listed.is_some());
+            let shared = &self.call_guard.shared().shared;
+            let next_tier = shared.finish(ticket, attempt_outcome, end, failover_status.is_some());
             // A cancelled call may be dropped inside another call, and must not update that call.
             if matches!(end, End::Ok | End::Error) {
-                Tried::change(|tried| tried.record(ticket.id, next_tier, listed));
+                Tried::change(|tried| tried.record(ticket.id, next_tier, failover_status));
                 name.record();
             }
             if end == End::Error {
-                self.tally.lookups.start();
+                self.call_guard.lookups.start();
             }
         }
-        self.tally.end(end);
+        self.call_guard.end(end);
     }
 }
 
@@ -281,13 +288,13 @@ impl<E> Drop for Call<E> {
         let is_own = |limit: Duration| ticket.elapsed(time::now()).saturating_mul(2) >= limit;
         if End::dropped() == End::Panicked {
             // An endpoint that panics has no load, and would otherwise attract calls.
-            self.end(Ending::Doubtful, End::Panicked, None);
+            self.end(AttemptOutcome::Ambiguous, End::Panicked, None);
         } else if is_superseded() {
-            self.end(Ending::Neutral, End::Cancelled, None);
+            self.end(AttemptOutcome::Neutral, End::Cancelled, None);
         } else if expired_after().is_some_and(is_own) {
-            self.end(Ending::TimedOut, End::Error, None);
+            self.end(AttemptOutcome::TimedOut, End::Error, None);
         } else {
-            self.end(Ending::Cancelled, End::Cancelled, None);
+            self.end(AttemptOutcome::Cancelled, End::Cancelled, None);
         }
     }
 }

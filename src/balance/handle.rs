@@ -34,21 +34,25 @@ impl BalanceHandle {
         self.shared.change(Policy::expire);
         let now = time::now();
         let state = self.shared.state.lock();
-        let (policy, meters) = (&state.policy, &state.meters.each);
-        let each = policy.members.iter().zip(meters).map(|(member, meter)| {
-            let slowness = member.means(policy.moment(now)).slowness;
-            EndpointSnapshot {
-                name: Arc::clone(&member.listing.name),
-                tier: member.listing.tier,
-                weight: member.weight,
-                is_ejected: member.is_ejected() || member.checked.is_out,
-                check_error: member.checked.failure.clone(),
-                in_flight: member.open_calls(),
-                calls: meter.calls,
-                failures: meter.failures,
-                latency: slowness * policy.latency(member.listing.tier),
-            }
-        });
+        let (policy, stats) = (&state.policy, &state.stats.each);
+        let each = policy
+            .members
+            .iter()
+            .zip(stats)
+            .map(|(member, endpoint_stats)| {
+                let slowness = member.averages(policy.moment(now)).slowness;
+                EndpointSnapshot {
+                    name: Arc::clone(&member.listing.name),
+                    tier: member.listing.tier,
+                    weight: member.weight,
+                    is_ejected: member.is_ejected() || member.check_state.is_excluded,
+                    check_error: member.check_state.failure.clone(),
+                    in_flight: member.open_calls(),
+                    calls: endpoint_stats.calls,
+                    failures: endpoint_stats.failures,
+                    latency: slowness * policy.latency(member.listing.tier),
+                }
+            });
         each.collect()
     }
 }
@@ -86,29 +90,29 @@ impl Steer for BalanceHandle {
     fn is_degraded(&self) -> bool {
         self.shared.change(Policy::expire);
         let members = &self.shared.state.lock().policy.members;
-        let is_missed =
-            |it: &Member| (it.is_ejected() || it.checked.failure.is_some()) && it.weight > 0;
-        members.is_empty() || members.iter().any(is_missed)
+        let is_unavailable =
+            |it: &Member| (it.is_ejected() || it.check_state.failure.is_some()) && it.weight > 0;
+        members.is_empty() || members.iter().any(is_unavailable)
     }
 
     fn figures(&self, _: Instant) -> Option<Figures> {
         let endpoints = self.snapshot();
         let state = self.shared.state.lock();
-        let (problem, config) = (state.problem.clone(), state.policy.config.clone());
+        let (lookup_error, config) = (state.lookup_error.clone(), state.policy.config.clone());
         drop(state);
         let serving = endpoints.iter().filter(|it| !it.is_ejected).count();
         let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::row).collect();
         let text = format!("{serving} of {} serving", endpoints.len());
-        let error = problem.as_deref().unwrap_or_default();
-        let mut figures = Figures::new("endpoints", text)
-            .note(problem.is_some(), format_args!("; lookup of {error}"))
+        let error = lookup_error.as_deref().unwrap_or_default();
+        let mut stats = Figures::new("endpoints", text)
+            .note(lookup_error.is_some(), format_args!("; lookup of {error}"))
             .value("endpoints", rows)
-            .value("lookup_error", problem);
-        figures.details = endpoints.iter().map(ToString::to_string).collect();
+            .value("lookup_error", lookup_error);
+        stats.details = endpoints.iter().map(ToString::to_string).collect();
         let unknown = config.unknown_weights(endpoints.iter().map(EndpointSnapshot::name));
         let unknown = unknown.map(|(name, _)| format!("{name:?} has a weight, but is not listed"));
-        figures.details.extend(unknown);
-        Some(figures)
+        stats.details.extend(unknown);
+        Some(stats)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::classify::{Classify, Outcome};
 use crate::error::ConfigError;
 use crate::value::Rng;
 
-use super::future::{Head, Notes, Route, inspect};
+use super::future::{Notes, ResponseInfo, Route, inspect};
 use super::pool::Pool;
 use super::{ActiveCheck, BalanceHandle, BaseUrl, Endpoint, ResponseFuture, Via};
 use crate::value::hash::hash;
@@ -60,7 +60,7 @@ impl<K> BalanceLayer<K> {
         mut self,
         key: impl Fn(&Parts) -> Option<T> + Send + Sync + 'static,
     ) -> Self {
-        self.key = Some(Arc::new(move |head| Some(hash(key(head)?.as_ref()))));
+        self.key = Some(Arc::new(move |parts| Some(hash(key(parts)?.as_ref()))));
         self
     }
 
@@ -137,11 +137,11 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (layer, (head, body)) = (&self.layer, request.into_parts());
-        let key = layer.key.as_ref().and_then(|key| key(&head));
+        let (layer, (parts, body)) = (&self.layer, request.into_parts());
+        let key = layer.key.as_ref().and_then(|key| key(&parts));
         let fresh = self.inner.clone();
         let ready = Through(mem::replace(&mut self.inner, fresh));
-        let call = (ready, Request::from_parts(head, body));
+        let call = (ready, Request::from_parts(parts, body));
         ResponseFuture::new(&layer.pool, call, layer.classify.clone(), key, &layer.rng)
     }
 }
@@ -169,7 +169,7 @@ where
         (result, outcome)
     }
 
-    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> Head {
+    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> ResponseInfo {
         inspect(classify, response, notes)
     }
 }

@@ -8,7 +8,7 @@ use crate::value::hash::hash;
 use crate::verdict::Expiry;
 
 use super::capacity::Capacity;
-use super::checked::Checked;
+use super::check_results::CheckState;
 use super::policy::Ticket;
 use super::streams::Streams;
 
@@ -18,7 +18,7 @@ const SAMPLE_WEIGHT: f64 = 0.1;
 /// Without new results, the averages decay to those of a healthy endpoint, with this time constant.
 /// The decay also needs as many calls for each endpoint as the averages span, so that a client with
 /// few calls still remembers failures.
-const MEMORY_SECONDS: f64 = 10.0;
+const DECAY_SECONDS: f64 = 10.0;
 
 /// An endpoint is not penalised for a latency up to this multiple of its tier's latency.
 const TOLERATED_LATENCY: f64 = 1.5;
@@ -28,10 +28,10 @@ const TOLERATED_LATENCY: f64 = 1.5;
 const TOLERATED_FAILURES: f64 = 0.05;
 
 /// The fraction of its share of the calls that an endpoint gets when its slow start begins.
-const FIRST_RAMP: f64 = 0.1;
+const INITIAL_RAMP: f64 = 0.1;
 
 /// Failures up to this share do not indicate a broken endpoint: some requests fail everywhere.
-pub(super) const SPORADIC: f64 = 0.35;
+pub(super) const SPORADIC_FAILURE_SHARE: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
@@ -41,7 +41,7 @@ const LATE_RESPONSES: u32 = 10;
 const QUEUED_CALLS: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
-const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 /// The name, tier and weight of an endpoint, as the user has set them.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub(super) enum State {
 
 /// The moving averages of an endpoint.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Means {
+pub(super) struct Averages {
     /// The latency as a multiple of the tier's latency.
     pub(super) slowness: f64,
     /// The share of failures.
@@ -82,7 +82,7 @@ pub(super) struct Means {
     pub(super) unserved: f64,
 }
 
-impl Means {
+impl Averages {
     /// Returns the cost of a call on this endpoint, relative to a healthy one.
     pub(super) fn penalty(self) -> f64 {
         let failed = if self.failed < TOLERATED_FAILURES {
@@ -94,7 +94,7 @@ impl Means {
     }
 }
 
-/// The sample that one call adds to the [`Means`].
+/// The sample that one call adds to the [`Averages`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sample {
     Served,
@@ -122,11 +122,11 @@ pub(super) struct Member {
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
     /// The time at which the endpoint's failed and slow calls expire.
-    pub(super) expiry: Expiry,
-    pub(super) checked: Checked,
+    pub(super) failure_expiry: Expiry,
+    pub(super) check_state: CheckState,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
-    pub(super) wants_rest: bool,
+    pub(super) has_requested_wait: bool,
     /// Changes with each ejection. A result from another epoch is ignored.
     pub(super) epoch: u32,
     pub(super) consecutive_failures: u32,
@@ -137,13 +137,13 @@ pub(super) struct Member {
     /// True if the endpoint has failed enough to be ejected, even if its tier cannot spare it.
     pub(super) is_failing: bool,
     /// True if one caller may have caused its last failure.
-    pub(super) may_be_innocent: bool,
+    pub(super) may_be_caller_fault: bool,
     /// The end of the last cancelled call that has counted as a failure.
     pub(super) cancelled_at: Option<Instant>,
     /// The latest start of a call that has succeeded.
     pub(super) last_served: Option<Instant>,
     /// The averages as of `updated`.
-    means: Means,
+    averages: Averages,
     updated: Moment,
 }
 
@@ -158,20 +158,20 @@ impl Member {
             ramp: 1.0,
             in_flight: 0,
             streams: Streams::default(),
-            expiry: Expiry::default(),
-            checked: Checked::default(),
+            failure_expiry: Expiry::default(),
+            check_state: CheckState::default(),
             capacity: None,
-            wants_rest: false,
+            has_requested_wait: false,
             epoch: 0,
             consecutive_failures: 0,
             late_responses: 0,
             ejections: 0,
             last_return: None,
             is_failing: false,
-            may_be_innocent: false,
+            may_be_caller_fault: false,
             cancelled_at: None,
             last_served: None,
-            means: Means {
+            averages: Averages {
                 slowness: 1.0,
                 failed: 0.0,
                 unserved: 0.0,
@@ -186,7 +186,7 @@ impl Member {
             weight: self.weight,
             in_flight: self.in_flight,
             streams: std::mem::take(&mut self.streams),
-            checked: std::mem::take(&mut self.checked),
+            check_state: std::mem::take(&mut self.check_state),
             epoch: self.epoch,
             ..Self::new(self.id, self.listing.clone(), state, now)
         };
@@ -196,7 +196,7 @@ impl Member {
     pub(super) fn is_strained(&self, now: Instant) -> bool {
         let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
         let fails = self.is_failing || self.is_full(now);
-        has_queue || (fails && !self.expiry.has_passed(now))
+        has_queue || (fails && !self.failure_expiry.has_passed(now))
     }
 
     /// Records whether a response was late. Call it before `record_success`.
@@ -211,7 +211,7 @@ impl Member {
     }
 
     pub(super) const fn is_in_use(&self) -> bool {
-        self.weight > 0 && !self.checked.is_out
+        self.weight > 0 && !self.check_state.is_excluded
     }
 
     /// Returns the number of calls in flight, including those whose body is still being read.
@@ -221,7 +221,7 @@ impl Member {
 
     /// As [`probe_at`](Self::probe_at), but `None` while the probe waits for a check.
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        self.probe_at().filter(|_| !self.checked.is_awaited)
+        self.probe_at().filter(|_| !self.check_state.blocks_probe)
     }
 
     /// Returns when the next probe is due, or `None` if the endpoint is not ejected.
@@ -237,19 +237,19 @@ impl Member {
     }
 
     /// Returns the age of the last result, in time constants of the decay.
-    fn staleness(&self, now: Moment) -> f64 {
+    fn result_age(&self, now: Moment) -> f64 {
         let seconds = now.at.saturating_duration_since(self.updated.at);
         let rounds = now.rounds - self.updated.rounds;
-        (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds * SAMPLE_WEIGHT)
+        (seconds.as_secs_f64() / DECAY_SECONDS).min(rounds * SAMPLE_WEIGHT)
     }
 
     /// Returns the averages, decayed to `now`. The stored values do not change.
-    pub(super) fn means(&self, now: Moment) -> Means {
-        let kept = (-self.staleness(now).max(0.0)).exp();
-        Means {
-            slowness: 1.0 + (self.means.slowness - 1.0) * kept,
-            failed: self.means.failed * kept,
-            unserved: self.means.unserved * kept,
+    pub(super) fn averages(&self, now: Moment) -> Averages {
+        let kept = (-self.result_age(now).max(0.0)).exp();
+        Averages {
+            slowness: 1.0 + (self.averages.slowness - 1.0) * kept,
+            failed: self.averages.failed * kept,
+            unserved: self.averages.unserved * kept,
         }
     }
 
@@ -265,45 +265,45 @@ impl Member {
         let moved = |mean: f64, sample: Option<f64>| {
             sample.map_or(mean, |sample| mean + SAMPLE_WEIGHT * (sample - mean))
         };
-        let means = self.means(now);
+        let averages = self.averages(now);
         // A call that has not succeeded shows only that the latency is at least this long.
-        let slowness = slowness.filter(|it| sample == Sample::Served || *it > means.slowness);
-        self.means = Means {
-            slowness: moved(means.slowness, slowness),
-            failed: moved(means.failed, failed),
-            unserved: moved(means.unserved, unserved),
+        let slowness = slowness.filter(|it| sample == Sample::Served || *it > averages.slowness);
+        self.averages = Averages {
+            slowness: moved(averages.slowness, slowness),
+            failed: moved(averages.failed, failed),
+            unserved: moved(averages.unserved, unserved),
         };
         self.updated = now;
     }
 
     /// Returns true if the sample that was just added is a failed or slow call.
-    pub(super) fn is_bad(&self, sample: Sample, slowness: Option<f64>) -> bool {
-        let is_slow = slowness.is_some_and(|it| it.min(self.means.slowness) > TOLERATED_LATENCY);
+    pub(super) fn is_failed_or_slow(&self, sample: Sample, slowness: Option<f64>) -> bool {
+        let is_slow = slowness.is_some_and(|it| it.min(self.averages.slowness) > TOLERATED_LATENCY);
         sample == Sample::Failed || is_slow
     }
 
     /// Changes a recorded success into a failure if `failed` is true, and otherwise into an
     /// unserved call.
     pub(super) fn correct(&mut self, failed: bool, now: Moment) {
-        (self.means, self.updated) = (self.means(now), now);
+        (self.averages, self.updated) = (self.averages(now), now);
         let share = if failed {
-            &mut self.means.failed
+            &mut self.averages.failed
         } else {
-            &mut self.means.unserved
+            &mut self.averages.unserved
         };
         *share = (*share + SAMPLE_WEIGHT).min(1.0);
     }
 
     /// Returns true if the share of failures is at least what this many consecutive failures
     /// produce.
-    pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
-        self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
+    pub(super) fn fails_like_streak_of(&self, failures: u32, now: Moment) -> bool {
+        self.averages(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
     }
 
     /// Returns true if calls with a key skip the endpoint although it is not ejected. One call
     /// tries it again whenever its last result is one time constant old.
     pub(super) fn is_skipped(&self, now: Moment) -> bool {
-        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.staleness(now) < 1.0)
+        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.result_age(now) < 1.0)
     }
 
     /// Resets the failure streak, and ends an ejection.
@@ -317,7 +317,7 @@ impl Member {
         if self.is_ejected() {
             self.restore(now);
             // If a caller caused the failures, the endpoint was healthy and needs no slow start.
-            if self.may_be_innocent {
+            if self.may_be_caller_fault {
                 self.state = State::Serving;
                 self.ejections = 0;
             }
@@ -332,8 +332,8 @@ impl Member {
 
     /// Applies the limit that a failure suggests, if the endpoint fails often.
     pub(super) fn limit(&mut self, capacity: Capacity, now: Instant) {
-        if self.means.failed > SPORADIC {
-            self.capacity = Some(capacity.and(self.capacity, now));
+        if self.averages.failed > SPORADIC_FAILURE_SHARE {
+            self.capacity = Some(capacity.merge(self.capacity, now));
         }
     }
 
@@ -345,18 +345,18 @@ impl Member {
             self.ejections = 0;
         }
         let doubled = FIRST_EJECTION.saturating_mul(2_u32.saturating_pow(self.ejections));
-        let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
+        let duration = doubled.min(longest).max(requested.min(MAX_RETRY_AFTER));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
-        self.checked.record_ejection();
-        self.wants_rest = !requested.is_zero();
+        self.check_state.record_ejection();
+        self.has_requested_wait = !requested.is_zero();
         self.epoch = self.epoch.wrapping_add(1);
     }
 
     /// Ends the ejection.
     pub(super) const fn restore(&mut self, now: Instant) {
         self.state = State::Returned(now);
-        self.wants_rest = false;
+        self.has_requested_wait = false;
         self.last_return = Some(now);
         self.consecutive_failures = 0;
         self.is_failing = false;
@@ -368,7 +368,7 @@ impl Member {
         if let State::Added(since) | State::Returned(since) = self.state {
             let elapsed = now.saturating_duration_since(since);
             if elapsed < slow_start {
-                self.ramp = elapsed.div_duration_f64(slow_start).max(FIRST_RAMP);
+                self.ramp = elapsed.div_duration_f64(slow_start).max(INITIAL_RAMP);
             } else {
                 self.state = State::Serving;
             }

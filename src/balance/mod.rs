@@ -176,30 +176,30 @@
 //! `Outcome::Ignored` for an error response that is not a failure. A type of your own can implement
 //! the other methods of [`Classify`](crate::Classify) instead.
 
+mod burst_wait;
 mod capacity;
 mod check;
-mod checked;
+mod check_results;
 mod choice;
 mod config;
 mod dns;
-mod doubt;
-mod ending;
+mod ejection;
 mod endpoint;
 mod future;
 mod handle;
-mod hold;
 #[cfg(feature = "http")]
 mod layer;
 mod member;
-mod meters;
 mod name;
 mod policy;
 mod pool;
 #[cfg(feature = "http")]
 mod presets;
+mod recheck;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;
+mod stats;
 mod streams;
 mod task;
 mod tier;

@@ -80,18 +80,18 @@ impl<F: Future> Future for Tracked<F> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let outer = TRACKED.replace(Some(Latest::default()));
-        let lent = Lent(this.latest, outer);
+        let guard = TrackGuard(this.latest, outer);
         let polled = this.call.poll(cx);
-        drop(lent);
+        drop(guard);
         polled.map(|output| (output, this.latest.0.take()))
     }
 }
 
 /// When dropped, saves the endpoint that this poll has recorded, and restores the outer tracked
 /// call. This also happens after a panic.
-struct Lent<'a>(&'a mut Latest, Option<Latest>);
+struct TrackGuard<'a>(&'a mut Latest, Option<Latest>);
 
-impl Drop for Lent<'_> {
+impl Drop for TrackGuard<'_> {
     fn drop(&mut self) {
         if let Some(Latest(Some(name))) = TRACKED.replace(self.1.take()) {
             name.record();

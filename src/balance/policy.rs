@@ -23,9 +23,9 @@ use crate::context::Tried;
 use crate::time::{self, Instant};
 
 use super::BalanceConfig;
-use super::checked::Out;
-use super::choice::{Candidates, Dice};
-use super::hold::Hold;
+use super::burst_wait::BurstWait;
+use super::check_results::Exclusions;
+use super::choice::{CallRng, Candidates};
 use super::member::{Listing, Member, Moment, State};
 use super::tier::Tier;
 
@@ -34,7 +34,7 @@ const RAMP_STEP: Duration = Duration::from_millis(100);
 
 /// An attempt that needs an endpoint.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct PickRequest {
     /// The hash of its key.
     pub(super) key: Option<u64>,
     pub(super) tried: Tried,
@@ -58,9 +58,9 @@ pub(super) struct Ticket {
     /// True if the call tests an avoided endpoint.
     pub(super) is_test: bool,
     /// The id of the call's first endpoint, if this is the call's first retry in the last tier.
-    pub(super) suspect: Option<u32>,
+    pub(super) first_endpoint: Option<u32>,
     /// True if `failover_on` lists any status.
-    pub(super) may_move: bool,
+    pub(super) may_fail_over: bool,
 }
 
 impl Ticket {
@@ -77,7 +77,7 @@ pub(super) struct Policy {
     /// Indexed by tier number. A tier may be empty.
     pub(super) tiers: Vec<Tier>,
     /// The tier that takes all calls that reach it: the last one that is not down.
-    pub(super) last: u8,
+    pub(super) last_tier: u8,
     /// The number of first attempts so far.
     pub(super) calls: u64,
     /// All attempts so far, divided by the number of endpoints.
@@ -89,16 +89,16 @@ pub(super) struct Policy {
     pub(super) changed_at: Option<Instant>,
     /// Set when a call finds no other call in flight. The next success clears it.
     pub(super) may_be_burst: bool,
-    pub(super) hold: Option<Hold>,
+    pub(super) burst_wait: Option<BurstWait>,
     /// Calls do not wait for another test of the checks before this instant.
-    pub(super) next_hold: Option<Instant>,
+    pub(super) next_burst_wait: Option<Instant>,
     /// True if a serving endpoint has failed, and no avoided endpoint was tested since.
     pub(super) has_new_failure: bool,
     /// True while active checks run.
-    pub(super) is_checked: bool,
+    pub(super) has_active_checks: bool,
     /// True while all endpoints fail their checks.
     pub(super) ignores_checks: bool,
-    pub(super) out: Out,
+    pub(super) exclusions: Exclusions,
 }
 
 impl Policy {
@@ -107,19 +107,19 @@ impl Policy {
             config,
             members: Vec::new(),
             tiers: Vec::new(),
-            last: 0,
+            last_tier: 0,
             calls: 0,
             rounds: 0.0,
             latest_id: Tried::first_id(),
             step_at: None,
             changed_at: None,
             may_be_burst: false,
-            hold: None,
-            next_hold: None,
+            burst_wait: None,
+            next_burst_wait: None,
             has_new_failure: false,
-            is_checked: false,
+            has_active_checks: false,
             ignores_checks: false,
-            out: Out::default(),
+            exclusions: Exclusions::default(),
         }
     }
 
@@ -146,7 +146,7 @@ impl Policy {
 
     pub(super) fn reconfigure(&mut self, config: BalanceConfig, now: Instant) {
         self.config = config;
-        self.weigh();
+        self.update_weights();
         self.update(now);
     }
 
@@ -169,11 +169,11 @@ impl Policy {
         let highest = self.members.iter().map(|member| member.listing.tier).max();
         let tiers = usize::from(highest.unwrap_or(0)).saturating_add(1);
         self.tiers.resize_with(tiers, Tier::default);
-        self.weigh();
+        self.update_weights();
         self.update(now);
     }
 
-    fn weigh(&mut self) {
+    fn update_weights(&mut self) {
         for member in &mut self.members {
             member.weight = self.config.weight_of(&member.listing);
         }
@@ -189,9 +189,9 @@ impl Policy {
     pub(super) fn expire(&mut self, now: Instant) {
         let (moment, mut has_expired) = (self.moment(now), false);
         for (number, tier) in (0..).zip(&mut self.tiers) {
-            if tier.is_stale(self.config.max_ejection, self.calls, now) {
+            if tier.is_unused(self.config.max_ejection, self.calls, now) {
                 *tier = Tier::default();
-                tier.reach(self.calls, now);
+                tier.mark_used(self.calls, now);
                 let is_own = |member: &&mut Member| member.listing.tier == number;
                 for member in self.members.iter_mut().filter(is_own) {
                     let state = Some(member.state).filter(|_| !member.is_ejected());
@@ -218,8 +218,8 @@ impl Policy {
         }
         // Calls do not leave a tier for one that is down. Retries still reach it.
         let in_use = (0..).zip(&self.tiers).filter(|(_, tier)| tier.size > 0);
-        let last = in_use.max_by_key(|(_, tier)| !tier.is_down(self.config.eject_after));
-        self.last = last.map_or(0, |(number, _)| number);
+        let last_tier = in_use.max_by_key(|(_, tier)| !tier.is_down(self.config.eject_after));
+        self.last_tier = last_tier.map_or(0, |(number, _)| number);
         self.changed_at = Some(now);
         self.restore_excess(now);
     }
@@ -228,11 +228,11 @@ impl Policy {
     /// changed.
     fn restore_excess(&mut self, now: Instant) {
         let mut has_restored = false;
-        for (number, tier) in (0..).zip(&self.tiers).skip(self.last.into()) {
-            let is_out = |member: &&mut Member| {
+        for (number, tier) in (0..).zip(&self.tiers).skip(self.last_tier.into()) {
+            let is_excluded = |member: &&mut Member| {
                 member.listing.tier == number && member.is_in_use() && member.is_ejected()
             };
-            let mut ejected: Vec<_> = self.members.iter_mut().filter(is_out).collect();
+            let mut ejected: Vec<_> = self.members.iter_mut().filter(is_excluded).collect();
             ejected.sort_by_key(|member| member.probe_at());
             for (_, member) in (tier.size / 2..tier.ejected).zip(ejected) {
                 member.restore(now);
@@ -245,28 +245,29 @@ impl Policy {
     }
 
     /// Chooses the endpoint of an attempt. Returns `None` if there are no endpoints yet.
-    pub(super) fn pick(&mut self, wanted: &Wanted, now: Instant) -> Option<Ticket> {
+    pub(super) fn pick(&mut self, request: &PickRequest, now: Instant) -> Option<Ticket> {
         self.expire(now);
         self.may_be_burst |= self.tiers.iter().all(|tier| tier.in_flight == 0);
         if self.step_at.is_some_and(|step| step <= now) {
             self.update(now);
         }
         // A key also decides on the tier, so that its calls stay together.
-        let mut dice = Dice::new(wanted.key.unwrap_or(wanted.seed));
-        let is_tried = |member: &Member| wanted.tried.contains(member.id);
-        let is_retry = !wanted.tried.is_empty() && self.members.iter().any(is_tried);
+        let mut rng = CallRng::new(request.key.unwrap_or(request.seed));
+        let is_tried = |member: &Member| request.tried.contains(member.id);
+        let is_retry = !request.tried.is_empty() && self.members.iter().any(is_tried);
         let index = if is_retry {
-            self.pick_another(wanted, &mut dice, now)?
+            self.pick_another(request, &mut rng, now)?
         } else {
-            self.pick_first(wanted, &mut dice, now)?
+            self.pick_first(request, &mut rng, now)?
         };
         // The result of a test counts, even if the attempt is a retry.
-        let tested = self.choose_test(index, wanted.tried, now);
+        let tested = self.choose_test(index, request.tried, now);
         let is_retry = is_retry && tested.is_none();
         let index = tested.unwrap_or(index);
         let number = self.members.get(index)?.listing.tier;
-        let is_near = |member: &Member| member.listing.tier == number && is_tried(member);
-        let arrives = is_retry && number >= self.last && !self.members.iter().any(is_near);
+        let is_tried_in_tier = |member: &Member| member.listing.tier == number && is_tried(member);
+        let enters_last_tier =
+            is_retry && number >= self.last_tier && !self.members.iter().any(is_tried_in_tier);
         // Retries do not count. Otherwise those of one burst could make a tier look unused.
         self.calls = self.calls.saturating_add((!is_retry).into());
         self.rounds += 1.0 / f64::from(u32::try_from(self.members.len()).ok()?);
@@ -278,39 +279,44 @@ impl Policy {
             index,
             id: member.id,
             epoch: member.epoch,
-            key: wanted.key,
+            key: request.key,
             ahead: member.in_flight.saturating_sub(1),
             began: now,
             is_retry,
             is_test: tested.is_some(),
-            suspect: wanted.tried.first().filter(|_| arrives),
-            may_move: !self.config.failover_on.is_empty(),
+            first_endpoint: request.tried.first().filter(|_| enters_last_tier),
+            may_fail_over: !self.config.failover_on.is_empty(),
         };
         if member.probe_at().is_some_and(|at| at <= now) {
             // A probe that never ends delays the next one only for this long.
-            let lease = time::after(now, self.config.max_ejection);
-            member.state = State::Ejected(lease.unwrap_or(now));
+            let probe_deadline = time::after(now, self.config.max_ejection);
+            member.state = State::Ejected(probe_deadline.unwrap_or(now));
             tier.space_probes(member.ejections);
             self.update(now);
         }
-        self.count_for_hold(ticket.id, now);
+        self.count_test_call(ticket.id, now);
         Some(ticket)
     }
 
-    fn pick_first(&mut self, wanted: &Wanted, dice: &mut Dice, now: Instant) -> Option<usize> {
-        for number in 0..=self.last {
+    fn pick_first(
+        &mut self,
+        request: &PickRequest,
+        rng: &mut CallRng,
+        now: Instant,
+    ) -> Option<usize> {
+        for number in 0..=self.last_tier {
             let tier = self.tiers.get_mut(usize::from(number))?;
-            tier.reach(self.calls, now);
+            tier.mark_used(self.calls, now);
             tier.calls_until_probe = tier.calls_until_probe.saturating_sub(1);
             let due = tier.probe_at.filter(|_| tier.calls_until_probe == 0);
-            let stays = number == self.last || dice.chance(tier.share);
-            let probe = due.and_then(|due| self.probe(number, wanted.key, due, now));
+            let stays = number == self.last_tier || rng.chance(tier.share);
+            let probe = due.and_then(|due| self.probe(number, request.key, due, now));
             if probe.is_some() {
                 return probe;
             }
             if stays {
                 let tier = self.tiers.get(usize::from(number))?;
-                return self.choose(number, &tier.serving, wanted, dice, now);
+                return self.choose(number, &tier.serving, request, rng, now);
             }
         }
         None
@@ -329,14 +335,19 @@ impl Policy {
         };
         let is_open = |it: &Member| !it.is_ejected() || it.next_probe().is_some_and(|at| at <= now);
         let open = Candidates::of(&self.members, |member| is_own(member) && is_open(member));
-        let index = open.first_with_room(&self.members, u32::MAX, key, self.moment(now))?;
+        let index = open.first_with_capacity(&self.members, u32::MAX, key, self.moment(now))?;
         self.members.get(index)?.is_ejected().then_some(index)
     }
 
     /// Chooses the endpoint of a retry or of a hedge.
     #[cold]
-    fn pick_another(&self, wanted: &Wanted, dice: &mut Dice, now: Instant) -> Option<usize> {
-        let is_tried = |member: &Member| wanted.tried.contains(member.id);
+    fn pick_another(
+        &self,
+        request: &PickRequest,
+        rng: &mut CallRng,
+        now: Instant,
+    ) -> Option<usize> {
+        let is_tried = |member: &Member| request.tried.contains(member.id);
         let mut options = Vec::new();
         for (number, tier) in (0..).zip(&self.tiers) {
             let is_own = |member: &Member| member.listing.tier == number;
@@ -347,7 +358,11 @@ impl Policy {
             });
             if !tier.serving.is_empty() {
                 // The reasons to avoid a tier, with the most important one first.
-                let against = (number < wanted.tried.first_tier(), fresh.is_empty(), !stays);
+                let against = (
+                    number < request.tried.first_tier(),
+                    fresh.is_empty(),
+                    !stays,
+                );
                 options.push((against, number, tier, fresh));
             }
         }
@@ -357,31 +372,31 @@ impl Policy {
         } else {
             fresh
         };
-        self.choose(*number, among, wanted, dice, now)
+        self.choose(*number, among, request, rng, now)
     }
 
     fn choose(
         &self,
         number: u8,
         among: &Candidates,
-        wanted: &Wanted,
-        dice: &mut Dice,
+        request: &PickRequest,
+        rng: &mut CallRng,
         now: Instant,
     ) -> Option<usize> {
         let in_flight = self.tiers.get(usize::from(number))?.in_flight;
-        let best = match wanted.key {
-            Some(key) => among.first_with_room(&self.members, in_flight, key, self.moment(now)),
-            None => among.better_of_two(&self.members, dice, self.moment(now)),
+        let best = match request.key {
+            Some(key) => among.first_with_capacity(&self.members, in_flight, key, self.moment(now)),
+            None => among.better_of_two(&self.members, rng, self.moment(now)),
         }?;
-        if number < self.last || !self.members.get(best)?.is_full(now) {
+        if number < self.last_tier || !self.members.get(best)?.is_full(now) {
             return Some(best);
         }
         // If the good endpoints still got all calls, their queues would make every call late.
         let untried = Candidates::of(&self.members, |it| {
-            let is_spared = it.wants_rest || it.checked.is_awaited;
-            it.listing.tier == number && !is_spared && !wanted.tried.contains(it.id)
+            let is_spared = it.has_requested_wait || it.check_state.blocks_probe;
+            it.listing.tier == number && !is_spared && !request.tried.contains(it.id)
         });
-        untried.any(dice).or(Some(best))
+        untried.any(rng).or(Some(best))
     }
 
     /// Returns true if an endpoint has failed often enough for an ejection, or is ejected.

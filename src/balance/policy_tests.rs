@@ -1,13 +1,13 @@
 //! Checks the invariants of the policy in random sequences of events.
 
 use super::*;
-use crate::balance::checked::Finding;
-use crate::balance::ending::Ending;
+use crate::balance::check_results::CheckResult;
+use crate::balance::ejection::AttemptOutcome;
 use crate::value::Rng;
 
 const MS: Duration = Duration::from_millis(1);
 
-struct History {
+struct Simulation {
     policy: Policy,
     rng: Rng,
     now: Instant,
@@ -16,34 +16,35 @@ struct History {
     broken: u32,
 }
 
-impl History {
+impl Simulation {
     fn new(config: BalanceConfig, seed: u64) -> Self {
         println!("seed {seed}");
-        let mut history = Self {
+        let mut simulation = Self {
             policy: Policy::new(config),
             rng: Rng::seeded(seed),
             now: time::now(),
             running: Vec::new(),
             broken: 0,
         };
-        history.replace();
-        history
+        simulation.replace();
+        simulation
     }
 
     /// Sends concurrent calls, which all succeed after 10 ms.
     fn serve(&mut self, calls: u32) -> Vec<Ticket> {
         let pick = |_| {
-            let wanted = Wanted {
+            let request = PickRequest {
                 key: (self.below(3) == 0).then(|| self.rng.bits()),
                 tried: Tried::default(),
                 seed: self.rng.bits(),
             };
-            self.policy.pick(&wanted, self.now).expect("I1")
+            self.policy.pick(&request, self.now).expect("I1")
         };
         let tickets: Vec<_> = (0..calls).map(pick).collect();
         self.now += 10 * MS;
         for ticket in &tickets {
-            self.policy.finish(*ticket, Ending::Success, self.now);
+            self.policy
+                .finish(*ticket, AttemptOutcome::Success, self.now);
         }
         tickets
     }
@@ -80,14 +81,19 @@ impl History {
         let is_retry = members.iter().any(|it| tried.contains(it.id));
         let is_fresh = |it: &Member| it.is_in_use() && !it.is_ejected() && !tried.contains(it.id);
         let has_fresh = members.iter().any(is_fresh);
-        let was_out: Vec<_> = members.iter().map(|it| it.checked.is_out).collect();
+        let was_excluded: Vec<_> = members
+            .iter()
+            .map(|it| it.check_state.is_excluded)
+            .collect();
 
-        let ticket = self.policy.pick(&Wanted { key, tried, seed }, self.now);
+        let ticket = self
+            .policy
+            .pick(&PickRequest { key, tried, seed }, self.now);
         let ticket = ticket.expect("I1");
         let member = &self.policy.members[ticket.index];
         assert!(member.weight > 0);
-        let may_be_out = ticket.is_test && member.checked.may_be_tested();
-        assert!(may_be_out || !was_out[ticket.index]);
+        let may_be_excluded = ticket.is_test && member.check_state.may_be_tested();
+        assert!(may_be_excluded || !was_excluded[ticket.index]);
         let is_allowed = |due| is_overloaded || ticket.is_test || (!is_retry && due <= self.now);
         assert!(before[ticket.index].is_none_or(is_allowed), "I3");
         assert!(!(has_fresh && tried.contains(ticket.id)), "I4");
@@ -104,19 +110,19 @@ impl History {
         };
         let before = find(&self.policy);
         let is_broken = before.is_some_and(|(_, tier, _)| (self.broken >> tier) & 1 == 1);
-        let ending = match self.below(40) {
-            0 => Ending::Cancelled,
-            1 => Ending::Neutral,
-            2 => Ending::Doubtful,
-            3 if is_broken => Ending::TimedOut,
-            4 if is_broken => Ending::Overload(self.below(2) * 5000 * MS),
-            5 if is_broken => Ending::Limited(Duration::ZERO),
-            6 => Ending::ErrorResponse,
-            7 if is_broken => Ending::Refused(Duration::ZERO),
-            _ if is_broken => Ending::Failure(Duration::ZERO),
-            _ => Ending::Success,
+        let outcome = match self.below(40) {
+            0 => AttemptOutcome::Cancelled,
+            1 => AttemptOutcome::Neutral,
+            2 => AttemptOutcome::Ambiguous,
+            3 if is_broken => AttemptOutcome::TimedOut,
+            4 if is_broken => AttemptOutcome::Overload(self.below(2) * 5000 * MS),
+            5 if is_broken => AttemptOutcome::Limited(Duration::ZERO),
+            6 => AttemptOutcome::ErrorResponse,
+            7 if is_broken => AttemptOutcome::NotRun(Duration::ZERO),
+            _ if is_broken => AttemptOutcome::Failure(Duration::ZERO),
+            _ => AttemptOutcome::Success,
         };
-        self.policy.finish(ticket, ending, self.now);
+        self.policy.finish(ticket, outcome, self.now);
         if before.is_some_and(|(epoch, ..)| epoch != ticket.epoch) {
             assert_eq!(find(&self.policy), before, "I5");
         }
@@ -124,18 +130,18 @@ impl History {
 
     fn record_check(&mut self) {
         let index = self.below(12) as usize;
-        let finding = match self.below(8) {
-            0 => Finding::NotReady,
-            1 => Finding::Error("down".into()),
-            _ => Finding::Ready,
+        let check_result = match self.below(8) {
+            0 => CheckResult::NotReady,
+            1 => CheckResult::Error("down".into()),
+            _ => CheckResult::Ready,
         };
-        self.policy.record_check(index, finding, 2, self.now);
+        self.policy.record_check(index, check_result, 2, self.now);
     }
 
     fn check(&self) {
         let weighted = || self.policy.members.iter().filter(|it| it.is_in_use());
-        let last = weighted().map(|it| it.listing.tier).max().unwrap();
-        let tier = || weighted().filter(|it| it.listing.tier == last);
+        let last_tier = weighted().map(|it| it.listing.tier).max().unwrap();
+        let tier = || weighted().filter(|it| it.listing.tier == last_tier);
         assert!(
             2 * tier().filter(|it| it.is_ejected()).count() <= tier().count(),
             "I2"
@@ -145,7 +151,7 @@ impl History {
             assert_eq!(member.in_flight as usize, running.count());
             assert!(
                 member
-                    .means(self.policy.moment(self.now))
+                    .averages(self.policy.moment(self.now))
                     .penalty()
                     .is_finite()
             );
@@ -163,36 +169,38 @@ impl History {
 }
 
 #[test]
-fn invariants_hold_in_random_histories() {
+fn invariants_hold_in_random_event_sequences() {
     let mut ejections = 0;
     for seed in 0..40 {
         let config = BalanceConfig::default().eject_after([1, 5][usize::from(seed % 2 == 0)]);
-        let mut history = History::new(config, seed);
-        history.policy.set_checked(seed % 4 > 1, history.now);
+        let mut simulation = Simulation::new(config, seed);
+        simulation
+            .policy
+            .set_active_checks(seed % 4 > 1, simulation.now);
         for _ in 0..2000 {
-            match history.below(200) {
-                0 => history.replace(),
-                1 => history.broken = history.below(8),
-                2..20 => history.now += history.below(2000) * MS,
-                190.. => history.record_check(),
-                20..120 if !history.running.is_empty() => history.finish(),
-                _ => history.pick(),
+            match simulation.below(200) {
+                0 => simulation.replace(),
+                1 => simulation.broken = simulation.below(8),
+                2..20 => simulation.now += simulation.below(2000) * MS,
+                190.. => simulation.record_check(),
+                20..120 if !simulation.running.is_empty() => simulation.finish(),
+                _ => simulation.pick(),
             }
-            history.check();
+            simulation.check();
         }
-        ejections += history
+        ejections += simulation
             .policy
             .members
             .iter()
             .map(|it| it.epoch)
             .sum::<u32>();
-        history.policy.set_checked(false, history.now);
+        simulation.policy.set_active_checks(false, simulation.now);
         for _ in 0..400 {
-            history.now += 1000 * MS;
-            history.serve(1);
+            simulation.now += 1000 * MS;
+            simulation.serve(1);
         }
-        let is_missed = |it: &Member| it.is_ejected() && it.weight > 0;
-        assert!(!history.policy.members.iter().any(is_missed), "I7");
+        let is_unavailable = |it: &Member| it.is_ejected() && it.weight > 0;
+        assert!(!simulation.policy.members.iter().any(is_unavailable), "I7");
     }
     assert!(ejections > 100, "{ejections}");
 }
@@ -202,33 +210,37 @@ fn invariants_hold_in_random_histories() {
 fn endpoint_that_is_not_ready_gets_no_call() {
     let mut cases = 0;
     for seed in 0..40 {
-        let mut history = History::new(BalanceConfig::default(), seed);
-        history.policy.set_checked(true, history.now);
+        let mut simulation = Simulation::new(BalanceConfig::default(), seed);
+        simulation.policy.set_active_checks(true, simulation.now);
         // For each id: the consecutive passes, and whether the endpoint drains.
         let mut results: HashMap<u32, (u32, bool)> = HashMap::new();
         for _ in 0..200 {
-            if history.below(50) == 0 {
-                history.replace();
+            if simulation.below(50) == 0 {
+                simulation.replace();
             }
-            let size = history.policy.members.len().try_into().unwrap();
-            let index = history.below(size) as usize;
-            let result = results.entry(history.policy.members[index].id).or_default();
+            let size = simulation.policy.members.len().try_into().unwrap();
+            let index = simulation.below(size) as usize;
+            let result = results
+                .entry(simulation.policy.members[index].id)
+                .or_default();
             let (passes, drains) = *result;
-            let finding;
-            (finding, *result) = match history.below(6) {
-                0 => (Finding::NotReady, (0, true)),
-                1 => (Finding::Error("down".into()), (0, drains)),
-                _ => (Finding::Ready, (passes + 1, drains && passes == 0)),
+            let check_result;
+            (check_result, *result) = match simulation.below(6) {
+                0 => (CheckResult::NotReady, (0, true)),
+                1 => (CheckResult::Error("down".into()), (0, drains)),
+                _ => (CheckResult::Ready, (passes + 1, drains && passes == 0)),
             };
-            history.policy.record_check(index, finding, 2, history.now);
-            history.now += history.below(2000) * MS;
+            simulation
+                .policy
+                .record_check(index, check_result, 2, simulation.now);
+            simulation.now += simulation.below(2000) * MS;
 
             let of = |id: u32| results.get(&id).copied().unwrap_or_default();
-            let mut weighted = history.policy.members.iter().filter(|it| it.weight > 0);
+            let mut weighted = simulation.policy.members.iter().filter(|it| it.weight > 0);
             let has_draining = weighted.clone().any(|it| of(it.id).1);
             let has_ready = weighted.any(|it| of(it.id).0 >= 2);
             cases += u32::from(has_ready && has_draining);
-            for ticket in history.serve(history.below(20)) {
+            for ticket in simulation.serve(simulation.below(20)) {
                 assert!(!(has_ready && of(ticket.id).1), "I8");
             }
         }

@@ -13,10 +13,10 @@ use crate::telemetry::{Calls, End, Metered, Scope, warning};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::ending::Ending;
+use super::ejection::AttemptOutcome;
 use super::endpoint::split;
-use super::meters::MeterList;
-use super::policy::{Policy, Ticket, Wanted};
+use super::policy::{PickRequest, Policy, Ticket};
+use super::stats::StatsList;
 use super::task::Task;
 use super::{BalanceConfig, Endpoint, EndpointName, Endpoints};
 
@@ -37,10 +37,10 @@ pub(super) struct Picked {
 }
 
 /// The reason why an attempt has no endpoint yet.
-pub(super) enum Unpicked {
+pub(super) enum PickError {
     NoList,
     /// The attempt waits until this instant for the results of test calls.
-    Held(Instant),
+    WaitUntil(Instant),
 }
 
 /// The state that the pool shares with its handles. It holds no services, so a handle keeps no
@@ -50,20 +50,20 @@ pub(super) struct Shared {
     pub(super) state: Lock<State>,
     pub(super) calls: Calls,
     /// Calls wait here until the first endpoint list arrives. Closing the semaphore wakes them.
-    pub(super) unlisted: Semaphore,
+    pub(super) first_list: Semaphore,
     /// Notified when an endpoint keeps failing, because its address may have changed.
-    pub(super) doubts: Notify,
+    pub(super) lookup_needed: Notify,
 }
 
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) policy: Policy,
-    pub(super) meters: MeterList,
+    pub(super) stats: StatsList,
     /// True if the list comes from DNS or has been replaced. A weight may then name an endpoint
     /// that is not listed yet.
     pub(super) is_dynamic: bool,
     /// The error of the last lookup.
-    pub(super) problem: Option<String>,
+    pub(super) lookup_error: Option<String>,
     has_warned_of_classifier: bool,
 }
 
@@ -76,17 +76,17 @@ impl<E> Pool<E> {
         config.validate()?;
         let state = State {
             policy: Policy::new(BalanceConfig::default()),
-            meters: MeterList::default(),
+            stats: StatsList::default(),
             is_dynamic: false,
-            problem: None,
+            lookup_error: None,
             has_warned_of_classifier: false,
         };
         let pool = Arc::new(Self {
             shared: Arc::new(Shared {
                 state: Lock::new(state),
                 calls: Calls::new(Scope::new("balance", name), &[]),
-                unlisted: Semaphore::new(0),
-                doubts: Notify::new(),
+                first_list: Semaphore::new(0),
+                lookup_needed: Notify::new(),
             }),
             services: Settings::new(Vec::new()),
             lookups: Task::default(),
@@ -122,9 +122,9 @@ impl<E> Pool<E> {
         self.services.set(services);
         state.policy.replace(listings, now);
         let scope = self.shared.calls.scope();
-        state.meters.replace(&state.policy.members, scope);
+        state.stats.replace(&state.policy.members, scope);
         self.shared.release(guard);
-        self.shared.unlisted.close();
+        self.shared.first_list.close();
         Ok(())
     }
 
@@ -136,32 +136,32 @@ impl<E> Pool<E> {
         key: Option<u64>,
         seed: u64,
         picked: &mut Option<Picked>,
-    ) -> Result<E, Unpicked>
+    ) -> Result<E, PickError>
     where
         E: Clone,
     {
         let (tried, now) = (Tried::current().unwrap_or_default(), time::now());
         let mut state = self.shared.state.lock();
-        let held = state.policy.held_until(now);
+        let wait_until = state.policy.wait_until(now);
         // Without a runtime there is no timer to wait with.
-        if let Some(until) = held.filter(|_| Handle::try_current().is_ok()) {
-            return Err(Unpicked::Held(until));
+        if let Some(until) = wait_until.filter(|_| Handle::try_current().is_ok()) {
+            return Err(PickError::WaitUntil(until));
         }
-        let ticket = state.policy.pick(&Wanted { key, tried, seed }, now);
-        let ticket = ticket.ok_or(Unpicked::NoList)?;
+        let ticket = state.policy.pick(&PickRequest { key, tried, seed }, now);
+        let ticket = ticket.ok_or(PickError::NoList)?;
         let member = state.policy.members.get_mut(ticket.index);
-        let member = member.ok_or(Unpicked::NoList)?;
+        let member = member.ok_or(PickError::NoList)?;
         *picked = Some(Picked {
             ticket,
             name: EndpointName(Arc::clone(&member.listing.name)),
             streams: member.streams.counter(now),
         });
-        let (services, is_checked) = (self.services.get(), state.policy.is_checked);
+        let (services, has_active_checks) = (self.services.get(), state.policy.has_active_checks);
         self.shared.release(state);
-        if !is_checked && self.checks.is_defined() {
+        if !has_active_checks && self.checks.is_defined() {
             self.checks.start();
         }
-        let service = services.get(ticket.index).ok_or(Unpicked::NoList)?;
+        let service = services.get(ticket.index).ok_or(PickError::NoList)?;
         Ok(service.lock().clone())
     }
 
@@ -182,7 +182,7 @@ impl<E> Pool<E> {
 impl Shared {
     /// Returns true if `failover_on` lists this status. `None` means that the classifier reads no
     /// status.
-    pub(super) fn is_listed(&self, status: Option<u16>) -> bool {
+    pub(super) fn is_failover_status(&self, status: Option<u16>) -> bool {
         let mut state = self.state.lock();
         if let Some(status) = status {
             return state.policy.config.failover_on.contains(&status);
@@ -203,28 +203,28 @@ impl Shared {
     pub(super) fn finish(
         &self,
         ticket: Ticket,
-        ending: Ending,
+        outcome: AttemptOutcome,
         end: End,
-        is_listed: bool,
+        is_failover_status: bool,
     ) -> Option<u8> {
         let now = time::now();
         let mut state = self.state.lock();
-        let index = state.policy.finish(ticket, ending, now)?;
-        if let Some(meter) = state.meters.each.get_mut(index) {
-            meter.count(end);
+        let index = state.policy.finish(ticket, outcome, now)?;
+        if let Some(endpoint_stats) = state.stats.each.get_mut(index) {
+            endpoint_stats.count(end);
         }
         let keeps_failing = end == End::Error && state.policy.keeps_failing(index);
-        let next_tier = if is_listed {
+        let next_tier = if is_failover_status {
             state
                 .policy
                 .failover(index, Tried::current().unwrap_or_default())
         } else {
-            let has_wait = !ending.wait().is_zero();
+            let has_wait = !outcome.wait().is_zero();
             has_wait.then(|| state.policy.tier_after(index)).flatten()
         };
         self.release(state);
         if keeps_failing {
-            self.doubts.notify_one();
+            self.lookup_needed.notify_one();
         }
         next_tier
     }
@@ -267,7 +267,7 @@ impl Shared {
     pub(super) fn release(&self, mut guard: MutexGuard<'_, State>) {
         let state = &mut *guard;
         if let Some(now) = state.policy.changed_at.take() {
-            let changes = state.meters.follow(&state.policy, now);
+            let changes = state.stats.track_changes(&state.policy, now);
             drop(guard);
             for change in changes {
                 change.log(self.calls.scope());
@@ -281,8 +281,8 @@ impl BodyListener for Shared {
         let now = time::now();
         let mut state = self.state.lock();
         let index = state.policy.correct(attempt, failed, now);
-        if let Some(meter) = index.and_then(|index| state.meters.each.get_mut(index)) {
-            meter.failures = meter.failures.saturating_add(failed.into());
+        if let Some(endpoint_stats) = index.and_then(|index| state.stats.each.get_mut(index)) {
+            endpoint_stats.failures = endpoint_stats.failures.saturating_add(failed.into());
         }
         self.release(state);
     }

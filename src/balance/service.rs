@@ -10,7 +10,7 @@ use crate::classify::{ByError, Classify, Outcome};
 use crate::error::{ConfigError, Error};
 use crate::value::{Name, Rng};
 
-use super::future::{Head, Notes, Route, inspect};
+use super::future::{Notes, ResponseInfo, Route, inspect};
 use super::pool::Pool;
 use super::{ActiveCheck, BalanceConfig, BalanceHandle, Endpoint, Endpoints, ResponseFuture};
 use crate::value::hash::hash;
@@ -176,7 +176,7 @@ where
         (wrapped.map_err(unwrap), outcome)
     }
 
-    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> Head {
+    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> ResponseInfo {
         inspect(classify, response, notes)
     }
 }

@@ -6,20 +6,20 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::choice::Candidates;
-use super::member::{Member, SPORADIC, State};
+use super::member::{Member, SPORADIC_FAILURE_SHARE, State};
 
 /// The weight of one result in the moving averages of a tier.
 const SAMPLE_WEIGHT: f64 = 0.01;
 
 /// The minimum number of successes for a reliable mean latency.
-const FEW_CALLS: f64 = 10.0;
+const MIN_LATENCY_SAMPLES: f64 = 10.0;
 
 /// A tier keeps all its calls while this multiple of its available share is at least 1. It is the
 /// overprovisioning factor of Envoy.
 const HEADROOM: f64 = 1.4;
 
 /// A failure streak is put down to chance if it is more probable than this.
-const BAD_LUCK: f64 = 0.0001;
+const FALSE_POSITIVE_RATE: f64 = 0.0001;
 
 /// The number of calls between two probes in a tier. It begins at the start of the range, and
 /// doubles with each failed probe, up to the end.
@@ -47,12 +47,12 @@ pub(super) struct Tier {
     /// The key of the last call that exceeded a quota.
     pub(super) limited_key: Option<u64>,
     /// The time and the number of the last call that could change this tier's health state.
-    reached: Option<(Instant, u64)>,
+    last_used: Option<(Instant, u64)>,
     successes: f64,
     last_success: Option<Instant>,
     failure_share: f64,
     /// The part of `failure_share` that comes from requests that also failed in the last tier.
-    excused_share: f64,
+    retracted_share: f64,
 }
 
 impl Tier {
@@ -69,7 +69,7 @@ impl Tier {
             .sum();
         self.probe_at = weighted().filter_map(Member::next_probe).min();
         let available = |member: &Member| match member.state {
-            _ if member.checked.is_out => 0.0,
+            _ if member.check_state.is_excluded => 0.0,
             State::Ejected(_) => 0.0,
             State::Returned(_) => member.ramp,
             // The slow start of a newly added endpoint must not move calls to the next tier.
@@ -94,8 +94,8 @@ impl Tier {
     /// Returns true if an endpoint's failure streak is too long to be explained by the tier's
     /// failure rate. Also returns true if the tier fails many calls that a next tier may serve.
     pub(super) fn is_outlier(&self, consecutive_failures: u32, has_next: bool) -> bool {
-        self.failure_share.powf(consecutive_failures.into()) < BAD_LUCK
-            || (has_next && self.failure_share - self.excused_share > SPORADIC)
+        self.failure_share.powf(consecutive_failures.into()) < FALSE_POSITIVE_RATE
+            || (has_next && self.failure_share - self.retracted_share > SPORADIC_FAILURE_SHARE)
     }
 
     /// Sets the number of calls until the next probe. If calls are rare, each one would otherwise
@@ -106,17 +106,17 @@ impl Tier {
         self.calls_until_probe = doubled.min(most);
     }
 
-    pub(super) const fn reach(&mut self, call: u64, now: Instant) {
-        self.reached = Some((now, call));
+    pub(super) const fn mark_used(&mut self, call: u64, now: Instant) {
+        self.last_used = Some((now, call));
     }
 
     /// Returns true if the tier has been unused for the longest gap between two probes, both in
     /// time and in calls.
-    pub(super) fn is_stale(&mut self, max_ejection: Duration, call: u64, now: Instant) -> bool {
-        let (at, number) = *self.reached.get_or_insert((now, call));
+    pub(super) fn is_unused(&mut self, max_ejection: Duration, call: u64, now: Instant) -> bool {
+        let (at, number) = *self.last_used.get_or_insert((now, call));
         let idle = now.saturating_duration_since(at);
-        let was_passed_by = call.saturating_sub(number) > (*CALLS_PER_PROBE.end()).into();
-        idle >= max_ejection && was_passed_by
+        let was_bypassed = call.saturating_sub(number) > (*CALLS_PER_PROBE.end()).into();
+        idle >= max_ejection && was_bypassed
     }
 
     /// Returns a duration as a multiple of the tier's latency.
@@ -125,10 +125,11 @@ impl Tier {
     }
 
     /// Returns true if a response took over `factor` times the latency without a queue.
-    /// `is_reduced` is true while the checks exclude an endpoint.
-    pub(super) fn is_late(&mut self, elapsed: Duration, factor: u32, is_reduced: bool) -> bool {
+    /// `has_exclusions` is true while the checks exclude an endpoint.
+    pub(super) fn is_late(&mut self, elapsed: Duration, factor: u32, has_exclusions: bool) -> bool {
         let lowest = self.unqueued_latency.unwrap_or(f64::MAX).min(self.latency);
-        self.unqueued_latency = (is_reduced && self.successes >= FEW_CALLS).then_some(lowest);
+        self.unqueued_latency =
+            (has_exclusions && self.successes >= MIN_LATENCY_SAMPLES).then_some(lowest);
         let limit = self.unqueued_latency.map(|it| it * f64::from(factor));
         limit.is_some_and(|limit| elapsed.as_secs_f64() > limit)
     }
@@ -157,13 +158,13 @@ impl Tier {
     }
 
     /// Retracts one failure.
-    pub(super) fn excuse(&mut self) {
-        self.excused_share = (self.excused_share + SAMPLE_WEIGHT).min(self.failure_share);
+    pub(super) fn retract_failure(&mut self) {
+        self.retracted_share = (self.retracted_share + SAMPLE_WEIGHT).min(self.failure_share);
         self.consecutive_failures = self.consecutive_failures.saturating_sub(1);
     }
 
     fn sample(&mut self, failed: f64) {
         self.failure_share += SAMPLE_WEIGHT * (failed - self.failure_share);
-        self.excused_share -= SAMPLE_WEIGHT * self.excused_share;
+        self.retracted_share -= SAMPLE_WEIGHT * self.retracted_share;
     }
 }

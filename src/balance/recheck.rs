@@ -28,46 +28,47 @@ impl Policy {
         // If `chosen` is ejected, the call is a probe, which is already a test.
         let member = self.members.get(chosen).filter(|it| !it.is_ejected())?;
         let has_failed = self.has_new_failure && member.consecutive_failures > 0;
-        if !has_failed && !self.out.has_any {
+        if !has_failed && !self.exclusions.has_any {
             return None;
         }
-        if member.is_strained(now) && member.listing.tier >= self.last {
-            self.call_back_draining(now);
+        if member.is_strained(now) && member.listing.tier >= self.last_tier {
+            self.use_draining_endpoints(now);
         }
         let member = self.members.get(chosen)?;
-        let is_in_trouble = has_failed || member.is_strained(now);
-        if !is_in_trouble && (member.in_flight == 0 || !self.out.has_untested) {
+        let is_unhealthy = has_failed || member.is_strained(now);
+        if !is_unhealthy && (member.in_flight == 0 || !self.exclusions.has_untested) {
             return None;
         }
         let is_due = |it: &Member| {
-            if !it.checked.is_out {
-                return has_failed && self.is_held_back(it, member, moment);
+            if !it.check_state.is_excluded {
+                return has_failed && self.is_needlessly_avoided(it, member, moment);
             }
-            let is_untested = it.checked.is_untested() && it.listing.tier <= member.listing.tier;
-            let may_be_probed = it.checked.may_be_tested() && it.probe_at() <= Some(now);
-            is_untested || (is_in_trouble && may_be_probed)
+            let is_untested =
+                it.check_state.is_untested() && it.listing.tier <= member.listing.tier;
+            let may_be_probed = it.check_state.may_be_tested() && it.probe_at() <= Some(now);
+            is_untested || (is_unhealthy && may_be_probed)
         };
         let is_free = |it: &Member| it.weight > 0 && it.in_flight == 0 && !tried.contains(it.id);
         let index = self
             .members
             .iter()
             .position(|it| is_free(it) && is_due(it))?;
-        let may_crowd = self.out.are_most || self.may_be_burst;
-        if may_crowd && self.members.get(index)?.checked.is_untested() {
-            self.begin_hold(member.listing.tier, now);
+        let may_overload = self.exclusions.are_most || self.may_be_burst;
+        if may_overload && self.members.get(index)?.check_state.is_untested() {
+            self.begin_burst_wait(member.listing.tier, now);
         }
         self.has_new_failure = false;
         Some(index)
     }
 
     /// Returns true if calls prefer `chosen` to `member` only because of expired results.
-    fn is_held_back(&self, member: &Member, chosen: &Member, now: Moment) -> bool {
-        let is_worse = || member.means(now).penalty() > chosen.means(now).penalty();
+    fn is_needlessly_avoided(&self, member: &Member, chosen: &Member, now: Moment) -> bool {
+        let is_worse = || member.averages(now).penalty() > chosen.averages(now).penalty();
         let is_avoided = if member.listing.tier > chosen.listing.tier {
-            member.listing.tier > self.last
+            member.listing.tier > self.last_tier
         } else {
             member.is_ejected() || member.ramp < chosen.ramp || is_worse()
         };
-        is_avoided && member.expiry.has_passed(now.at) && member.probe_at() <= Some(now.at)
+        is_avoided && member.failure_expiry.has_passed(now.at) && member.probe_at() <= Some(now.at)
     }
 }

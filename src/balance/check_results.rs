@@ -14,7 +14,7 @@ use super::policy::Policy;
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum CheckResult {
     Ready,
     NotReady,
     Error(Arc<str>),
@@ -22,27 +22,27 @@ pub(super) enum Finding {
 
 /// The health state of one endpoint, according to its active checks.
 #[derive(Debug, Default)]
-pub(super) struct Checked {
+pub(super) struct CheckState {
     /// The reason, while the endpoint fails its checks.
     pub(super) failure: Option<Arc<str>>,
     /// True from an ejection until a check passes. The next probe waits for that check.
-    pub(super) is_awaited: bool,
+    pub(super) blocks_probe: bool,
     /// True if the checks exclude the endpoint from the balancing.
-    pub(super) is_out: bool,
+    pub(super) is_excluded: bool,
     /// True from "not ready" until the checks pass again. Errors do not reset it, because the
     /// checks of a server that has drained and stopped can only fail.
     is_draining: bool,
-    standing: Standing,
+    confirmation: Confirmation,
     /// The number of consecutive results that contradict the current state. `None` before the first
     /// result.
-    contrary: Option<u32>,
+    contrary_results: Option<u32>,
     /// The time of the first failed check since the last one that passed.
     failing_since: Option<Instant>,
 }
 
 /// A summary of the endpoints that the checks exclude, so that a call need not scan the list.
 #[derive(Debug, Default)]
-pub(super) struct Out {
+pub(super) struct Exclusions {
     pub(super) has_any: bool,
     pub(super) are_most: bool,
     pub(super) has_untested: bool,
@@ -50,7 +50,7 @@ pub(super) struct Out {
 
 /// Whether real calls have confirmed the failed checks of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Standing {
+enum Confirmation {
     #[default]
     Untested,
     /// The endpoint has had calls since this instant despite its checks, because the balancer needs
@@ -62,39 +62,44 @@ enum Standing {
     Refuted,
 }
 
-impl Checked {
+impl CheckState {
     /// The first result and `NotReady` count at once. Other results must agree `threshold` times.
     /// `is_busy` is true if the endpoint has calls in flight.
-    fn record(&mut self, finding: Finding, threshold: u32, is_busy: bool, now: Instant) {
-        let is_not_ready = finding == Finding::NotReady;
+    fn record(&mut self, check_result: CheckResult, threshold: u32, is_busy: bool, now: Instant) {
+        let is_not_ready = check_result == CheckResult::NotReady;
         let is_certain = !self.has_result() || is_not_ready;
-        let failure = match finding {
-            Finding::Ready => None,
-            Finding::NotReady => Some("not ready".into()),
-            Finding::Error(error) => Some(error),
+        let failure = match check_result {
+            CheckResult::Ready => None,
+            CheckResult::NotReady => Some("not ready".into()),
+            CheckResult::Error(error) => Some(error),
         };
-        self.is_awaited &= failure.is_some();
+        self.blocks_probe &= failure.is_some();
         self.failing_since = failure.as_ref().and(self.failing_since.or(Some(now)));
-        let contrary = self.contrary.unwrap_or(0).saturating_add(1);
-        self.contrary = Some(contrary);
-        if is_certain || contrary >= threshold || failure.is_some() == self.failure.is_some() {
-            (self.failure, self.contrary) = (failure, Some(0));
+        let contrary_results = self.contrary_results.unwrap_or(0).saturating_add(1);
+        self.contrary_results = Some(contrary_results);
+        if is_certain
+            || contrary_results >= threshold
+            || failure.is_some() == self.failure.is_some()
+        {
+            (self.failure, self.contrary_results) = (failure, Some(0));
         }
         let was_draining = self.is_draining;
         self.is_draining = self.failure.is_some() && (was_draining || is_not_ready);
         // A draining endpoint stays in use for a fixed time. An endpoint with check errors stays
         // only until it has calls in flight: those are enough of a test, and may all hang.
-        let is_relieved = |since| {
+        let is_no_longer_needed = |since| {
             if was_draining {
                 now.saturating_duration_since(since) >= QUIET
             } else {
                 is_busy
             }
         };
-        self.standing = match self.standing {
-            _ if self.failure.is_none() || self.is_draining != was_draining => Standing::Untested,
-            Standing::Needed(since) if is_relieved(since) => Standing::Untested,
-            standing => standing,
+        self.confirmation = match self.confirmation {
+            _ if self.failure.is_none() || self.is_draining != was_draining => {
+                Confirmation::Untested
+            }
+            Confirmation::Needed(since) if is_no_longer_needed(since) => Confirmation::Untested,
+            confirmation => confirmation,
         };
     }
 
@@ -103,33 +108,33 @@ impl Checked {
         let is_later = self.failing_since.is_some_and(|since| since < began);
         let refutes = is_later && self.may_be_tested() && !self.is_refuted();
         if refutes {
-            self.standing = Standing::Refuted;
+            self.confirmation = Confirmation::Refuted;
         }
         refutes
     }
 
     /// Lets an untested endpoint have calls, because the same check was wrong for another endpoint.
-    pub(super) fn distrust(&mut self, now: Instant) {
+    pub(super) fn override_checks(&mut self, now: Instant) {
         if self.is_untested() {
-            self.standing = Standing::Needed(now);
+            self.confirmation = Confirmation::Needed(now);
         }
     }
 
     /// Records that the endpoint was ejected because its calls failed.
     pub(super) fn record_ejection(&mut self) {
-        self.is_awaited = true;
-        if self.suspects() {
-            self.standing = Standing::Confirmed;
+        self.blocks_probe = true;
+        if self.is_suspect() {
+            self.confirmation = Confirmation::Confirmed;
         }
     }
 
     /// Returns true if the checks fail, and no call has refuted them.
-    pub(super) fn suspects(&self) -> bool {
+    pub(super) fn is_suspect(&self) -> bool {
         self.failure.is_some() && !self.is_refuted()
     }
 
     pub(super) fn is_refuted(&self) -> bool {
-        self.standing == Standing::Refuted
+        self.confirmation == Confirmation::Refuted
     }
 
     /// Returns true if the checks fail, but the endpoint has not asked to be drained.
@@ -138,7 +143,7 @@ impl Checked {
     }
 
     pub(super) fn is_untested(&self) -> bool {
-        self.may_be_tested() && self.standing == Standing::Untested
+        self.may_be_tested() && self.confirmation == Confirmation::Untested
     }
 
     pub(super) const fn passes(&self) -> bool {
@@ -146,11 +151,15 @@ impl Checked {
     }
 
     const fn has_result(&self) -> bool {
-        self.contrary.is_some()
+        self.contrary_results.is_some()
     }
 
-    const fn takes_out(&self) -> bool {
-        self.failure.is_some() && matches!(self.standing, Standing::Untested | Standing::Confirmed)
+    const fn should_exclude(&self) -> bool {
+        self.failure.is_some()
+            && matches!(
+                self.confirmation,
+                Confirmation::Untested | Confirmation::Confirmed
+            )
     }
 }
 
@@ -159,56 +168,58 @@ impl Policy {
     pub(super) fn record_check(
         &mut self,
         index: usize,
-        finding: Finding,
+        check_result: CheckResult,
         threshold: u32,
         now: Instant,
     ) -> Option<()> {
         // A check may end after the task that has started it.
-        self.is_checked.then_some(())?;
+        self.has_active_checks.then_some(())?;
         let moment = self.moment(now);
-        let (member, tier) = self.at(index)?;
-        let verdict = |it: &Checked| {
+        let (member, tier) = self.member_and_tier(index)?;
+        let health = |it: &CheckState| {
             let fails = it.has_result().then_some(it.failure.is_some());
-            (fails, it.is_awaited, it.is_draining, it.standing)
+            (fails, it.blocks_probe, it.is_draining, it.confirmation)
         };
-        let before = verdict(&member.checked);
-        let had_passed = member.checked.failure.is_none();
+        let before = health(&member.check_state);
+        let had_passed = member.check_state.failure.is_none();
         let is_busy = member.in_flight > 0;
-        member.checked.record(finding, threshold, is_busy, now);
+        member
+            .check_state
+            .record(check_result, threshold, is_busy, now);
         if let Some(began) = member.last_served {
-            member.checked.record_success(began);
+            member.check_state.record_success(began);
         }
-        if had_passed && member.is_ejected() && member.checked.suspects() {
-            member.checked.standing = Standing::Confirmed;
+        if had_passed && member.is_ejected() && member.check_state.is_suspect() {
+            member.check_state.confirmation = Confirmation::Confirmed;
         }
-        if member.checked.is_out && member.checked.failure.is_none() {
+        if member.check_state.is_excluded && member.check_state.failure.is_none() {
             member.forget(State::Returned(now), moment);
             tier.consecutive_failures = 0;
         }
-        if verdict(&member.checked) != before {
+        if health(&member.check_state) != before {
             self.update(now);
         }
         Some(())
     }
 
     /// Records that the check task has started or stopped. Discards all check results.
-    pub(super) fn set_checked(&mut self, is_checked: bool, now: Instant) {
-        self.is_checked = is_checked;
+    pub(super) fn set_active_checks(&mut self, has_active_checks: bool, now: Instant) {
+        self.has_active_checks = has_active_checks;
         self.ignores_checks = false;
         for member in &mut self.members {
-            member.checked = Checked::default();
+            member.check_state = CheckState::default();
         }
         self.update(now);
     }
 
     /// Gives calls to the endpoints that are not ready, because the others cannot serve them all.
     #[cold]
-    pub(super) fn call_back_draining(&mut self, now: Instant) {
+    pub(super) fn use_draining_endpoints(&mut self, now: Instant) {
         let mut has_changed = false;
         for member in &mut self.members {
             let is_due = member.probe_at() <= Some(now);
-            if member.checked.is_out && member.checked.is_draining && is_due {
-                member.checked.standing = Standing::Needed(now);
+            if member.check_state.is_excluded && member.check_state.is_draining && is_due {
+                member.check_state.confirmation = Confirmation::Needed(now);
                 has_changed = true;
             }
         }
@@ -225,25 +236,25 @@ impl Policy {
             self.members
                 .iter()
                 .filter(is_weighted)
-                .map(|it| &it.checked)
+                .map(|it| &it.check_state)
         };
         // An endpoint without a result does not show whether the check itself is broken.
-        if all().any(Checked::passes) {
+        if all().any(CheckState::passes) {
             self.ignores_checks = false;
-        } else if all().all(Checked::has_result) {
-            self.ignores_checks = self.is_checked && all().next().is_some();
+        } else if all().all(CheckState::has_result) {
+            self.ignores_checks = self.has_active_checks && all().next().is_some();
         }
-        let are_most_out = all().filter(|it| it.takes_out()).count() > all().count() / 2;
-        self.out = Out {
-            are_most: are_most_out,
-            ..Out::default()
+        let are_most_excluded = all().filter(|it| it.should_exclude()).count() > all().count() / 2;
+        self.exclusions = Exclusions {
+            are_most: are_most_excluded,
+            ..Exclusions::default()
         };
         for member in &mut self.members {
-            let checked = &mut member.checked;
-            checked.is_out = checked.takes_out() && !self.ignores_checks;
-            checked.is_awaited &= self.is_checked && checked.failure.is_none();
-            self.out.has_any |= checked.is_out;
-            self.out.has_untested |= checked.is_out && checked.is_untested();
+            let check_state = &mut member.check_state;
+            check_state.is_excluded = check_state.should_exclude() && !self.ignores_checks;
+            check_state.blocks_probe &= self.has_active_checks && check_state.failure.is_none();
+            self.exclusions.has_any |= check_state.is_excluded;
+            self.exclusions.has_untested |= check_state.is_excluded && check_state.is_untested();
         }
     }
 }

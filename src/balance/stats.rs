@@ -11,17 +11,17 @@ use super::policy::Policy;
 
 /// The maximum number of endpoint names that get their own label. A recorder keeps the series of a
 /// removed endpoint, so this counts all names that the balancer has ever had.
-const MOST_LABELS: usize = 256;
+const MAX_LABELS: usize = 256;
 
 /// The counters of all endpoints, in the order of the list.
 #[derive(Debug, Default)]
-pub(super) struct MeterList {
-    pub(super) each: Vec<Meter>,
+pub(super) struct StatsList {
+    pub(super) each: Vec<EndpointStats>,
     labels: HashSet<Arc<str>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(super) struct EndpointStats {
     id: u32,
     /// The attempts that have ended, and the failed ones among them.
     pub(super) calls: u64,
@@ -75,30 +75,30 @@ impl Change {
     }
 }
 
-impl MeterList {
+impl StatsList {
     /// Updates the entries for a new list. Known endpoints keep their counters.
     pub(super) fn replace(&mut self, members: &[Member], scope: &Scope) {
         let mut known: HashMap<_, _> = self.each.drain(..).map(|it| (it.id, it)).collect();
         for member in members {
             let name = &member.listing.name;
-            if self.labels.len() < MOST_LABELS {
+            if self.labels.len() < MAX_LABELS {
                 self.labels.insert(Arc::clone(name));
             }
             let label = self.labels.get(name).map_or("other", |name| name);
-            let new = || Meter::new(member.id, label, scope);
+            let new = || EndpointStats::new(member.id, label, scope);
             self.each.push(known.remove(&member.id).unwrap_or_else(new));
         }
     }
 
     /// Updates the metrics after ejections or check results. Returns the events to log.
-    pub(super) fn follow(&mut self, policy: &Policy, now: Instant) -> Vec<Change> {
+    pub(super) fn track_changes(&mut self, policy: &Policy, now: Instant) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (meter, member) in self.each.iter_mut().zip(&policy.members) {
-            changes.extend(meter.follow_ejection(member, now));
+        for (endpoint_stats, member) in self.each.iter_mut().zip(&policy.members) {
+            changes.extend(endpoint_stats.track_ejection(member, now));
             // If the checks fail everywhere, a single warning reports that.
             changes.extend(
-                meter
-                    .follow_check(member)
+                endpoint_stats
+                    .track_check(member)
                     .filter(|_| !policy.ignores_checks),
             );
         }
@@ -106,16 +106,16 @@ impl MeterList {
     }
 }
 
-impl Meter {
-    fn follow_ejection(&mut self, member: &Member, now: Instant) -> Option<Change> {
+impl EndpointStats {
+    fn track_ejection(&mut self, member: &Member, now: Instant) -> Option<Change> {
         let name = &member.listing.name;
-        if !member.is_ejected() && !member.checked.is_out {
+        if !member.is_ejected() && !member.check_state.is_excluded {
             let ejection = self.ejection.take()?;
             self.ejected.decrement(1.0);
             let lasted = now.saturating_duration_since(ejection.since);
             let failed = self.failures.saturating_sub(ejection.failures_before);
             let detail = format!("{name}: after {lasted:.1?} and {failed} failed calls");
-            let has_passed = ejection.is_by_check && member.checked.passes();
+            let has_passed = ejection.is_by_check && member.check_state.passes();
             return Some(
                 if has_passed || member.last_served >= Some(ejection.since) {
                     Change::Returned(detail)
@@ -125,27 +125,28 @@ impl Meter {
             );
         }
         if let Some(ejection) = &mut self.ejection {
-            ejection.is_by_check |= member.checked.is_out;
+            ejection.is_by_check |= member.check_state.is_excluded;
             return None;
         }
-        let run = member.consecutive_failures;
+        let streak = member.consecutive_failures;
         self.ejection = Some(Ejection {
             since: now,
-            is_by_check: member.checked.is_out,
-            failures_before: self.failures.saturating_sub(run.into()),
+            is_by_check: member.check_state.is_excluded,
+            failures_before: self.failures.saturating_sub(streak.into()),
         });
         self.ejections.increment(1);
         self.ejected.increment(1.0);
-        Some(Change::Ejected(match &member.checked.failure {
-            Some(error) if member.checked.is_out => format!("{name}: check: {error}"),
-            _ if member.is_failing => format!("{name}: {run} consecutive failures"),
+        Some(Change::Ejected(match &member.check_state.failure {
+            Some(error) if member.check_state.is_excluded => format!("{name}: check: {error}"),
+            _ if member.is_failing => format!("{name}: {streak} consecutive failures"),
             _ => format!("{name}: its tier is down"),
         }))
     }
 
-    fn follow_check(&mut self, member: &Member) -> Option<Change> {
-        let was_wrong = std::mem::replace(&mut self.has_wrong_check, member.checked.is_refuted());
-        let error = member.checked.failure.as_ref()?;
+    fn track_check(&mut self, member: &Member) -> Option<Change> {
+        let was_wrong =
+            std::mem::replace(&mut self.has_wrong_check, member.check_state.is_refuted());
+        let error = member.check_state.failure.as_ref()?;
         let detail = || format!("{}: {error}", member.listing.name);
         (self.has_wrong_check && !was_wrong).then(|| Change::WrongCheck(detail()))
     }
@@ -201,7 +202,7 @@ impl Meter {
     }
 }
 
-impl Drop for Meter {
+impl Drop for EndpointStats {
     fn drop(&mut self) {
         if self.ejection.is_some() {
             self.ejected.decrement(1.0);

@@ -16,14 +16,14 @@ const SLACK: Duration = Duration::from_millis(10);
 /// The longest wait. It also applies until the first latency has been measured.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// Calls that are spread over a longer time are not a burst, and need not wait.
-const BURST: Duration = Duration::from_secs(1);
+const BURST_WINDOW: Duration = Duration::from_secs(1);
 /// A waiting call checks for test results at this interval.
-const STEP: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A round of tests, with one call to each suspect endpoint. Once those are sent, all other calls
 /// wait.
 #[derive(Debug)]
-pub(super) struct Hold {
+pub(super) struct BurstWait {
     ids: Vec<u32>,
     began: Instant,
     calls_left: usize,
@@ -33,20 +33,20 @@ pub(super) struct Hold {
 
 impl Policy {
     /// Starts a round of tests for the untested endpoints with failed checks, up to this tier.
-    pub(super) fn begin_hold(&mut self, tier: u8, now: Instant) {
-        if self.hold.is_some() || self.next_hold > Some(now) {
+    pub(super) fn begin_burst_wait(&mut self, tier: u8, now: Instant) {
+        if self.burst_wait.is_some() || self.next_burst_wait > Some(now) {
             return;
         }
-        self.next_hold = time::after(now, QUIET);
+        self.next_burst_wait = time::after(now, QUIET);
         let is_untested = |it: &&Member| {
-            it.checked.is_untested()
+            it.check_state.is_untested()
                 && it.in_flight == 0
                 && it.weight > 0
                 && it.listing.tier <= tier
         };
         let untested = self.members.iter().filter(is_untested);
         let ids: Vec<_> = untested.map(|member| member.id).collect();
-        self.hold = Some(Hold {
+        self.burst_wait = Some(BurstWait {
             calls_left: ids.len(),
             ids,
             began: now,
@@ -55,39 +55,44 @@ impl Policy {
     }
 
     /// Counts a call to this endpoint, if the current round of tests includes the endpoint.
-    pub(super) fn count_for_hold(&mut self, id: u32, now: Instant) {
-        let is_tested = |hold: &&mut Hold| hold.calls_left > 0 && hold.ids.contains(&id);
-        if let Some(hold) = self.hold.as_mut().filter(is_tested) {
-            hold.calls_left = hold.calls_left.saturating_sub(1);
-            hold.sent = now;
+    pub(super) fn count_test_call(&mut self, id: u32, now: Instant) {
+        let is_tested =
+            |burst_wait: &&mut BurstWait| burst_wait.calls_left > 0 && burst_wait.ids.contains(&id);
+        if let Some(burst_wait) = self.burst_wait.as_mut().filter(is_tested) {
+            burst_wait.calls_left = burst_wait.calls_left.saturating_sub(1);
+            burst_wait.sent = now;
         }
     }
 
     /// Returns the instant at which a waiting call should check again, or `None` if it need not
     /// wait.
-    pub(super) fn held_until(&mut self, now: Instant) -> Option<Instant> {
-        let hold = self.hold.as_ref()?;
-        if hold.calls_left > 0 {
-            let is_over = now.saturating_duration_since(hold.began) >= BURST;
-            self.hold.take_if(|_| is_over);
+    pub(super) fn wait_until(&mut self, now: Instant) -> Option<Instant> {
+        let burst_wait = self.burst_wait.as_ref()?;
+        if burst_wait.calls_left > 0 {
+            let is_over = now.saturating_duration_since(burst_wait.began) >= BURST_WINDOW;
+            self.burst_wait.take_if(|_| is_over);
             return None;
         }
-        let tested = || self.members.iter().filter(|it| hold.ids.contains(&it.id));
-        let has_success = tested().any(|it| it.last_served >= Some(hold.began));
+        let tested = || {
+            self.members
+                .iter()
+                .filter(|it| burst_wait.ids.contains(&it.id))
+        };
+        let has_success = tested().any(|it| it.last_served >= Some(burst_wait.began));
         let is_pending = tested().any(|it| it.in_flight > 0 && !it.is_ejected());
         let wait = self.usual_wait();
-        let waited = now.saturating_duration_since(hold.sent);
+        let waited = now.saturating_duration_since(burst_wait.sent);
         if !has_success && is_pending && waited < wait {
-            return time::after(now, STEP);
+            return time::after(now, POLL_INTERVAL);
         }
         // A call that comes much later has nothing to do with the burst.
-        let is_current = waited < wait.saturating_add(BURST);
-        let hold = self.hold.take()?;
+        let is_current = waited < wait.saturating_add(BURST_WINDOW);
+        let burst_wait = self.burst_wait.take()?;
         if is_current && is_pending && has_success {
             // If one check is wrong, the others probably are too.
-            let is_tested = |member: &&mut Member| hold.ids.contains(&member.id);
+            let is_tested = |member: &&mut Member| burst_wait.ids.contains(&member.id);
             for member in self.members.iter_mut().filter(is_tested) {
-                member.checked.distrust(now);
+                member.check_state.override_checks(now);
             }
             self.update(now);
         }
@@ -98,8 +103,8 @@ impl Policy {
     fn usual_wait(&self) -> Duration {
         let latencies = self.tiers.iter().map(|tier| tier.latency);
         let latency = latencies.fold(0.0, f64::max);
-        let has_answered = self.members.iter().any(|it| it.last_served.is_some());
-        if latency <= 0.0 && !has_answered {
+        let has_responded = self.members.iter().any(|it| it.last_served.is_some());
+        if latency <= 0.0 && !has_responded {
             return LONGEST_WAIT;
         }
         let twice = Duration::try_from_secs_f64(2.0 * latency).unwrap_or(LONGEST_WAIT);
