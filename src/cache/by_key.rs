@@ -10,13 +10,13 @@ use crate::context::{Deadline, Priority};
 use crate::time::Instant;
 
 use super::{
-    Bypass, CacheStatus, Demand, Entry, EntryOf, Fetched, Life, Read, Reuse, Room, Route, Rules,
-    Storage, StoreOf, Wishes,
+    AgeLimits, Bypass, CacheStatus, CallerLimits, Entry, EntryOf, Fetched, Footprint, Life, Read,
+    Reuse, Route, Rules, Storage, StoreOf,
 };
 
 /// The time for which an expired result is kept. The next fetch of a busy key then counts as a
 /// refresh, which continues even if its callers leave.
-const EXPIRED_FOR: Duration = Duration::from_secs(1);
+const KEEP_EXPIRED_FOR: Duration = Duration::from_secs(1);
 
 /// The rules of [`CacheLayer::new`](super::CacheLayer::new): requests with equal keys `K` share a
 /// response `V`.
@@ -69,13 +69,13 @@ where
     }
 
     fn put(store: &StoreOf<Self>, key: &K, entry: Option<EntryOf<Self>>) {
-        let room = Room {
+        let footprint = Footprint {
             bytes: 0,
             is_entry: true,
             group: None,
         };
         match entry {
-            Some(entry) => store.insert(key.clone(), entry, room),
+            Some(entry) => store.insert(key.clone(), entry, footprint),
             None => store.remove(key),
         }
     }
@@ -85,7 +85,7 @@ where
     }
 
     fn remove_expired(store: &StoreOf<Self>, now: Instant) {
-        if let Some(time) = now.checked_sub(EXPIRED_FOR) {
+        if let Some(time) = now.checked_sub(KEEP_EXPIRED_FOR) {
             store.remove_expired(time);
         }
     }
@@ -99,13 +99,13 @@ where
     type Response = V;
 
     fn route(&self, request: Req, _: u64) -> (Req, Route<Self>) {
-        let wishes = Wishes {
-            demand: Demand::default(),
+        let limits = CallerLimits {
+            age_limits: AgeLimits::default(),
             deadline: Deadline::current(),
             priority: Priority::current(),
         };
         let key = (self.key)(&request);
-        (request, Route::Lookup(key, wishes))
+        (request, Route::Lookup(key, limits))
     }
 
     fn pass(response: V, _: Option<Bypass>) -> V {

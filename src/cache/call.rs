@@ -14,48 +14,48 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::{End, Tally};
 use crate::time::{self, Instant, Timer};
 
-use super::fetch::{Answer, Fetch, Outcome, lost};
-use super::flights::{Applicant, Role};
+use super::fetch::{Fetch, Outcome, WaiterResult, lost};
+use super::flights::{JoinRequest, Role};
 use super::handle::Shared;
 use super::policy::Decision;
 use super::service::call_when_ready;
-use super::{Bypass, CacheLayer, CacheStatus, EntryOf, Rules, Storage, Wishes};
+use super::{Bypass, CacheLayer, CacheStatus, CallerLimits, EntryOf, Rules, Storage};
 
 /// The maximum number of lookups for one call. After that, the call bypasses the cache.
-const ROUNDS: u32 = 4;
+const MAX_LOOKUPS: u32 = 4;
 
 pub(super) struct Call<R: Storage, K> {
     layer: Arc<CacheLayer<R, K>>,
     query: Arc<R::Query>,
-    wishes: Wishes,
+    limits: CallerLimits,
     began: Instant,
-    tally: Tally<Shared>,
+    call_guard: Tally<Shared>,
 }
 
 /// The source of a call's result.
-enum Ending<R: Storage, T, E> {
+enum CallResult<R: Storage, T, E> {
     Entry(EntryOf<R>, CacheStatus),
     /// A result that belongs to this call alone.
     Own(Result<T, E>, CacheStatus),
     /// The error of a fetch, for a call that waited for it.
     Rejected(Rejection),
     /// The caller's deadline has passed.
-    Late,
+    DeadlinePassed,
 }
 
 impl<R: Storage, K> Call<R, K> {
     pub(super) fn new(
         layer: Arc<CacheLayer<R, K>>,
         query: R::Query,
-        wishes: Wishes,
-        tally: Tally<Shared>,
+        limits: CallerLimits,
+        call_guard: Tally<Shared>,
     ) -> Self {
         Self {
             layer,
             query: Arc::new(query),
-            wishes,
+            limits,
             began: time::now(),
-            tally,
+            call_guard,
         }
     }
 
@@ -72,28 +72,30 @@ impl<R: Storage, K> Call<R, K> {
         Req: Send + 'static,
     {
         let (result, status) = match self.resolve(inner, request).await {
-            Ending::Entry(entry, status) => {
+            CallResult::Entry(entry, status) => {
                 let response = R::respond(&entry, &self.query, status, time::now());
                 (Ok(response), status)
             }
-            Ending::Own(result, status) => (result, status),
-            Ending::Rejected(rejection) => {
+            CallResult::Own(result, status) => (result, status),
+            CallResult::Rejected(rejection) => {
                 if rejection.kind() == Kind::SharedCallFailed {
-                    self.tally.end(End::Rejected(Kind::SharedCallFailed));
+                    self.call_guard.end(End::Rejected(Kind::SharedCallFailed));
                 }
                 (Err(rejection.into()), CacheStatus::Shared)
             }
-            Ending::Late => {
-                let late = self.tally.reject(Kind::DeadlineExceeded, Executed::Unknown);
-                return Err(late.into());
+            CallResult::DeadlinePassed => {
+                let expired = self
+                    .call_guard
+                    .reject(Kind::DeadlineExceeded, Executed::Unknown);
+                return Err(expired.into());
             }
         };
-        self.tally.count(status);
-        self.tally.answered(&result);
+        self.call_guard.count(status);
+        self.call_guard.answered(&result);
         result
     }
 
-    async fn resolve<S, Req>(&self, inner: S, request: Req) -> Ending<R, R::Response, S::Error>
+    async fn resolve<S, Req>(&self, inner: S, request: Req) -> CallResult<R, R::Response, S::Error>
     where
         S: Service<Req, Future: Send, Response: Send> + Send + 'static,
         S::Error: StackError + Display + Send + 'static,
@@ -102,7 +104,7 @@ impl<R: Storage, K> Call<R, K> {
         Req: Send + 'static,
     {
         let mut only_equal = self.layer.shared.settings.get().entries == 0;
-        for round in 0..ROUNDS {
+        for round in 0..MAX_LOOKUPS {
             let (entry, now) = (self.find(), time::now());
             if let Some((found, status, refresh)) = self.usable(entry.as_ref(), now) {
                 let priority = self.priority().min(Priority::Low);
@@ -110,43 +112,42 @@ impl<R: Storage, K> Call<R, K> {
                 if let Some(Role::Leader(ticket, _)) = role {
                     drop(self.fetch(entry, priority).spawn(ticket, inner, request));
                 }
-                return Ending::Entry(found, status);
+                return CallResult::Entry(found, status);
             }
             if let Some(response) = R::without_fetch(&self.query) {
-                return Ending::Own(Ok(response), CacheStatus::Miss);
+                return CallResult::Own(Ok(response), CacheStatus::Miss);
             }
-            if self.wishes.deadline.is_some_and(|it| it.has_passed(now)) {
-                return self.stale().unwrap_or(Ending::Late);
+            if self.limits.deadline.is_some_and(|it| it.has_passed(now)) {
+                return self.stale().unwrap_or(CallResult::DeadlinePassed);
             }
-            let seat = match self.join(entry.as_ref(), self.priority(), only_equal, now) {
-                Role::Leader(ticket, _seat) => {
+            let subscription = match self.join(entry.as_ref(), self.priority(), only_equal, now) {
+                Role::Leader(ticket, _subscription) => {
                     let fetch = self.fetch(entry, self.priority());
                     let own = fetch.spawn(ticket, inner, request);
                     return match self.wait(own, now).await {
-                        Ok(Ok((result, outcome))) => {
-                            (self.instead_of(&outcome)).unwrap_or_else(|| {
-                                outcome.reported(Ending::Own(result, CacheStatus::Miss))
-                            })
-                        }
+                        Ok(Ok((result, outcome))) => (self.stale_if_failed(&outcome))
+                            .unwrap_or_else(|| {
+                                outcome.report_degraded(CallResult::Own(result, CacheStatus::Miss))
+                            }),
                         Ok(Err(_)) => self.lost(),
-                        Err(ending) => ending,
+                        Err(call_result) => call_result,
                     };
                 }
-                Role::Waiter(seat) => seat,
+                Role::Waiter(subscription) => subscription,
                 Role::Alone => break,
                 Role::Outdated => continue,
             };
-            let (started, priority) = (seat.started, seat.priority);
-            let outcome = match self.wait(seat.outcome(), started).await {
+            let (started, priority) = (subscription.started, subscription.priority);
+            let outcome = match self.wait(subscription.outcome(), started).await {
                 Ok(Some(outcome)) => outcome,
                 Ok(None) => return self.lost(),
-                Err(ending) => return ending,
+                Err(call_result) => return call_result,
             };
-            if let Some(stale) = self.instead_of(&outcome) {
+            if let Some(stale) = self.stale_if_failed(&outcome) {
                 return stale;
             }
-            match &outcome.answer {
-                Answer::Own => break,
+            match &outcome.waiter_result {
+                WaiterResult::Own => break,
                 // The fetch was for a different request. The next lookup shows whether its result
                 // applies to this call too.
                 _ if !R::is_equal(&self.query, &outcome.query) => {
@@ -156,18 +157,22 @@ impl<R: Storage, K> Call<R, K> {
                 _ if outcome.is_failure && priority < self.priority() => {}
                 // The result is too old for this call. The next fetch starts after the call, so its
                 // result will be fresh enough.
-                Answer::Entry(entry) if !outcome.is_failure && !self.suits(entry) => {}
-                Answer::Entry(entry) => {
-                    return outcome.reported(Ending::Entry(Arc::clone(entry), CacheStatus::Shared));
+                WaiterResult::Entry(entry)
+                    if !outcome.is_failure && !self.is_fresh_enough(entry) => {}
+                WaiterResult::Entry(entry) => {
+                    return outcome.report_degraded(CallResult::Entry(
+                        Arc::clone(entry),
+                        CacheStatus::Shared,
+                    ));
                 }
-                Answer::Error(rejection) => return Ending::Rejected(rejection.clone()),
+                WaiterResult::Error(rejection) => return CallResult::Rejected(rejection.clone()),
             }
         }
-        self.alone(inner, request).await
+        self.bypass(inner, request).await
     }
 
     /// Calls the service in the caller's own task. A stale result can still replace a failure.
-    async fn alone<S, Req>(&self, inner: S, request: Req) -> Ending<R, R::Response, S::Error>
+    async fn bypass<S, Req>(&self, inner: S, request: Req) -> CallResult<R, R::Response, S::Error>
     where
         S: Service<Req>,
         R: Rules<Req, S::Response>,
@@ -175,7 +180,7 @@ impl<R: Storage, K> Call<R, K> {
     {
         let result = match self.wait(call_when_ready(inner, request), self.began).await {
             Ok(result) => result,
-            Err(ending) => return ending,
+            Err(call_result) => return call_result,
         };
         let is_failure = self.layer.classify.classify(result.as_ref()) != Class::Success;
         is_failure
@@ -183,17 +188,17 @@ impl<R: Storage, K> Call<R, K> {
             .flatten()
             .unwrap_or_else(|| {
                 let result = result.map(|response| R::pass(response, Some(Bypass::Alone)));
-                Ending::Own(result, CacheStatus::Bypass)
+                CallResult::Own(result, CacheStatus::Bypass)
             })
     }
 
     fn priority(&self) -> Priority {
-        self.wishes.priority.unwrap_or_default()
+        self.limits.priority.unwrap_or_default()
     }
 
-    fn suits(&self, shared: &EntryOf<R>) -> bool {
+    fn is_fresh_enough(&self, shared: &EntryOf<R>) -> bool {
         let config = self.layer.shared.settings.get();
-        (shared.life).suits_waiter(self.wishes.demand, self.began, &config)
+        (shared.life).is_fresh_enough_for_waiter(self.limits.age_limits, self.began, &config)
     }
 
     fn find(&self) -> Option<EntryOf<R>> {
@@ -207,9 +212,9 @@ impl<R: Storage, K> Call<R, K> {
         now: Instant,
     ) -> Option<(EntryOf<R>, CacheStatus, bool)> {
         let (entry, config) = (entry?, self.layer.shared.settings.get());
-        let (draw, failed) = (self.layer.rng.fraction(), *entry.failed.lock());
+        let (random, failed) = (self.layer.rng.fraction(), *entry.failed.lock());
         let (status, refresh) =
-            match (entry.life).decide(self.wishes.demand, failed, draw, &config, now) {
+            match (entry.life).decide(self.limits.age_limits, failed, random, &config, now) {
                 Decision::Fresh { refresh } => (CacheStatus::Hit, refresh),
                 Decision::Stale { refresh } => (CacheStatus::Stale, refresh),
                 Decision::Fetch => return None,
@@ -225,11 +230,11 @@ impl<R: Storage, K> Call<R, K> {
         now: Instant,
     ) -> Role<R::Key, Arc<Outcome<R>>> {
         let state = &self.layer.state;
-        let call = Applicant {
+        let call = JoinRequest {
             key: R::key(&self.query),
             variant: R::variant(&state.store, &self.query, only_equal),
             priority,
-            may_wait: !self.wishes.demand.needs_new_fetch(),
+            may_wait: !self.limits.age_limits.needs_new_fetch(),
         };
         let is_current = || self.find().as_ref().map(Arc::as_ptr) == seen.map(Arc::as_ptr);
         let config = self.layer.shared.settings.get();
@@ -251,10 +256,10 @@ impl<R: Storage, K> Call<R, K> {
         &self,
         future: F,
         started: Instant,
-    ) -> Result<F::Output, Ending<R, T, E>> {
+    ) -> Result<F::Output, CallResult<R, T, E>> {
         let soft_timeout = self.layer.shared.settings.get().soft_timeout;
         let soft_end = soft_timeout.and_then(|limit| time::after(started.min(self.began), limit));
-        let deadline = self.wishes.deadline.and_then(Deadline::instant);
+        let deadline = self.limits.deadline.and_then(Deadline::instant);
         let mut soft_end = pin!(Timer::armed("cache", soft_end));
         let mut deadline = pin!(Timer::armed("cache", deadline));
         let mut future = pin!(future);
@@ -268,15 +273,15 @@ impl<R: Storage, K> Call<R, K> {
                     return Poll::Ready(Err(stale));
                 }
             }
-            let late = deadline.as_mut().poll_fired(cx);
-            late.map(|()| Err(self.stale().unwrap_or(Ending::Late)))
+            let expired = deadline.as_mut().poll_fired(cx);
+            expired.map(|()| Err(self.stale().unwrap_or(CallResult::DeadlinePassed)))
         })
         .await
     }
 
     /// Returns the stored result if it may replace a failure. Reads the store again, because the
     /// result may have been invalidated during the wait.
-    fn stale<T, E>(&self) -> Option<Ending<R, T, E>> {
+    fn stale<T, E>(&self) -> Option<CallResult<R, T, E>> {
         let (entry, now) = (self.find()?, time::now());
         let config = self.layer.shared.settings.get();
         let status = if entry.life.is_fresh(&config, now) {
@@ -284,18 +289,20 @@ impl<R: Storage, K> Call<R, K> {
         } else {
             CacheStatus::Stale
         };
-        let covers = entry.life.covers_failure(self.wishes.demand, &config, now);
-        covers.then_some(Ending::Entry(entry, status))
+        let may_replace = entry
+            .life
+            .may_replace_failure(self.limits.age_limits, &config, now);
+        may_replace.then_some(CallResult::Entry(entry, status))
     }
 
     /// Returns the stored result if the fetch has failed and that result may replace the failure.
-    fn instead_of<T, E>(&self, outcome: &Outcome<R>) -> Option<Ending<R, T, E>> {
+    fn stale_if_failed<T, E>(&self, outcome: &Outcome<R>) -> Option<CallResult<R, T, E>> {
         outcome.is_failure.then(|| self.stale())?
     }
 
     /// Handles a fetch that ended without a result: returns a stale result or a rejection.
-    fn lost<T, E>(&self) -> Ending<R, T, E> {
-        let rejected = || Ending::Rejected(lost(&self.layer.shared));
+    fn lost<T, E>(&self) -> CallResult<R, T, E> {
+        let rejected = || CallResult::Rejected(lost(&self.layer.shared));
         self.stale().unwrap_or_else(rejected)
     }
 }

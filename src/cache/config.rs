@@ -162,9 +162,9 @@ impl CacheConfig {
 
     /// Warns if `body_max` is above `capacity`. That is not an error, because a body that is too
     /// long to store is still shared with the waiting calls.
-    pub(super) fn warn_of_room(&self, scope: &Scope) {
-        let room = self.capacity.max(Self::default().body_max);
-        if self.body_max > room && self.entries > 0 {
+    pub(super) fn warn_if_body_max_too_large(&self, scope: &Scope) {
+        let limit = self.capacity.max(Self::default().body_max);
+        if self.body_max > limit && self.entries > 0 {
             warning(
                 scope,
                 "`body_max` is above `capacity`, so the longest bodies are not stored",
@@ -174,7 +174,7 @@ impl CacheConfig {
     }
 
     /// Returns the settings that decide which results a store keeps.
-    pub(super) fn of_store(&self) -> impl PartialEq + use<> {
+    pub(super) fn store_settings(&self) -> impl PartialEq + use<> {
         let times = (self.ttl, self.stale_while_revalidate, self.stale_if_error);
         (self.entries, self.capacity, times)
     }

@@ -34,14 +34,14 @@ pub(super) struct Fetch<R: Storage, K> {
 /// The outcome of a fetch, shared with all its waiters.
 pub(super) struct Outcome<R: Storage> {
     pub(super) query: Arc<R::Query>,
-    pub(super) answer: Answer<R>,
+    pub(super) waiter_result: WaiterResult<R>,
     pub(super) is_failure: bool,
     pub(super) is_stored: bool,
     degraded: Option<Degraded>,
 }
 
 /// The result for the waiters.
-pub(super) enum Answer<R: Storage> {
+pub(super) enum WaiterResult<R: Storage> {
     Entry(EntryOf<R>),
     Error(Rejection),
     /// Each waiter sends its own request.
@@ -72,7 +72,7 @@ impl<R: Storage, K> Fetch<R, K> {
         let (deliver, delivery) = oneshot::channel();
         let task = async move {
             let config = CacheConfig::clone(&self.layer.shared.settings.get());
-            let _unwinding = Unwinding(&self);
+            let _panic_guard = PanicGuard(&self);
             let fetch = self.call(inner, request, &config);
             if let Some((own, outcome)) = self.while_wanted(fetch, &ticket, &config).await {
                 let outcome = Arc::new(outcome);
@@ -101,7 +101,7 @@ impl<R: Storage, K> Fetch<R, K> {
         let is_down = self.layer.classify.classify(result.as_ref()) != Class::Success;
         let mut outcome = Outcome {
             query: Arc::clone(&self.query),
-            answer: Answer::Own,
+            waiter_result: WaiterResult::Own,
             is_failure: is_down || degraded.is_some(),
             is_stored: false,
             degraded,
@@ -112,7 +112,7 @@ impl<R: Storage, K> Fetch<R, K> {
                 // An error that counts as a success, such as "not found", is not shared. Each
                 // waiter needs it in its original type, and errors cannot be cloned.
                 if is_down {
-                    outcome.answer = Answer::Error(copy(&error, &self.layer.shared));
+                    outcome.waiter_result = WaiterResult::Error(copy(&error, &self.layer.shared));
                 }
                 return (Err(error), outcome);
             }
@@ -133,9 +133,9 @@ impl<R: Storage, K> Fetch<R, K> {
         match reuse {
             Reuse::Store(entry) => {
                 outcome.is_stored = !outcome.is_failure && !is_injected;
-                outcome.answer = Answer::Entry(entry);
+                outcome.waiter_result = WaiterResult::Entry(entry);
             }
-            Reuse::Share(entry) => outcome.answer = Answer::Entry(entry),
+            Reuse::Share(entry) => outcome.waiter_result = WaiterResult::Entry(entry),
             Reuse::Never => {}
             Reuse::Broken => outcome.is_failure = true,
         }
@@ -162,7 +162,7 @@ impl<R: Storage, K> Fetch<R, K> {
                     break;
                 }
             }
-            ticket.deserted().await;
+            ticket.wait_until_unwanted().await;
         };
         let (mut fetch, mut unwanted) = (pin!(fetch), pin!(unwanted));
         poll_fn(|cx| {
@@ -176,8 +176,8 @@ impl<R: Storage, K> Fetch<R, K> {
 
     fn finish(&self, ticket: TicketOf<R>, outcome: &Arc<Outcome<R>>) {
         let (shared, store, now) = (&self.layer.shared, &self.layer.state.store, time::now());
-        let entry = match &outcome.answer {
-            Answer::Entry(entry) if outcome.is_stored => Some(Arc::clone(entry)),
+        let entry = match &outcome.waiter_result {
+            WaiterResult::Entry(entry) if outcome.is_stored => Some(Arc::clone(entry)),
             _ => None,
         };
         let replace = || {
@@ -188,7 +188,7 @@ impl<R: Storage, K> Fetch<R, K> {
             !outcome.is_failure
         };
         self.record(outcome.is_failure);
-        let is_shared = outcome.is_failure || !matches!(outcome.answer, Answer::Own);
+        let is_shared = outcome.is_failure || !matches!(outcome.waiter_result, WaiterResult::Own);
         ticket.finish(Arc::clone(outcome), is_shared, replace, now);
         store.evict();
     }
@@ -203,9 +203,9 @@ impl<R: Storage, K> Fetch<R, K> {
 }
 
 /// Records a panic as a failed fetch, so that `failure_pause` applies after it too.
-struct Unwinding<'a, R: Storage, K>(&'a Fetch<R, K>);
+struct PanicGuard<'a, R: Storage, K>(&'a Fetch<R, K>);
 
-impl<R: Storage, K> Drop for Unwinding<'_, R, K> {
+impl<R: Storage, K> Drop for PanicGuard<'_, R, K> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.record(true);
@@ -216,11 +216,11 @@ impl<R: Storage, K> Drop for Unwinding<'_, R, K> {
 impl<R: Storage> Outcome<R> {
     /// Marks the calling request as degraded if a fallback produced the fetch's result. Returns its
     /// argument unchanged.
-    pub(super) fn reported<T>(&self, ending: T) -> T {
+    pub(super) fn report_degraded<T>(&self, result: T) -> T {
         if let Some(mark) = &self.degraded {
             mark.report();
         }
-        ending
+        result
     }
 }
 

@@ -48,7 +48,7 @@ struct Flight<T> {
 }
 
 /// A call that wants to start or join a fetch.
-pub(super) struct Applicant<'a, K> {
+pub(super) struct JoinRequest<'a, K> {
     pub(super) key: &'a K,
     pub(super) variant: Vec<u8>,
     pub(super) priority: Priority,
@@ -59,8 +59,8 @@ pub(super) struct Applicant<'a, K> {
 /// The result of [`Flights::join`].
 pub(super) enum Role<K: Hash + Eq, T> {
     /// The call starts the fetch.
-    Leader(Ticket<K, T>, Seat<T>),
-    Waiter(Seat<T>),
+    Leader(Ticket<K, T>, Subscription<T>),
+    Waiter(Subscription<T>),
     /// The call bypasses the cache.
     Alone,
     /// The store has changed since the call's lookup.
@@ -68,7 +68,7 @@ pub(super) enum Role<K: Hash + Eq, T> {
 }
 
 /// A call's subscription to the outcome of a fetch.
-pub(super) struct Seat<T> {
+pub(super) struct Subscription<T> {
     outcome: watch::Receiver<Option<T>>,
     pub(super) started: Instant,
     pub(super) priority: Priority,
@@ -95,20 +95,20 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
     /// call's lookup.
     pub(super) fn join(
         self: &Arc<Self>,
-        call: Applicant<'_, K>,
+        call: JoinRequest<'_, K>,
         is_current: impl FnOnce() -> bool,
         config: &CacheConfig,
         now: Instant,
     ) -> Role<K, T> {
-        let Applicant { key, variant, .. } = call;
+        let JoinRequest { key, variant, .. } = call;
         let mut table = self.0.lock();
         let last = (table.listed.get(key)).and_then(|all| all.get(&variant)?.last());
         let age = |flight: &Flight<T>| now.saturating_duration_since(flight.started);
         if let Some(flight) = last.filter(|flight| age(flight) < config.abandon_after) {
             let unshared = table.unshared.get(&table.hash(key, &variant));
-            let has_room = flight.outcome.receiver_count() < config.waiters_max as usize;
-            return if call.may_wait && has_room && unshared.is_none_or(|until| *until <= now) {
-                Role::Waiter(flight.seat())
+            let has_capacity = flight.outcome.receiver_count() < config.waiters_max as usize;
+            return if call.may_wait && has_capacity && unshared.is_none_or(|until| *until <= now) {
+                Role::Waiter(flight.subscription())
             } else {
                 Role::Alone
             };
@@ -124,7 +124,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
             started: now,
             priority: call.priority,
         });
-        let (own_key, seat) = (key.clone(), flight.seat());
+        let (own_key, subscription) = (key.clone(), flight.subscription());
         let of_key = table.listed.entry(key.clone()).or_default();
         let of_variant = of_key.entry(variant.clone()).or_default();
         of_variant.push(Arc::clone(&flight));
@@ -135,7 +135,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
             variant,
             flight,
         };
-        Role::Leader(ticket, seat)
+        Role::Leader(ticket, subscription)
     }
 
     /// Removes the fetches of `key` from the list. `remove` drops its stored results.
@@ -153,7 +153,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
     }
 
     /// Runs `change` while nothing else writes to the store.
-    pub(super) fn exclude(&self, change: impl FnOnce()) {
+    pub(super) fn with_write_lock(&self, change: impl FnOnce()) {
         let _table = self.0.lock();
         change();
     }
@@ -186,8 +186,8 @@ impl<K: Hash + Eq, T> Table<K, T> {
 }
 
 impl<T> Flight<T> {
-    fn seat(&self) -> Seat<T> {
-        Seat {
+    fn subscription(&self) -> Subscription<T> {
+        Subscription {
             outcome: self.outcome.subscribe(),
             started: self.started,
             priority: self.priority,
@@ -195,7 +195,7 @@ impl<T> Flight<T> {
     }
 }
 
-impl<T: Clone> Seat<T> {
+impl<T: Clone> Subscription<T> {
     /// Waits for the end of the fetch. Returns `None` if it panicked, or its runtime stopped.
     pub(super) async fn outcome(mut self) -> Option<T> {
         self.outcome.wait_for(Option::is_some).await.ok()?.clone()
@@ -231,22 +231,22 @@ impl<K: Hash + Eq, T> Ticket<K, T> {
     }
 
     /// Returns when the last waiter has left, and no call can join any more.
-    pub(super) async fn deserted(&self) {
+    pub(super) async fn wait_until_unwanted(&self) {
         loop {
             self.flight.outcome.closed().await;
-            if self.end_if_deserted() {
+            if self.end_if_unwanted() {
                 return;
             }
         }
     }
 
-    pub(super) fn end_if_deserted(&self) -> bool {
+    pub(super) fn end_if_unwanted(&self) -> bool {
         let mut table = self.flights.0.lock();
-        let is_deserted = self.flight.outcome.receiver_count() == 0;
-        if is_deserted {
+        let is_unwanted = self.flight.outcome.receiver_count() == 0;
+        if is_unwanted {
             table.unlist(self, || false);
         }
-        is_deserted
+        is_unwanted
     }
 }
 

@@ -58,7 +58,7 @@ impl Shared {
         check: Validate<CacheConfig>,
     ) -> Self {
         let scope = Scope::new("cache", name);
-        config.warn_of_room(&scope);
+        config.warn_if_body_max_too_large(&scope);
         let results = STATUSES.map(|(_, label)| {
             let counter = scope.counter_by(
                 "mainstay_cache_results_total",
@@ -208,13 +208,13 @@ impl Steer for CacheHandle {
     }
 
     fn apply(&self, config: CacheConfig) {
-        config.warn_of_room(self.scope());
+        config.warn_if_body_max_too_large(self.scope());
         let _changing = self.shared.changing.lock();
         let old = self.current();
         self.shared.settings.set(config.clone());
         if config.enabled != old.enabled || (config.entries == 0 && old.entries > 0) {
             self.shared.contents.clear(&config);
-        } else if config.of_store() != old.of_store() {
+        } else if config.store_settings() != old.store_settings() {
             self.shared.contents.rebuild(&config);
         }
     }
@@ -234,11 +234,11 @@ impl Steer for CacheHandle {
         let (used, fetches) = (contents.used(), contents.fetches());
         let all = STATUSES.iter().zip(&self.shared.results);
         let totals = all.map(|((_, label), (_, total))| (*label, total.get() as u64));
-        let mut figures = Figures::new("cache", format!("{:.0} % full", 100.0 * used));
+        let mut stats = Figures::new("cache", format!("{:.0} % full", 100.0 * used));
         for (label, total) in totals.clone() {
-            figures = figures.note(total > 0, format_args!(", {total} {label}"));
+            stats = stats.note(total > 0, format_args!(", {total} {label}"));
         }
-        let figures = figures.value("used_share", used).value("fetches", fetches);
-        Some(figures.value("results", totals.collect::<BTreeMap<_, _>>()))
+        let stats = stats.value("used_share", used).value("fetches", fetches);
+        Some(stats.value("results", totals.collect::<BTreeMap<_, _>>()))
     }
 }

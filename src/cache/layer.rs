@@ -63,7 +63,7 @@ where
         key: impl Fn(&Req) -> Key + Send + Sync + 'static,
     ) -> Self {
         Self::new(name, CacheConfig::default().entries(0), key)
-            .unwrap_or_else(|wrong| unreachable!("a default is out of range: {wrong}"))
+            .unwrap_or_else(|error| unreachable!("a default is out of range: {error}"))
     }
 }
 
@@ -161,7 +161,7 @@ impl<R: Storage> Contents for State<R> {
     }
 
     fn rebuild(&self, config: &CacheConfig) {
-        self.flights.exclude(|| self.store.rebuild(config));
+        self.flights.with_write_lock(|| self.store.rebuild(config));
     }
 
     fn used(&self) -> f64 {

@@ -12,10 +12,10 @@ use crate::sync::Lock;
 use crate::time;
 
 use super::CacheConfig;
-use super::flights::{Applicant, Flights, Role, Seat, Ticket};
+use super::flights::{Flights, JoinRequest, Role, Subscription, Ticket};
 
 /// A model with one key. The service has a version of its value, and the store may have one.
-struct World {
+struct Model {
     flights: Arc<Flights<(), u32>>,
     stored: Lock<Option<u32>>,
     service: Lock<u32>,
@@ -24,10 +24,10 @@ struct World {
 
 enum Reply {
     Version(u32),
-    Later(Seat<u32>),
+    Later(Subscription<u32>),
 }
 
-impl World {
+impl Model {
     fn new() -> Arc<Self> {
         Arc::new(Self {
             flights: Flights::new(),
@@ -38,7 +38,7 @@ impl World {
     }
 
     fn join(&self) -> Role<(), u32> {
-        let call = Applicant {
+        let call = JoinRequest {
             key: &(),
             variant: Vec::new(),
             priority: Priority::Normal,
@@ -64,11 +64,11 @@ impl World {
                 return Reply::Version(version);
             }
             match self.join() {
-                Role::Leader(ticket, seat) => {
+                Role::Leader(ticket, subscription) => {
                     self.fetch(ticket);
-                    return Reply::Later(seat);
+                    return Reply::Later(subscription);
                 }
-                Role::Waiter(seat) => return Reply::Later(seat),
+                Role::Waiter(subscription) => return Reply::Later(subscription),
                 Role::Outdated => {}
                 Role::Alone => panic!("no limit is reached"),
             }
@@ -76,8 +76,8 @@ impl World {
     }
 
     fn spawn_read(self: &Arc<Self>) -> thread::JoinHandle<Reply> {
-        let world = Arc::clone(self);
-        thread::spawn(move || world.read())
+        let model = Arc::clone(self);
+        thread::spawn(move || model.read())
     }
 }
 
@@ -85,7 +85,11 @@ impl Reply {
     fn version(self) -> u32 {
         match self {
             Self::Version(version) => version,
-            Self::Later(seat) => seat.outcome().now_or_never().flatten().expect("an outcome"),
+            Self::Later(subscription) => subscription
+                .outcome()
+                .now_or_never()
+                .flatten()
+                .expect("an outcome"),
         }
     }
 }
@@ -95,23 +99,23 @@ impl Reply {
 fn loom_running_fetch_cannot_undo_an_invalidation() {
     for is_clear in [false, true] {
         loom::model(move || {
-            let world = World::new();
-            let readers = [world.spawn_read(), world.spawn_read()];
-            *world.service.lock() = 1;
-            let remove = || *world.stored.lock() = None;
+            let model = Model::new();
+            let readers = [model.spawn_read(), model.spawn_read()];
+            *model.service.lock() = 1;
+            let remove = || *model.stored.lock() = None;
             if is_clear {
-                world.flights.clear(remove);
+                model.flights.clear(remove);
             } else {
-                world.flights.invalidate(&(), remove);
+                model.flights.invalidate(&(), remove);
             }
-            let after = world.read();
+            let after = model.read();
             // Both threads end first, because either may run the fetch of the other.
             for reply in readers.map(|reader| reader.join().unwrap()) {
                 assert!(reply.version() <= 1);
             }
             assert_eq!(after.version(), 1);
-            assert_eq!(*world.stored.lock(), Some(1));
-            assert_eq!(world.flights.running(), 0);
+            assert_eq!(*model.stored.lock(), Some(1));
+            assert_eq!(model.flights.running(), 0);
         });
     }
 }
@@ -120,11 +124,11 @@ fn loom_running_fetch_cannot_undo_an_invalidation() {
 #[test]
 fn loom_concurrent_misses_make_one_fetch() {
     loom::model(|| {
-        let world = World::new();
-        let readers = [world.spawn_read(), world.spawn_read(), world.spawn_read()];
+        let model = Model::new();
+        let readers = [model.spawn_read(), model.spawn_read(), model.spawn_read()];
         let replies = readers.map(|reader| reader.join().unwrap());
         assert_eq!(replies.map(Reply::version), [0; 3]);
-        assert_eq!(*world.fetches.lock(), 1);
+        assert_eq!(*model.fetches.lock(), 1);
     });
 }
 
@@ -132,18 +136,18 @@ fn loom_concurrent_misses_make_one_fetch() {
 #[test]
 fn loom_call_never_joins_a_fetch_that_is_ending() {
     loom::model(|| {
-        let world = World::new();
-        let Role::Leader(ticket, seat) = world.join() else {
+        let model = Model::new();
+        let Role::Leader(ticket, subscription) = model.join() else {
             panic!("the first call leads");
         };
-        let reader = world.spawn_read();
-        drop(seat);
-        if ticket.end_if_deserted() {
+        let reader = model.spawn_read();
+        drop(subscription);
+        if ticket.end_if_unwanted() {
             drop(ticket);
         } else {
-            world.fetch(ticket);
+            model.fetch(ticket);
         }
         assert_eq!(reader.join().unwrap().version(), 0);
-        assert_eq!(*world.fetches.lock(), 1);
+        assert_eq!(*model.fetches.lock(), 1);
     });
 }

@@ -184,11 +184,11 @@ pub use layer::CacheLayer;
 pub use service::{Cache, ResponseFuture};
 
 pub(crate) use misses::Miss;
-pub(crate) use policy::{Demand, Life};
+pub(crate) use policy::{AgeLimits, Life};
 pub(crate) use rules::{
-    Bypass, EntryOf, Fetched, Read, Reuse, Route, Rules, Storage, StoreOf, Wishes,
+    Bypass, CallerLimits, EntryOf, Fetched, Read, Reuse, Route, Rules, Storage, StoreOf,
 };
-pub(crate) use store::{Entry, Expires, Room, Store};
+pub(crate) use store::{Entry, Expires, Footprint, Store};
 
 /// The source of a call's result. An HTTP response has it in its extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

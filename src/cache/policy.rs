@@ -29,7 +29,7 @@ pub struct Life {
 
 /// A caller's own limits on the age of a result.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct AgeLimits {
     pub(crate) max_age: Option<Duration>,
     pub(crate) min_fresh: Option<Duration>,
     pub(crate) max_stale: Option<Duration>,
@@ -43,7 +43,7 @@ pub(super) enum Decision {
     Fetch,
 }
 
-impl Demand {
+impl AgeLimits {
     /// Returns true if a fetch that began before the call is too old for it.
     pub(super) fn needs_new_fetch(self) -> bool {
         self.max_age == Some(Duration::ZERO)
@@ -104,16 +104,16 @@ impl Life {
     /// Returns true if the result is fresh enough for a call that began at `began` and waited for
     /// the fetch. The data may have changed between the start of the fetch and the start of the
     /// call.
-    pub(super) fn suits_waiter(
+    pub(super) fn is_fresh_enough_for_waiter(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         began: Instant,
         config: &CacheConfig,
     ) -> bool {
         let waited = self.received.saturating_duration_since(began);
         let age = self.initial_age.saturating_sub(waited);
         let age_max = (self.lifetime).map(|_| self.age_max(self.revalidate_window(config), config));
-        let mut limits = [age_max, demand.max_age].into_iter().flatten();
+        let mut limits = [age_max, age_limits.max_age].into_iter().flatten();
         let came_first = time::after(began, self.fetch_time).is_some_and(|it| it <= self.received);
         came_first || limits.all(|limit| age < limit)
     }
@@ -126,51 +126,53 @@ impl Life {
         self.if_error.unwrap_or(config.stale_if_error)
     }
 
-    fn meets(&self, demand: Demand, config: &CacheConfig, now: Instant) -> bool {
+    fn meets(&self, age_limits: AgeLimits, config: &CacheConfig, now: Instant) -> bool {
         let (age, lifetime) = (self.age(now), self.lifetime(config));
-        let stale_limit = (demand.max_stale).map(|stale| lifetime.saturating_add(stale));
+        let stale_limit = (age_limits.max_stale).map(|stale| lifetime.saturating_add(stale));
         // RFC 9111 §5.2.1.1: with `max-age` alone, the caller does not want a stale result.
-        let stale_limit = stale_limit.or(demand.max_age.map(|_| lifetime));
-        let fresh_limit = demand.min_fresh.map(|left| lifetime.saturating_sub(left));
-        let mut limits = [demand.max_age, stale_limit, fresh_limit].into_iter();
+        let stale_limit = stale_limit.or(age_limits.max_age.map(|_| lifetime));
+        let fresh_limit = age_limits
+            .min_fresh
+            .map(|left| lifetime.saturating_sub(left));
+        let mut limits = [age_limits.max_age, stale_limit, fresh_limit].into_iter();
         limits.all(|limit| limit.is_none_or(|limit| age < limit))
     }
 
     /// Returns true if the result may replace a failure or a slow fetch.
-    pub(super) fn covers_failure(
+    pub(super) fn may_replace_failure(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         config: &CacheConfig,
         now: Instant,
     ) -> bool {
         let window = self.revalidate_window(config);
         let window = window.max(self.error_window(config));
-        self.meets(demand, config, now) && self.is_within(window, config, now)
+        self.meets(age_limits, config, now) && self.is_within(window, config, now)
     }
 
-    /// Decides how a call uses this result. `failed` is the end of the last failed fetch. `draw` is
-    /// a uniform random value in `0..1`.
+    /// Decides how a call uses this result. `failed` is the end of the last failed fetch. `random`
+    /// is a uniform random value in `0..1`.
     pub(super) fn decide(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         failed: Option<Instant>,
-        draw: f64,
+        random: f64,
         config: &CacheConfig,
         now: Instant,
     ) -> Decision {
         let is_paused =
             failed.is_some_and(|at| now.saturating_duration_since(at) < config.failure_pause);
         let window = self.revalidate_window(config);
-        let window = window.max(demand.max_stale.unwrap_or_default());
-        if !self.meets(demand, config, now) {
+        let window = window.max(age_limits.max_stale.unwrap_or_default());
+        if !self.meets(age_limits, config, now) {
             Decision::Fetch
         } else if self.is_fresh(config, now) {
             // XFetch, from Vattani et al., "Optimal Probabilistic Cache Stampede Prevention".
             let left = self.lifetime(config).saturating_sub(self.age(now));
-            let is_due = -self.fetch_time.as_secs_f64() * (1.0 - draw).ln() >= left.as_secs_f64();
+            let is_due = -self.fetch_time.as_secs_f64() * (1.0 - random).ln() >= left.as_secs_f64();
             let refresh = config.early_refresh && is_due && !is_paused;
             Decision::Fresh { refresh }
-        } else if is_paused && self.covers_failure(demand, config, now) {
+        } else if is_paused && self.may_replace_failure(age_limits, config, now) {
             Decision::Stale { refresh: false }
         } else if self.is_within(window, config, now) {
             Decision::Stale { refresh: true }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::context::{Deadline, Priority};
 use crate::time::Instant;
 
-use super::{CacheConfig, CacheStatus, Demand, Entry, Expires, Miss, Store};
+use super::{AgeLimits, CacheConfig, CacheStatus, Entry, Expires, Miss, Store};
 
 pub(crate) type StoreOf<R> = Store<<R as Storage>::Slot, <R as Storage>::Item>;
 pub(crate) type EntryOf<R> = Arc<Entry<<R as Storage>::Value>>;
@@ -103,7 +103,7 @@ pub trait Rules<Req, Res>: Storage {
 /// The cache's handling of a request.
 #[expect(missing_debug_implementations, reason = "keys must not be logged")]
 pub enum Route<R: Storage> {
-    Lookup(R::Query, Wishes),
+    Lookup(R::Query, CallerLimits),
     /// The request may change the results of this key.
     Write(R::Key),
     Pass(Bypass),
@@ -111,8 +111,8 @@ pub enum Route<R: Storage> {
 
 /// The limits of one caller, which do not apply to the fetch.
 #[derive(Clone, Copy, Debug)]
-pub struct Wishes {
-    pub(crate) demand: Demand,
+pub struct CallerLimits {
+    pub(crate) age_limits: AgeLimits,
     pub(crate) deadline: Option<Deadline>,
     pub(crate) priority: Option<Priority>,
 }

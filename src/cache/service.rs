@@ -59,15 +59,15 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut tally = Tally::new(&self.layer.shared);
+        let mut call_guard = Tally::new(&self.layer.shared);
         let Self { inner, layer, id } = self.clone();
         let deadline = layer.stack_deadline.start();
         ResponseFuture(Box::pin(deadline.scope(async move {
             let is_on = layer.shared.settings.get().enabled;
             let (request, route) = layer.rules.route(request, id);
             let (written, reason) = match route {
-                Route::Lookup(query, wishes) if is_on => {
-                    let call = Call::new(layer, query, wishes, tally);
+                Route::Lookup(query, limits) if is_on => {
+                    let call = Call::new(layer, query, limits, call_guard);
                     return call.run(inner, request).await;
                 }
                 Route::Lookup(..) => (None, Bypass::Request),
@@ -84,7 +84,7 @@ where
                 layer.shared.note_bypass(reason);
                 layer.shared.count(CacheStatus::Bypass);
             }
-            tally.answered(&result);
+            call_guard.answered(&result);
             result.map(|response| R::pass(response, is_on.then_some(reason)))
         })))
     }

@@ -53,7 +53,7 @@ impl<V> Expires for Arc<Entry<V>> {
 
 /// The capacity that an item uses in the store, and its group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct Footprint {
     pub(crate) bytes: usize,
     /// False for an index item, which only helps to find results.
     pub(crate) is_entry: bool,
@@ -84,8 +84,8 @@ where
         }
     }
 
-    pub(crate) fn insert(&self, key: K, value: V, room: Room) {
-        self.0.get().insert(key, value, room, time::now());
+    pub(crate) fn insert(&self, key: K, value: V, footprint: Footprint) {
+        self.0.get().insert(key, value, footprint, time::now());
     }
 
     pub(crate) fn remove(&self, key: &K) {
@@ -93,12 +93,12 @@ where
     }
 
     pub(crate) fn has_group(&self, group: u64) -> bool {
-        self.0.get().ledger.lock().members(group).next().is_some()
+        self.0.get().index.lock().members(group).next().is_some()
     }
 
     pub(crate) fn remove_group(&self, group: u64) {
         let table = self.0.get();
-        let keys: Vec<_> = table.ledger.lock().members(group).cloned().collect();
+        let keys: Vec<_> = table.index.lock().members(group).cloned().collect();
         for key in keys {
             table.items.invalidate(&key);
         }
@@ -133,7 +133,7 @@ where
         items.sort_by_key(|(_, item)| item.number);
         for (key, item) in items {
             if let Some(value) = item.value() {
-                new.insert(K::clone(&key), value, item.room, now);
+                new.insert(K::clone(&key), value, item.footprint, now);
             }
         }
         new.items.run_pending_tasks();
@@ -152,7 +152,7 @@ where
 struct Table<K, V> {
     items: Cache<K, Item<V>>,
     /// Never locked during a call to `items`, because moka's listener locks it.
-    ledger: Arc<Lock<Ledger<K>>>,
+    index: Arc<Lock<Index<K>>>,
     config: CacheConfig,
     entry_weight: u64,
     weight_max: u64,
@@ -163,7 +163,7 @@ struct Item<V> {
     /// Emptied when the item is removed, because moka frees its own copy only after many further
     /// operations.
     value: Arc<ArcSwapOption<V>>,
-    room: Room,
+    footprint: Footprint,
     /// The position in the order of all inserts.
     number: u64,
     weight: u32,
@@ -178,7 +178,7 @@ impl<V: Clone> Item<V> {
 
 /// An index of the items that have an expiry time or a group. The second part of each map key is
 /// the item's `number`.
-struct Ledger<K> {
+struct Index<K> {
     by_end: BTreeMap<(Instant, u64), K>,
     by_group: BTreeMap<(u64, u64), K>,
     inserts: u64,
@@ -201,13 +201,13 @@ where
         let weight_max = (entries.saturating_mul(entry_weight))
             .saturating_add(entry_weight.saturating_sub(1))
             .min(most);
-        let ledger = Arc::new(Lock::new(Ledger {
+        let index = Arc::new(Lock::new(Index {
             by_end: BTreeMap::new(),
             by_group: BTreeMap::new(),
             inserts: 0,
             weight: 0,
         }));
-        let listener = Arc::clone(&ledger);
+        let listener = Arc::clone(&index);
         let items = Cache::builder()
             // With eviction by frequency, a new result could be dropped at once, and be missing in
             // an outage.
@@ -220,44 +220,48 @@ where
             .max_capacity(weight_max);
         Self {
             items: items.build(),
-            ledger,
+            index,
             config: config.clone(),
             entry_weight,
             weight_max,
         }
     }
 
-    fn insert(&self, key: K, value: V, room: Room, now: Instant) {
-        let share = (room.bytes as u128).saturating_mul(self.weight_max.into());
-        let least = if room.is_entry { self.entry_weight } else { 1 };
+    fn insert(&self, key: K, value: V, footprint: Footprint, now: Instant) {
+        let share = (footprint.bytes as u128).saturating_mul(self.weight_max.into());
+        let least = if footprint.is_entry {
+            self.entry_weight
+        } else {
+            1
+        };
         let weight = (share.div_ceil(self.config.capacity.into())).max(least.into());
         let mut item = Item {
             end: value.life().and_then(|life| life.end(&self.config)),
             weight: u32::try_from(weight).unwrap_or(u32::MAX),
             number: 0,
             value: Arc::new(ArcSwapOption::from_pointee(value)),
-            room,
+            footprint,
         };
         let weight_left = self.weight_max.saturating_sub(item.weight.into());
-        let is_full = || self.ledger.lock().weight > weight_left;
+        let is_full = || self.index.lock().weight > weight_left;
         while is_full() && self.remove_first_expired(now) {}
-        self.ledger.lock().add(&key, &mut item);
+        self.index.lock().add(&key, &mut item);
         self.items.insert(key, item);
     }
 
     /// Returns false if no item had expired at `time`.
     fn remove_first_expired(&self, time: Instant) -> bool {
-        let mut ledger = self.ledger.lock();
-        let first = ledger.by_end.first_entry();
+        let mut index = self.index.lock();
+        let first = index.by_end.first_entry();
         let key = first
             .filter(|it| it.key().0 <= time)
             .map(OccupiedEntry::remove);
-        drop(ledger);
+        drop(index);
         key.map(|key| self.items.invalidate(&key)).is_some()
     }
 }
 
-impl<K: Clone> Ledger<K> {
+impl<K: Clone> Index<K> {
     fn add<V>(&mut self, key: &K, item: &mut Item<V>) {
         self.inserts = self.inserts.wrapping_add(1);
         item.number = self.inserts;
@@ -265,7 +269,7 @@ impl<K: Clone> Ledger<K> {
         if let Some(end) = item.end {
             self.by_end.insert((end, item.number), key.clone());
         }
-        if let Some(group) = item.room.group {
+        if let Some(group) = item.footprint.group {
             self.by_group.insert((group, item.number), key.clone());
         }
     }
@@ -275,7 +279,7 @@ impl<K: Clone> Ledger<K> {
         if let Some(end) = item.end {
             self.by_end.remove(&(end, item.number));
         }
-        if let Some(group) = item.room.group {
+        if let Some(group) = item.footprint.group {
             self.by_group.remove(&(group, item.number));
         }
     }

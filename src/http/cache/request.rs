@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{Method, Uri};
 
-use crate::cache::{Bypass, Demand, Route, Wishes};
+use crate::cache::{AgeLimits, Bypass, CallerLimits, Route};
 use crate::context::{Baggage, Deadline, Priority};
 
 use super::ByUrl;
@@ -78,7 +78,7 @@ impl ByUrl {
             is_shared_cache: self.is_shared,
             only_if_cached: directives.has("only-if-cached"),
         };
-        Route::Lookup(query, wishes(parts, &directives))
+        Route::Lookup(query, caller_limits(parts, &directives))
     }
 
     fn scope_of(&self, parts: &Parts, service: u64) -> Vec<u8> {
@@ -118,7 +118,7 @@ pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
     key
 }
 
-fn wishes(parts: &Parts, directives: &Directives<'_>) -> Wishes {
+fn caller_limits(parts: &Parts, directives: &Directives<'_>) -> CallerLimits {
     let no_cache = directives.has("no-cache").then_some(Duration::ZERO);
     let any_stale = directives.is_bare("max-stale").then_some(Duration::MAX);
     let timeout = parts
@@ -130,8 +130,8 @@ fn wishes(parts: &Parts, directives: &Directives<'_>) -> Wishes {
         Deadline::current(),
         timeout.map(Deadline::within),
     ];
-    Wishes {
-        demand: Demand {
+    CallerLimits {
+        age_limits: AgeLimits {
             max_age: no_cache.or_else(|| directives.time("max-age")),
             min_fresh: directives.time("min-fresh"),
             max_stale: any_stale.or_else(|| directives.time("max-stale")),

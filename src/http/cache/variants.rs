@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, HeaderValue};
 
-use crate::cache::{EntryOf, Expires, Life, Miss, Room, Storage, StoreOf};
+use crate::cache::{EntryOf, Expires, Footprint, Life, Miss, Storage, StoreOf};
 use crate::time;
 
 use super::ByUrl;
@@ -180,8 +180,8 @@ fn vary_key(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
 
 /// Returns an item's size and group for the store. An index has no group, and does not count as an
 /// entry.
-fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
-    Room {
+fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Footprint {
+    Footprint {
         bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
         is_entry: group.is_some(),
         group,
