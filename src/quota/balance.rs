@@ -12,14 +12,14 @@ const EPSILON: f64 = 1e-6;
 
 /// The share of a reported refill rate that the layer relies on. The rate is derived from rounded
 /// numbers, and its error adds up during a call that takes minutes.
-const SURE: f64 = 0.99;
+const RATE_SAFETY_FACTOR: f64 = 0.99;
 
 /// The time between probes of a limit after its reset, until one probe has a response.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The units that remain of one limit. They are negative after calls that cost more than expected.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Balance {
+pub(super) struct LimitBalance {
     pub(super) units: f64,
     updated: Instant,
     refill: Refill,
@@ -39,7 +39,7 @@ enum Refill {
     },
 }
 
-impl Balance {
+impl LimitBalance {
     /// Creates a full balance for a configured limit.
     pub(super) fn configured(rate: Rate, now: Instant) -> Self {
         let capacity = f64::from(rate.units());
@@ -91,7 +91,7 @@ impl Balance {
     }
 
     /// Carries over the used units of `old`. `self` must be full, and replaces `old`.
-    pub(super) fn take_over(&mut self, old: &Self) {
+    pub(super) fn carry_over(&mut self, old: &Self) {
         self.add(old.units - old.capacity());
         let rates = self.per_second().zip(old.per_second());
         let speedup = rates.map_or(1.0, |(new, old)| new / old);
@@ -136,7 +136,7 @@ impl Balance {
     }
 
     /// Deducts the cost of a call. Returns true if the call probes a used-up limit after its reset.
-    pub(super) fn pay(&mut self, cost: f64) -> bool {
+    pub(super) fn charge_call(&mut self, cost: f64) -> bool {
         let is_used_up = self.units < cost.max(1.0);
         self.units -= cost;
         match &mut self.refill {
@@ -164,7 +164,9 @@ impl Balance {
     /// Returns the units that have certainly been refilled when this balance is `age` old.
     pub(super) fn returned_in(&self, age: Duration) -> f64 {
         match self.refill {
-            Refill::Continuous { per_second, .. } => SURE * per_second * age.as_secs_f64(),
+            Refill::Continuous { per_second, .. } => {
+                RATE_SAFETY_FACTOR * per_second * age.as_secs_f64()
+            }
             Refill::After { reset, .. } if age < reset.max(PROBE_INTERVAL) => 0.0,
             Refill::After { .. } => f64::INFINITY,
         }

@@ -12,7 +12,7 @@ use crate::error::{Executed, Rejection, StackError};
 use crate::layer::{Admission, Claim as _};
 use crate::transport;
 
-use super::policy::Reply;
+use super::policy::ResponseInfo;
 use super::reservation::Reservation;
 use super::{CountTokens, Dimension, ReadQuota};
 
@@ -45,7 +45,9 @@ where
             |_| Outcome::Success,
             |result, mut reservation| {
                 match &result {
-                    Ok(response) => reservation.settle(|| read(response, this.usage, this.reports)),
+                    Ok(response) => {
+                        reservation.record_response(|| read(response, this.usage, this.reports))
+                    }
                     Err(error) => reservation.set_sent(may_have_run(error)),
                 }
                 result
@@ -58,10 +60,10 @@ fn read<Res>(
     response: &Res,
     usage: &impl CountTokens<Res>,
     reports: &impl ReadQuota<Res>,
-) -> Reply {
+) -> ResponseInfo {
     let report = reports.read(response);
     let requests = report.allowance(Dimension::Requests);
-    Reply {
+    ResponseInfo {
         used: usage.count(response),
         name: requests.and_then(|_| reports.limit_name(response)),
         report,

@@ -49,7 +49,7 @@ pub(super) struct Shared {
 #[derive(Debug)]
 pub(super) struct Front {
     /// Has one permit, which the first call holds. The other calls wait for that permit.
-    pub(super) place: Semaphore,
+    pub(super) slot: Semaphore,
     /// Wakes the first call.
     pub(super) changed: Notify,
 }
@@ -106,7 +106,7 @@ impl QuotaLayer {
             switch: Toggle::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
             fronts: array::from_fn(|_| Front {
-                place: Semaphore::new(1),
+                slot: Semaphore::new(1),
                 changed: Notify::new(),
             }),
             waiting: scope.gauge("mainstay_quota_waiting", "Calls that wait for their quota."),
@@ -268,11 +268,11 @@ impl Steer for QuotaHandle {
         let remaining: BTreeMap<_, _> = Dimension::ALL.into_iter().filter_map(units).collect();
         let left = |(of, units)| format!("{units} {of} left, ");
         let left: String = remaining.iter().map(left).collect();
-        let figures = Figures::new("quota", format!("{left}{} waiting", state.waiting))
+        let stats = Figures::new("quota", format!("{left}{} waiting", state.waiting))
             .note(wait > 0.0, format!("; next call in {} s", wait.ceil()))
             .value("waiting", state.waiting)
             .value("wait_seconds", wait);
-        Some(figures.value("remaining", remaining))
+        Some(stats.value("remaining", remaining))
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Dimension, Tokens};
 
 /// The time within which a request reaches the service. Calls that are sent so close together can
 /// overtake each other.
-pub(super) const TRANSIT: Duration = Duration::from_secs(1);
+pub(super) const MAX_TRANSIT: Duration = Duration::from_secs(1);
 
 /// A number of units for each dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,9 +24,9 @@ pub(super) struct Units {
 /// The running totals of all charges and refunds.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    paid: Units,
+    charged: Units,
     refunded: Units,
-    /// The total charged at least [`TRANSIT`] ago. Those calls have reached the service.
+    /// The total charged at least [`MAX_TRANSIT`] ago. Those calls have reached the service.
     arrived: Units,
     /// The total that becomes `arrived` next, and the time at which it was taken.
     next: (Units, Instant),
@@ -36,7 +36,7 @@ impl Ledger {
     pub(super) fn new(now: Instant) -> Self {
         let none = Units::default();
         Self {
-            paid: none,
+            charged: none,
             refunded: none,
             arrived: none,
             next: (none, now),
@@ -46,16 +46,16 @@ impl Ledger {
     pub(super) fn advance(&mut self, now: Instant) {
         let (next, since) = self.next;
         let age = now.saturating_duration_since(since);
-        if age >= TRANSIT {
-            let is_idle = age >= TRANSIT.saturating_mul(2);
-            self.arrived = if is_idle { self.paid } else { next };
-            self.next = (self.paid, now);
+        if age >= MAX_TRANSIT {
+            let is_idle = age >= MAX_TRANSIT.saturating_mul(2);
+            self.arrived = if is_idle { self.charged } else { next };
+            self.next = (self.charged, now);
         }
     }
 
     /// Records a call. Returns a checkpoint to pass to [`since`](Self::since).
-    pub(super) fn pay(&mut self, estimate: Tokens) -> Units {
-        self.paid = self.paid.plus(1.0, Units::of_call(estimate));
+    pub(super) fn charge_call(&mut self, estimate: Tokens) -> Units {
+        self.charged = self.charged.plus(1.0, Units::of_call(estimate));
         self.arrived.plus(-1.0, self.refunded)
     }
 
@@ -71,13 +71,15 @@ impl Ledger {
 
     /// Returns the cost of the calls that may have arrived after the call with this checkpoint,
     /// less all refunds since. It includes that call.
-    pub(super) fn since(&self, mark: Units) -> Units {
-        self.paid.plus(-1.0, self.refunded).plus(-1.0, mark)
+    pub(super) fn since(&self, checkpoint: Units) -> Units {
+        self.charged
+            .plus(-1.0, self.refunded)
+            .plus(-1.0, checkpoint)
     }
 
     /// Returns the cost of the calls that may not have arrived yet.
     pub(super) fn in_transit(&self) -> Units {
-        self.paid.plus(-1.0, self.arrived)
+        self.charged.plus(-1.0, self.arrived)
     }
 }
 

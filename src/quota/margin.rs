@@ -60,7 +60,7 @@ impl Margin {
     /// The margin is the retransmission timeout of RFC 6298, plus a quarter of the mean for
     /// durations that hardly vary. A tenth of the time is always allowed, so that a few slow calls
     /// do not prevent short waits.
-    pub(super) fn patience(&self, time_left: Duration) -> Duration {
+    pub(super) fn allowed_wait(&self, time_left: Duration) -> Duration {
         let seconds = 1.25 * self.recent.mean.unwrap_or_default() + 4.0 * self.recent.deviation;
         let margin = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
         let tenth = time_left.checked_div(10).unwrap_or_default();
@@ -90,24 +90,24 @@ mod tests {
     fn wait_leaves_time_for_the_call_but_keeps_a_tenth_i6() {
         let seconds = Duration::from_secs;
         let mut margin = Margin::new(crate::time::now());
-        assert_eq!(margin.patience(seconds(20)), seconds(20));
+        assert_eq!(margin.allowed_wait(seconds(20)), seconds(20));
         margin.record(seconds(4));
-        assert_eq!(margin.patience(seconds(20)), seconds(15));
+        assert_eq!(margin.allowed_wait(seconds(20)), seconds(15));
         margin.record(Duration::MAX);
-        assert_eq!(margin.patience(seconds(20)), seconds(2));
+        assert_eq!(margin.allowed_wait(seconds(20)), seconds(2));
     }
 
     #[test]
     fn old_durations_expire_unless_a_backlog_has_no_others() {
         let seconds = Duration::from_secs;
-        for (has_backlog, patience) in [(false, 20), (true, 15)] {
+        for (has_backlog, allowed_wait) in [(false, 20), (true, 15)] {
             let start = crate::time::now();
             let mut margin = Margin::new(start);
             margin.record(seconds(4));
             for second in 1..=25 {
                 margin.advance(has_backlog, start + seconds(second));
             }
-            assert_eq!(margin.patience(seconds(20)), seconds(patience));
+            assert_eq!(margin.allowed_wait(seconds(20)), seconds(allowed_wait));
         }
     }
 }

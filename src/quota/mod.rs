@@ -142,11 +142,11 @@
 mod balance;
 mod config;
 mod cost;
+mod dimension_state;
 mod future;
 mod layer;
 mod ledger;
 mod margin;
-mod meter;
 mod named;
 mod pause;
 mod policy;

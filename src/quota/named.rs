@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::balance::PROBE_INTERVAL;
-use super::meter::{Charge, Meter, Settlement};
+use super::dimension_state::{Charge, DimensionState, FinishedCall};
 use super::routes::{Route, Routes};
 use super::{Allowance, Dimension, Tokens};
 
@@ -17,7 +17,7 @@ const CALL: Tokens = Tokens::new(0, 0);
 
 /// The named limits of a quota.
 #[derive(Debug, Default)]
-pub(super) struct Named {
+pub(super) struct NamedLimits {
     limits: Vec<Limit>,
     routes: Routes,
     /// The calls in flight that were charged to no named limit. They may count against any of them.
@@ -29,13 +29,13 @@ pub(super) struct Named {
 #[derive(Debug)]
 struct Limit {
     name: u64,
-    meter: Meter,
+    state: DimensionState,
     reported: Instant,
 }
 
 /// The effect of the named limits on one call.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Hold {
+pub(super) struct NamedWait {
     /// The index of the limit that the call is charged to.
     pub(super) limit: Option<usize>,
     /// True if the call's route is known to belong to that limit.
@@ -46,19 +46,24 @@ pub(super) struct Hold {
     pub(super) is_probe: bool,
 }
 
-impl Named {
-    pub(super) fn hold(&mut self, route: &Route, max_age: Duration, now: Instant) -> Hold {
+impl NamedLimits {
+    pub(super) fn named_wait(
+        &mut self,
+        route: &Route,
+        max_age: Duration,
+        now: Instant,
+    ) -> NamedWait {
         let Some((name, is_certain)) = self.routes.find(route) else {
-            return Hold::default();
+            return NamedWait::default();
         };
         let mut limits = self.limits.iter_mut().enumerate();
         let Some((index, limit)) = limits.find(|(_, limit)| limit.name == name) else {
-            return Hold::default();
+            return NamedWait::default();
         };
-        limit.meter.advance(max_age, now);
-        let wait = limit.meter.wait(CALL);
+        limit.state.advance(max_age, now);
+        let wait = limit.state.wait(CALL);
         if is_certain || wait.is_zero() {
-            return Hold {
+            return NamedWait {
                 limit: Some(index),
                 is_certain,
                 wait,
@@ -67,29 +72,29 @@ impl Named {
         }
         let since_probe = |probe| now.saturating_duration_since(probe);
         let since_probe = self.last_probe.map_or(Duration::MAX, since_probe);
-        Hold {
+        NamedWait {
             wait: wait.min(PROBE_INTERVAL.saturating_sub(since_probe)),
             is_probe: true,
-            ..Hold::default()
+            ..NamedWait::default()
         }
     }
 
     /// Returns the shortest wait that a call can expect behind `ahead` calls of its limit.
-    pub(super) fn least_wait(&self, hold: Hold, ahead: u32) -> Duration {
-        let limit = hold.limit.filter(|_| hold.is_certain);
+    pub(super) fn least_wait(&self, named_wait: NamedWait, ahead: u32) -> Duration {
+        let limit = named_wait.limit.filter(|_| named_wait.is_certain);
         let limit = limit.and_then(|index| self.limits.get(index));
         limit.map_or(Duration::ZERO, |limit| {
-            limit.meter.least_wait_behind(CALL, ahead.into())
+            limit.state.least_wait_behind(CALL, ahead.into())
         })
     }
 
     /// Charges a call. Returns true if the call probes a used-up limit after its reset.
-    pub(super) fn pay(&mut self, hold: Hold, now: Instant) -> bool {
-        if hold.is_probe {
+    pub(super) fn charge_call(&mut self, named_wait: NamedWait, now: Instant) -> bool {
+        if named_wait.is_probe {
             self.last_probe = Some(now);
         }
-        if let Some(meter) = self.meter(hold.limit) {
-            return meter.pay(CALL);
+        if let Some(state) = self.state(named_wait.limit) {
+            return state.charge_call(CALL);
         }
         self.unassigned += 1.0;
         false
@@ -97,16 +102,16 @@ impl Named {
 
     /// Ends a call that was not sent.
     pub(super) fn refund(&mut self, charge: &Charge) {
-        match self.meter(charge.limit) {
-            Some(meter) => meter.refund(CALL),
+        match self.state(charge.limit) {
+            Some(state) => state.refund(CALL),
             None => self.unassigned -= 1.0,
         }
     }
 
     /// Ends a call that was sent.
     pub(super) fn end(&mut self, charge: &Charge) {
-        match self.meter(charge.limit) {
-            Some(meter) => meter.end(CALL),
+        match self.state(charge.limit) {
+            Some(state) => state.end(CALL),
             None => self.unassigned -= 1.0,
         }
     }
@@ -116,7 +121,7 @@ impl Named {
     pub(super) fn report(
         &mut self,
         report: Option<(u64, Allowance)>,
-        call: &Settlement<'_>,
+        call: &FinishedCall<'_>,
         has_waiters: impl Fn(usize) -> bool,
     ) {
         if call.charge.probes_route && !call.is_rejected {
@@ -131,21 +136,21 @@ impl Named {
         };
         if let Some(limit) = index.and_then(|index| self.limits.get_mut(index)) {
             limit.reported = call.now;
-            limit.meter.advance(call.config.report_age(), call.now);
+            limit.state.advance(call.config.report_age(), call.now);
             let allowance = report.map(|(_, allowance)| allowance);
-            limit.meter.report(allowance, self.unassigned, call);
+            limit.state.report(allowance, self.unassigned, call);
         }
     }
 
     /// Returns the states of all named limits, in the order of their indices.
-    pub(super) fn meters(
+    pub(super) fn states(
         &mut self,
         max_age: Duration,
         now: Instant,
-    ) -> impl Iterator<Item = &mut Meter> {
+    ) -> impl Iterator<Item = &mut DimensionState> {
         self.limits.iter_mut().map(move |limit| {
-            limit.meter.advance(max_age, now);
-            &mut limit.meter
+            limit.state.advance(max_age, now);
+            &mut limit.state
         })
     }
 
@@ -162,7 +167,7 @@ impl Named {
         }
         let new = Limit {
             name,
-            meter: Meter::new(Dimension::Requests),
+            state: DimensionState::new(Dimension::Requests),
             reported: now,
         };
         let count = self.limits.len();
@@ -171,13 +176,13 @@ impl Named {
             return Some(count);
         }
         let (index, old) = (self.limits.iter_mut().enumerate())
-            .filter(|(index, old)| old.meter.is_idle() && !has_waiters(*index))
-            .min_by_key(|(_, old)| (old.meter.is_used_up(now), old.reported))?;
+            .filter(|(index, old)| old.state.is_idle() && !has_waiters(*index))
+            .min_by_key(|(_, old)| (old.state.is_used_up(now), old.reported))?;
         *old = new;
         Some(index)
     }
 
-    fn meter(&mut self, index: Option<usize>) -> Option<&mut Meter> {
-        Some(&mut self.limits.get_mut(index?)?.meter)
+    fn state(&mut self, index: Option<usize>) -> Option<&mut DimensionState> {
+        Some(&mut self.limits.get_mut(index?)?.state)
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
-use super::meter::Charge;
-use super::rounding::ROUNDED;
+use super::dimension_state::Charge;
+use super::rounding::ROUNDED_WAIT;
 
 /// Probes are due after a sixteenth and after a quarter of a pause.
 const PROBES: &[u32] = &[16, 4];
@@ -22,7 +22,7 @@ pub(super) struct Pause {
     /// The number of the last call that a pause has delayed.
     last_held: u64,
     /// The last wait that proved too long. The layer ignores waits up to its length.
-    needless: Option<Wait>,
+    too_long: Option<Wait>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ impl Pause {
     /// Ends the pause if it is over. `last_waiting` is the call number that the last queued call
     /// will get.
     pub(super) fn advance(&mut self, last_waiting: u64, max_age: Duration, now: Instant) {
-        self.needless.take_if(|wait| wait.age(now) >= max_age);
+        self.too_long.take_if(|wait| wait.age(now) >= max_age);
         if let Some(wait) = &mut self.current {
             wait.length = wait.length.min(max_age);
         }
@@ -74,22 +74,23 @@ impl Pause {
     /// Records a response that is not a 429.
     pub(super) fn accept(&mut self, charge: &Charge, now: Instant) {
         if let Some(length) = charge.probes_pause {
-            self.needless = Some(Wait { start: now, length });
+            self.too_long = Some(Wait { start: now, length });
             self.current.take_if(|wait| wait.length <= length);
         }
     }
 
     /// Records a 429 that asks for a wait of `length`.
     pub(super) fn reject(&mut self, charge: &Charge, length: Duration, now: Instant) {
-        let is_needless = self.needless.is_some_and(|wait| length <= wait.length);
+        let is_too_long = self.too_long.is_some_and(|wait| length <= wait.length);
         let confirms_pause = Some(length) <= charge.probes_pause;
-        if is_needless || confirms_pause || length <= self.remaining(now) {
+        if is_too_long || confirms_pause || length <= self.remaining(now) {
             return;
         }
         let extends_pause = self.current.is_some_and(|wait| length <= wait.length);
         let keeps_probes = extends_pause && !self.probes.is_empty();
-        let is_doubtful = length == ROUNDED || charge.number <= self.last_held || keeps_probes;
-        self.probes = if is_doubtful { PROBES } else { &[] };
+        let may_be_too_long =
+            length == ROUNDED_WAIT || charge.number <= self.last_held || keeps_probes;
+        self.probes = if may_be_too_long { PROBES } else { &[] };
         self.current = Some(Wait { start: now, length });
     }
 }

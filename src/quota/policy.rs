@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
+use super::dimension_state::{Charge, DimensionState, FinishedCall};
 use super::ledger::Ledger;
 use super::margin::Margin;
-use super::meter::{Charge, Meter, Settlement};
-use super::named::{Hold, Named};
+use super::named::{NamedLimits, NamedWait};
 use super::pause::Pause;
 use super::queues::{COMMON, Queues};
-use super::rounding::ROUNDED;
+use super::rounding::ROUNDED_WAIT;
 use super::routes::Route;
 use super::{Allowance, Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Tokens};
 
@@ -28,8 +28,8 @@ use super::{Allowance, Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Token
 pub(super) struct Policy {
     config: QuotaConfig,
     /// In the order of [`Dimension::ALL`].
-    meters: [Meter; 4],
-    named: Named,
+    states: [DimensionState; 4],
+    named: NamedLimits,
     ledger: Ledger,
     pause: Pause,
     margin: Margin,
@@ -50,7 +50,7 @@ pub(super) struct Call {
 }
 
 /// The quota information in a response.
-pub(super) struct Reply {
+pub(super) struct ResponseInfo {
     pub(super) used: Option<Tokens>,
     pub(super) report: QuotaReport,
     /// The name of the reported limit on requests.
@@ -80,14 +80,14 @@ impl Call {
 
 impl Policy {
     pub(super) fn new(config: QuotaConfig, now: Instant) -> Self {
-        let mut meters = Dimension::ALL.map(Meter::new);
-        for meter in &mut meters {
-            meter.configure(&config, now);
+        let mut states = Dimension::ALL.map(DimensionState::new);
+        for state in &mut states {
+            state.configure(&config, now);
         }
         Self {
             config,
-            meters,
-            named: Named::default(),
+            states,
+            named: NamedLimits::default(),
             ledger: Ledger::new(now),
             pause: Pause::default(),
             margin: Margin::new(now),
@@ -103,78 +103,81 @@ impl Policy {
 
     pub(super) fn reconfigure(&mut self, config: QuotaConfig, now: Instant) {
         self.advance(now);
-        self.each(|meter| meter.configure(&config, now));
+        self.each(|state| state.configure(&config, now));
         self.config = config;
     }
 
     /// Decides about a new call that has `time_left` until its deadline.
     pub(super) fn admit(&mut self, call: &mut Call, time_left: Duration, now: Instant) -> Decision {
-        let (hold, next) = self.next_wait(call, now);
-        call.queue = queue_of(hold);
+        let (named_wait, next) = self.next_wait(call, now);
+        call.queue = queue_of(named_wait);
         call.is_oversized = self.is_oversized(call.estimate);
         let is_first = self.queues.waiting_in(call.queue) == 0 && self.queues.next().is_none();
         if next.is_zero() && is_first {
-            return self.pass(call, hold, now);
+            return self.pass(call, named_wait, now);
         }
-        let least = self.least_wait(call.estimate, hold, false, now);
-        let patience = self.margin.patience(time_left).min(*self.config.max_wait);
-        if self.is_hopeless(call, least, patience, now)
+        let least = self.least_wait(call.estimate, named_wait, false, now);
+        let allowed_wait = self
+            .margin
+            .allowed_wait(time_left)
+            .min(*self.config.max_wait);
+        if self.cannot_pass_in_time(call, least, allowed_wait, now)
             || self.queues.waiting() >= self.config.queue
         {
             return Decision::Reject(least.max(next));
         }
-        self.join_queue(call, hold);
-        Decision::Wait(patience)
+        self.join_queue(call, named_wait);
+        Decision::Wait(allowed_wait)
     }
 
-    /// Decides about the first call of a queue, which may still wait for `patience`. If its named
-    /// limit has become known, the call moves to the end of that limit's queue.
+    /// Decides about the first call of a queue, which may still wait for `allowed_wait`. If its
+    /// named limit has become known, the call moves to the end of that limit's queue.
     pub(super) fn admit_first(
         &mut self,
         call: &mut Call,
-        patience: Duration,
+        allowed_wait: Duration,
         now: Instant,
     ) -> Decision {
-        let (hold, next) = self.next_wait(call, now);
-        let is_held = !hold.wait.is_zero() && self.config.enabled;
-        if is_held && queue_of(hold) != call.queue {
+        let (named_wait, next) = self.next_wait(call, now);
+        let is_held = !named_wait.wait.is_zero() && self.config.enabled;
+        if is_held && queue_of(named_wait) != call.queue {
             self.leave_queue(call);
-            call.queue = queue_of(hold);
-            self.join_queue(call, hold);
+            call.queue = queue_of(named_wait);
+            self.join_queue(call, named_wait);
             return Decision::Wait(Duration::ZERO);
         }
         self.queues.set_held(call.queue, is_held);
         if next.is_zero() {
-            if self.queues.next() != Some(call.queue) && !patience.is_zero() {
-                return Decision::Wait(patience);
+            if self.queues.next() != Some(call.queue) && !allowed_wait.is_zero() {
+                return Decision::Wait(allowed_wait);
             }
             self.leave_queue(call);
             self.queues.end_turn(call.queue);
-            return self.pass(call, hold, now);
+            return self.pass(call, named_wait, now);
         }
-        let least = self.least_wait(call.estimate, hold, true, now);
-        if self.is_hopeless(call, least, patience, now) {
+        let least = self.least_wait(call.estimate, named_wait, true, now);
+        if self.cannot_pass_in_time(call, least, allowed_wait, now) {
             return Decision::Reject(least.max(next));
         }
-        Decision::Wait(next.min(patience))
+        Decision::Wait(next.min(allowed_wait))
     }
 
     /// Returns the shortest wait of a small call that takes the route of `call`.
     pub(super) fn retry_hint(&mut self, call: &Call, now: Instant) -> Duration {
-        let (hold, _) = self.next_wait(call, now);
-        self.least_wait(Tokens::default(), hold, false, now)
+        let (named_wait, _) = self.next_wait(call, now);
+        self.least_wait(Tokens::default(), named_wait, false, now)
     }
 
     pub(super) fn leave_queue(&mut self, call: &Call) {
         self.queues.leave(call.queue);
         self.oversized = self.oversized.saturating_sub(call.is_oversized.into());
-        self.each(|meter| meter.leave_queue(call.estimate));
+        self.each(|state| state.leave_queue(call.estimate));
     }
 
     /// Ends a call that was not sent.
     pub(super) fn refund(&mut self, charge: &Charge) {
         self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
-        self.each(|meter| meter.refund(charge.estimate));
+        self.each(|state| state.refund(charge.estimate));
         self.named.refund(charge);
         self.ledger.refund(charge.estimate);
     }
@@ -183,20 +186,20 @@ impl Policy {
     pub(super) fn abandon(&mut self, charge: &Charge, now: Instant) {
         // The call needed more time than it had. Recording twice that time lets a margin that is
         // too short grow.
-        let elapsed = now.saturating_duration_since(charge.paid);
+        let elapsed = now.saturating_duration_since(charge.charged);
         self.margin.advance(self.queues.waiting() > 0, now);
         self.margin.record(elapsed.saturating_mul(2));
         self.end(charge);
     }
 
     /// Ends a call that has a response.
-    pub(super) fn settle(&mut self, charge: &Charge, reply: &Reply, now: Instant) {
-        let report = &reply.report;
+    pub(super) fn record_response(&mut self, charge: &Charge, info: &ResponseInfo, now: Instant) {
+        let report = &info.report;
         let unused = report.exceeded.map(|_| Tokens::default());
-        let used = reply.used.or(unused).unwrap_or(charge.estimate);
+        let used = info.used.or(unused).unwrap_or(charge.estimate);
         self.correct(charge.estimate, used, now);
         self.end(charge);
-        let call = Settlement {
+        let call = FinishedCall {
             charge,
             used,
             is_rejected: report.exceeded.is_some(),
@@ -205,12 +208,12 @@ impl Policy {
             config: &self.config,
             now,
         };
-        let named = reply.name.zip(report.allowance(Dimension::Requests));
+        let named = info.name.zip(report.allowance(Dimension::Requests));
         let has_waiters = |index| self.queues.waiting_in(index) > 0;
         self.named.report(named, &call, has_waiters);
-        for (meter, dimension) in self.meters.iter_mut().zip(Dimension::ALL) {
+        for (state, dimension) in self.states.iter_mut().zip(Dimension::ALL) {
             let is_named = dimension == Dimension::Requests && named.is_some();
-            meter.report(
+            state.report(
                 report.allowance(dimension).filter(|_| !is_named),
                 0.0,
                 &call,
@@ -218,14 +221,14 @@ impl Policy {
         }
         match report.exceeded {
             Some(_) if self.is_oversized(charge.estimate) => {}
-            Some(wait) if named.is_some_and(|(_, limit)| explains(limit, wait)) => {}
+            Some(wait) if named.is_some_and(|(_, limit)| is_cause_of_wait(limit, wait)) => {}
             Some(wait) => {
                 let wait = wait.min(self.config.report_age());
                 self.pause.reject(charge, wait, now);
             }
             None => {
                 self.pause.accept(charge, now);
-                let elapsed = now.saturating_duration_since(charge.paid);
+                let elapsed = now.saturating_duration_since(charge.charged);
                 self.margin.record(elapsed);
             }
         }
@@ -234,71 +237,71 @@ impl Policy {
     /// Replaces the estimate of a call by the tokens that it has used.
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens, now: Instant) {
         self.advance(now);
-        self.each(|meter| meter.correct(estimate, used));
+        self.each(|state| state.correct(estimate, used));
         self.ledger.correct(estimate, used);
     }
 
     pub(super) fn snapshot(&mut self, now: Instant) -> QuotaSnapshot {
         self.advance(now);
-        let mut remaining = self.meters.each_mut().map(Meter::remaining);
+        let mut remaining = self.states.each_mut().map(DimensionState::remaining);
         let mut waits = Vec::new();
-        let named = self.named.meters(self.config.report_age(), now);
-        for (index, meter) in named.enumerate() {
-            remaining[0] = remaining[0].into_iter().chain(meter.remaining()).min();
+        let named = self.named.states(self.config.report_age(), now);
+        for (index, state) in named.enumerate() {
+            remaining[0] = remaining[0].into_iter().chain(state.remaining()).min();
             let ahead = self.queues.waiting_in(index).into();
-            waits.push(meter.least_wait_behind(Tokens::default(), ahead));
+            waits.push(state.least_wait_behind(Tokens::default(), ahead));
         }
         let named = waits.into_iter().min().unwrap_or_default();
         let floor = named.max(self.pause.remaining(now));
         QuotaSnapshot {
             remaining,
             waiting: self.queues.waiting(),
-            wait: self.longest(floor, |meter| meter.least_wait(Tokens::default(), false)),
+            wait: self.longest(floor, |state| state.least_wait(Tokens::default(), false)),
         }
     }
 
     /// Returns true if replacing this state with a new one would not allow any more calls.
     pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
         self.advance(now);
-        let named = self.named.meters(self.config.report_age(), now);
-        let mut meters = self.meters.iter_mut().chain(named);
-        self.pause.remaining(now).is_zero() && meters.all(|meter| meter.is_at_rest(now))
+        let named = self.named.states(self.config.report_age(), now);
+        let mut states = self.states.iter_mut().chain(named);
+        self.pause.remaining(now).is_zero() && states.all(|state| state.is_at_rest(now))
     }
 
-    fn pass(&mut self, call: &Call, hold: Hold, now: Instant) -> Decision {
-        let mut probes_reset = self.named.pay(hold, now);
-        self.each(|meter| probes_reset |= meter.pay(call.estimate));
+    fn pass(&mut self, call: &Call, named_wait: NamedWait, now: Instant) -> Decision {
+        let mut probes_reset = self.named.charge_call(named_wait, now);
+        self.each(|state| probes_reset |= state.charge_call(call.estimate));
         self.calls = self.calls.saturating_add(1);
         self.oversized = self.oversized.saturating_add(call.is_oversized.into());
         Decision::Pass(Charge {
             estimate: call.estimate,
             route: call.route,
-            limit: hold.limit,
+            limit: named_wait.limit,
             number: self.calls,
-            paid: now,
-            mark: self.ledger.pay(call.estimate),
+            charged: now,
+            checkpoint: self.ledger.charge_call(call.estimate),
             is_oversized: call.is_oversized,
             probes_pause: self.pause.pass(),
             probes_reset,
-            probes_route: hold.is_probe,
+            probes_route: named_wait.is_probe,
         })
     }
 
-    fn join_queue(&mut self, call: &Call, hold: Hold) {
-        self.queues.join(call.queue, !hold.wait.is_zero());
+    fn join_queue(&mut self, call: &Call, named_wait: NamedWait) {
+        self.queues.join(call.queue, !named_wait.wait.is_zero());
         self.oversized = self.oversized.saturating_add(call.is_oversized.into());
-        self.each(|meter| meter.join_queue(call.estimate));
+        self.each(|state| state.join_queue(call.estimate));
     }
 
     fn end(&mut self, charge: &Charge) {
         self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
-        self.each(|meter| meter.end(charge.estimate));
+        self.each(|state| state.end(charge.estimate));
         self.named.end(charge);
     }
 
     fn advance(&mut self, now: Instant) {
         let max_age = self.config.report_age();
-        self.each(|meter| meter.advance(max_age, now));
+        self.each(|state| state.advance(max_age, now));
         self.ledger.advance(now);
         self.margin.advance(self.queues.waiting() > 0, now);
         let last_waiting = self.calls.saturating_add(self.queues.waiting().into());
@@ -306,63 +309,83 @@ impl Policy {
     }
 
     fn is_oversized(&self, estimate: Tokens) -> bool {
-        self.meters.iter().any(|meter| meter.is_oversized(estimate))
+        self.states.iter().any(|state| state.is_oversized(estimate))
     }
 
     /// Returns true if a call cannot pass in time. The service usually rejects an oversized call,
     /// which refunds its tokens. Until then, the expected waits of other calls are far too long, so
     /// only the pause counts.
-    fn is_hopeless(&self, call: &Call, least: Duration, patience: Duration, now: Instant) -> bool {
+    fn cannot_pass_in_time(
+        &self,
+        call: &Call,
+        least: Duration,
+        allowed_wait: Duration,
+        now: Instant,
+    ) -> bool {
         let expects_refund = self.oversized > 0 && !call.is_oversized;
         let least = if expects_refund {
             self.pause.remaining(now)
         } else {
             least
         };
-        least > patience || patience.is_zero()
+        least > allowed_wait || allowed_wait.is_zero()
     }
 
     /// Returns the time until all limits allow a call, if nothing else changes.
-    fn next_wait(&mut self, call: &Call, now: Instant) -> (Hold, Duration) {
+    fn next_wait(&mut self, call: &Call, now: Instant) -> (NamedWait, Duration) {
         self.advance(now);
-        let hold = self.named.hold(&call.route, self.config.report_age(), now);
-        let floor = hold.wait.max(self.pause.next_call(now));
-        (hold, self.longest(floor, |meter| meter.wait(call.estimate)))
+        let named_wait = self
+            .named
+            .named_wait(&call.route, self.config.report_age(), now);
+        let floor = named_wait.wait.max(self.pause.next_call(now));
+        (
+            named_wait,
+            self.longest(floor, |state| state.wait(call.estimate)),
+        )
     }
 
-    fn least_wait(&self, estimate: Tokens, hold: Hold, is_first: bool, now: Instant) -> Duration {
+    fn least_wait(
+        &self,
+        estimate: Tokens,
+        named_wait: NamedWait,
+        is_first: bool,
+        now: Instant,
+    ) -> Duration {
         let ahead = if is_first {
             0
         } else {
-            self.queues.waiting_in(queue_of(hold))
+            self.queues.waiting_in(queue_of(named_wait))
         };
         let floor = self
             .pause
             .remaining(now)
-            .max(self.named.least_wait(hold, ahead));
-        self.longest(floor, |meter| meter.least_wait(estimate, is_first))
+            .max(self.named.least_wait(named_wait, ahead));
+        self.longest(floor, |state| state.least_wait(estimate, is_first))
     }
 
     /// Returns the longest of `floor` and the waits of all dimensions, or zero if the layer is
     /// off.
-    fn longest(&self, floor: Duration, wait: impl Fn(&Meter) -> Duration) -> Duration {
+    fn longest(&self, floor: Duration, wait: impl Fn(&DimensionState) -> Duration) -> Duration {
         if !self.config.enabled {
             return Duration::ZERO;
         }
-        let waits = self.meters.iter().map(wait);
+        let waits = self.states.iter().map(wait);
         waits.fold(floor, Duration::max)
     }
 
-    fn each(&mut self, change: impl FnMut(&mut Meter)) {
-        self.meters.iter_mut().for_each(change);
+    fn each(&mut self, change: impl FnMut(&mut DimensionState)) {
+        self.states.iter_mut().for_each(change);
     }
 }
 
-fn queue_of(hold: Hold) -> usize {
-    hold.limit.filter(|_| hold.is_certain).unwrap_or(COMMON)
+fn queue_of(named_wait: NamedWait) -> usize {
+    named_wait
+        .limit
+        .filter(|_| named_wait.is_certain)
+        .unwrap_or(COMMON)
 }
 
 /// Returns true if a used-up limit is the reason for the wait of a 429, which may be rounded up.
-fn explains(limit: Allowance, wait: Duration) -> bool {
-    limit.remaining == 0 && wait.saturating_sub(limit.reset) < ROUNDED
+fn is_cause_of_wait(limit: Allowance, wait: Duration) -> bool {
+    limit.remaining == 0 && wait.saturating_sub(limit.reset) < ROUNDED_WAIT
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Dimension;
-use super::rounding::ROUNDED;
+use super::rounding::ROUNDED_WAIT;
 
 /// Reads the state of a quota from a response. A closure with the same signature implements it.
 ///
@@ -86,7 +86,7 @@ impl Allowance {
             remaining,
             reset,
             limit: None,
-            is_rounded: reset.as_nanos() == ROUNDED.as_nanos(),
+            is_rounded: reset.as_nanos() == ROUNDED_WAIT.as_nanos(),
         }
     }
 

@@ -10,13 +10,13 @@ use crate::sync::ShardedRef;
 use crate::telemetry::Tally;
 use crate::time::{self, Instant, runtime};
 
+use super::dimension_state::Charge;
 use super::layer::Shared;
-use super::meter::Charge;
-use super::policy::{Call, Decision, Reply};
+use super::policy::{Call, Decision, ResponseInfo};
 
 /// One call's reservation of quota.
 pub(super) struct Reservation {
-    pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
+    pub(super) call_guard: Tally<Shared, ShardedRef<Shared>>,
     stage: Stage,
 }
 
@@ -25,63 +25,67 @@ enum Stage {
     /// The call holds nothing: it is new or has ended, or the layer is off.
     Empty,
     Queued(Call),
-    Paid(Charge),
+    Charged(Charge),
     Sent(Charge),
 }
 
 impl Reservation {
     pub(super) fn new(shared: ShardedRef<Shared>) -> Self {
         Self {
-            tally: Tally::by(shared),
+            call_guard: Tally::by(shared),
             stage: Stage::Empty,
         }
     }
 
     /// Charges the call or adds it to the queue, if either is possible.
     pub(super) fn admit(&mut self, mut call: Call, time_left: Duration, now: Instant) -> Decision {
-        let decision = self.tally.policy.lock().admit(&mut call, time_left, now);
+        let decision = self
+            .call_guard
+            .policy
+            .lock()
+            .admit(&mut call, time_left, now);
         match decision {
-            Decision::Pass(charge) => self.stage = Stage::Paid(charge),
+            Decision::Pass(charge) => self.stage = Stage::Charged(charge),
             Decision::Wait(_) => {
                 self.stage = Stage::Queued(call);
-                self.tally.waiting.increment(1.0);
+                self.call_guard.waiting.increment(1.0);
             }
             Decision::Reject(_) => {}
         }
         decision
     }
 
-    /// Waits in the queue until the call is charged, for at most `patience` after `since`.
+    /// Waits in the queue until the call is charged, for at most `allowed_wait` after `since`.
     pub(super) async fn wait(
         mut self,
         since: Instant,
-        patience: Duration,
+        allowed_wait: Duration,
     ) -> Result<Self, Rejection> {
         let Stage::Queued(call) = &mut self.stage else {
             unreachable!("only a call in the queue waits")
         };
-        let paid = pay_in_turn(&self.tally, call, since, patience).await;
-        let charge = paid.map_err(|wait| self.reject(wait))?;
-        self.stage = Stage::Paid(charge);
-        self.tally.waiting.decrement(1.0);
+        let charged = wait_and_charge(&self.call_guard, call, since, allowed_wait).await;
+        let charge = charged.map_err(|wait| self.reject(wait))?;
+        self.stage = Stage::Charged(charge);
+        self.call_guard.waiting.decrement(1.0);
         let waited = time::now().saturating_duration_since(since);
-        self.tally.wait_time.record(waited);
+        self.call_guard.wait_time.record(waited);
         Ok(self)
     }
 
     pub(super) fn reject(&mut self, wait: Duration) -> Rejection {
-        let rejection = self.tally.reject(Kind::QuotaExhausted, Executed::No);
+        let rejection = self.call_guard.reject(Kind::QuotaExhausted, Executed::No);
         rejection.with_retry_after(wait)
     }
 
     /// Ends the call, and records the usage and the report that `read` finds in its response.
-    pub(super) fn settle(&mut self, read: impl FnOnce() -> Reply) {
+    pub(super) fn record_response(&mut self, read: impl FnOnce() -> ResponseInfo) {
         if let Stage::Sent(charge) = self.stage {
-            let reply = read();
+            let info = read();
             let now = time::now();
             self.stage = Stage::Empty;
-            self.tally
-                .change(|policy| policy.settle(&charge, &reply, now));
+            self.call_guard
+                .change(|policy| policy.record_response(&charge, &info, now));
         }
     }
 }
@@ -92,16 +96,16 @@ impl Claim for Reservation {
     type Shared = Shared;
 
     fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
-        &mut self.tally
+        &mut self.call_guard
     }
 
     /// A request that was not sent is refunded on drop.
     fn set_sent(&mut self, is_sent: bool) {
-        if let Stage::Paid(charge) | Stage::Sent(charge) = self.stage {
+        if let Stage::Charged(charge) | Stage::Sent(charge) = self.stage {
             self.stage = if is_sent {
                 Stage::Sent(charge)
             } else {
-                Stage::Paid(charge)
+                Stage::Charged(charge)
             };
         }
     }
@@ -112,14 +116,14 @@ impl Drop for Reservation {
         match &self.stage {
             Stage::Empty => {}
             Stage::Queued(call) => {
-                self.tally
+                self.call_guard
                     .in_queue(call.queue, |policy| policy.leave_queue(call));
-                self.tally.waiting.decrement(1.0);
+                self.call_guard.waiting.decrement(1.0);
             }
-            Stage::Paid(charge) => self.tally.change(|policy| policy.refund(charge)),
+            Stage::Charged(charge) => self.call_guard.change(|policy| policy.refund(charge)),
             Stage::Sent(charge) => {
                 let now = time::now();
-                self.tally.change(|policy| policy.abandon(charge, now));
+                self.call_guard.change(|policy| policy.abandon(charge, now));
             }
         }
     }
@@ -127,17 +131,17 @@ impl Drop for Reservation {
 
 /// Waits for the front of the queue, and then for the quota. The error is the time after which the
 /// call could pass.
-async fn pay_in_turn(
+async fn wait_and_charge(
     shared: &Shared,
     call: &mut Call,
     since: Instant,
-    patience: Duration,
+    allowed_wait: Duration,
 ) -> Result<Charge, Duration> {
     runtime::needed_by("quota");
-    let left = |now: Instant| patience.saturating_sub(now.saturating_duration_since(since));
+    let left = |now: Instant| allowed_wait.saturating_sub(now.saturating_duration_since(since));
     loop {
         let (queue, front) = (call.queue, shared.front(call.queue));
-        let Ok(_place) = timeout(left(time::now()), front.place.acquire()).await else {
+        let Ok(_slot) = timeout(left(time::now()), front.slot.acquire()).await else {
             let now = time::now();
             return Err(shared.policy.lock().retry_hint(call, now));
         };

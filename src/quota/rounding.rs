@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use super::Allowance;
-use super::meter::Charge;
+use super::dimension_state::Charge;
 
 /// The shortest wait in a header that has only whole seconds. The true wait may be far shorter.
-pub(super) const ROUNDED: Duration = Duration::from_secs(1);
+pub(super) const ROUNDED_WAIT: Duration = Duration::from_secs(1);
 
 /// After this number of halvings, the wait is below the resolution of the timer.
 const MAX_HALVINGS: u32 = 10;
@@ -40,7 +40,9 @@ pub(super) struct Rounding {
 impl Rounding {
     /// Returns the true length of a reset of one second.
     pub(super) fn second(&self) -> Duration {
-        ROUNDED.checked_div(1 << self.halvings).unwrap_or(ROUNDED)
+        ROUNDED_WAIT
+            .checked_div(1 << self.halvings)
+            .unwrap_or(ROUNDED_WAIT)
     }
 
     /// Records a report. If a call has waited and found the limit half full, the wait was too long.
@@ -54,7 +56,7 @@ impl Rounding {
         if allowance.limit.is_some() {
             return;
         }
-        self.is_exact |= allowance.reset.subsec_nanos() > 0 && allowance.reset < ROUNDED;
+        self.is_exact |= allowance.reset.subsec_nanos() > 0 && allowance.reset < ROUNDED_WAIT;
         if self.is_exact {
             self.halvings = 0;
         }

@@ -31,13 +31,13 @@ impl Route {
         let mut segments = path.split('/').skip(1);
         let mut hash = 0x811c_9dc5_u32;
         Self(std::array::from_fn(|level| {
-            let part = match level {
+            let component = match level {
                 0 => host,
                 _ if level == LEVELS - 1 => method,
                 _ => segments.next().unwrap_or_default(),
             };
             // FNV-1a. A collision only puts a call under the wrong limit until its response.
-            for byte in part.bytes().chain(*b"/") {
+            for byte in component.bytes().chain(*b"/") {
                 hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
             }
             hash

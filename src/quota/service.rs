@@ -43,14 +43,14 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
         let deadline = layer.context.deadline(&request).unwrap_or(Deadline::NEVER);
         let now = time::now();
         if deadline.has_passed(now) {
-            let tally = &mut reservation.tally;
-            return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+            let call_guard = &mut reservation.call_guard;
+            return Admission::rejected(call_guard.reject(Kind::DeadlineExceeded, Executed::No));
         }
         let call = Call::new(estimate, Route::new(layer.context.route_parts(&request)));
         match reservation.admit(call, deadline.remaining(now), now) {
             Decision::Pass(_) => Admission::now(&mut self.inner, request, deadline, reservation),
-            Decision::Wait(patience) => {
-                let turn = reservation.wait(now, patience);
+            Decision::Wait(allowed_wait) => {
+                let turn = reservation.wait(now, allowed_wait);
                 Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
             Decision::Reject(wait) => Admission::rejected(reservation.reject(wait)),

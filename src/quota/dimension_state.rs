@@ -5,18 +5,18 @@ use std::time::Duration;
 use crate::time::Instant;
 use crate::value::Rate;
 
-use super::balance::Balance;
-use super::ledger::{Ledger, TRANSIT, Units};
+use super::balance::LimitBalance;
+use super::ledger::{Ledger, MAX_TRANSIT, Units};
 use super::rounding::Rounding;
 use super::routes::Route;
 use super::{Allowance, Dimension, QuotaConfig, Tokens};
 
 /// The state of one dimension.
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(super) struct DimensionState {
     dimension: Dimension,
     /// The configured limits, each with its balance.
-    configured: Vec<(Rate, Balance)>,
+    configured: Vec<(Rate, LimitBalance)>,
     reported: Option<Reported>,
     /// The size of the smallest configured limit, and the size of the last reported limit.
     sizes: [Option<u32>; 2],
@@ -24,13 +24,13 @@ pub(super) struct Meter {
     queued: f64,
     in_flight: f64,
     /// The units that this process has used, and that the reported limit cannot have refilled yet.
-    unreturned: f64,
+    not_refilled: f64,
 }
 
 /// The limit that the service has reported, less the calls that the report may not include.
 #[derive(Clone, Copy, Debug)]
 struct Reported {
-    balance: Balance,
+    balance: LimitBalance,
     /// The start of the call that brought the report.
     sent: Instant,
     received: Instant,
@@ -51,9 +51,9 @@ pub(super) struct Charge {
     pub(super) limit: Option<usize>,
     /// Calls are numbered in the order in which they are charged.
     pub(super) number: u64,
-    pub(super) paid: Instant,
+    pub(super) charged: Instant,
     /// The call's checkpoint in the [`Ledger`].
-    pub(super) mark: Units,
+    pub(super) checkpoint: Units,
     pub(super) is_oversized: bool,
     /// The length of the pause, if the call passed during one as a probe.
     pub(super) probes_pause: Option<Duration>,
@@ -64,7 +64,7 @@ pub(super) struct Charge {
 }
 
 /// A call that has a response, and the state of the quota at that time.
-pub(super) struct Settlement<'a> {
+pub(super) struct FinishedCall<'a> {
     pub(super) charge: &'a Charge,
     pub(super) used: Tokens,
     pub(super) is_rejected: bool,
@@ -74,7 +74,7 @@ pub(super) struct Settlement<'a> {
     pub(super) now: Instant,
 }
 
-impl Meter {
+impl DimensionState {
     pub(super) fn new(dimension: Dimension) -> Self {
         Self {
             dimension,
@@ -84,7 +84,7 @@ impl Meter {
             rounding: Rounding::default(),
             queued: 0.0,
             in_flight: 0.0,
-            unreturned: 0.0,
+            not_refilled: 0.0,
         }
     }
 
@@ -93,10 +93,10 @@ impl Meter {
         let rates = config.limits(self.dimension);
         let (old_rates, old): (Vec<_>, Vec<_>) = self.configured.drain(..).unzip();
         for rate in rates {
-            let mut balance = Balance::configured(*rate, now);
-            let place = rate.predecessor(rates, &old_rates);
-            if let Some(old) = place.and_then(|place| old.get(place)) {
-                balance.take_over(old);
+            let mut balance = LimitBalance::configured(*rate, now);
+            let position = rate.predecessor(rates, &old_rates);
+            if let Some(old) = position.and_then(|position| old.get(position)) {
+                balance.carry_over(old);
             }
             self.configured.push((*rate, balance));
         }
@@ -110,7 +110,7 @@ impl Meter {
             report.lifetime = max_age.saturating_sub(report.age(now));
             let elapsed = report.balance.age(now).as_secs_f64();
             let returned = report.balance.per_second().unwrap_or_default() * elapsed;
-            self.unreturned = (self.unreturned - returned).max(0.0);
+            self.not_refilled = (self.not_refilled - returned).max(0.0);
         }
         self.reported.take_if(|old| old.lifetime.is_zero());
         self.balances().for_each(|balance| balance.advance(now));
@@ -160,13 +160,13 @@ impl Meter {
 
     /// Charges a call to all limits. Returns true if the call probes a used-up limit after its
     /// reset.
-    pub(super) fn pay(&mut self, estimate: Tokens) -> bool {
+    pub(super) fn charge_call(&mut self, estimate: Tokens) -> bool {
         let cost = self.dimension.cost(estimate);
         self.in_flight += cost;
-        self.unreturned += cost;
+        self.not_refilled += cost;
         let mut is_probe = false;
         for balance in self.balances() {
-            is_probe |= balance.pay(cost);
+            is_probe |= balance.charge_call(cost);
         }
         is_probe
     }
@@ -175,7 +175,7 @@ impl Meter {
     pub(super) fn refund(&mut self, estimate: Tokens) {
         let cost = self.dimension.cost(estimate);
         self.in_flight -= cost;
-        self.unreturned -= cost;
+        self.not_refilled -= cost;
         self.balances().for_each(|balance| balance.add(cost));
     }
 
@@ -187,7 +187,7 @@ impl Meter {
     /// Corrects the configured limits. The next report corrects the reported limit.
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens) {
         let unused = self.dimension.cost(estimate) - self.dimension.cost(used);
-        self.unreturned -= unused;
+        self.not_refilled -= unused;
         for (_, balance) in &mut self.configured {
             balance.add(unused);
         }
@@ -199,7 +199,7 @@ impl Meter {
         &mut self,
         allowance: Option<Allowance>,
         others: f64,
-        call: &Settlement<'_>,
+        call: &FinishedCall<'_>,
     ) {
         let (charge, now) = (call.charge, call.now);
         let cost = self.dimension.cost(charge.estimate);
@@ -216,7 +216,7 @@ impl Meter {
             .record(allowance, call.is_rejected, charge, call.newest_call);
         let mut new = Reported {
             balance: self.balance_now(allowance, self.in_flight + others, call),
-            sent: charge.paid,
+            sent: charge.charged,
             received: now,
             reset: allowance.reset,
             lifetime: call.config.report_age(),
@@ -225,7 +225,7 @@ impl Meter {
         // Responses can arrive out of order, so either report may be the newer one. The newer one
         // includes this call. So the lower balance applies.
         if let Some(mut old) = self.reported.filter(|old| old.newest_call >= charge.number) {
-            let was_subtracted = old.sent.saturating_duration_since(charge.paid) <= TRANSIT;
+            let was_subtracted = old.sent.saturating_duration_since(charge.charged) <= MAX_TRANSIT;
             old.balance.add(if was_subtracted { cost } else { unused });
             if old.balance.units <= new.balance.units {
                 new = old;
@@ -239,15 +239,15 @@ impl Meter {
         &mut self,
         allowance: Allowance,
         in_flight: f64,
-        call: &Settlement<'_>,
-    ) -> Balance {
+        call: &FinishedCall<'_>,
+    ) -> LimitBalance {
         let (second, now) = (self.rounding.second(), call.now);
-        let mut balance = Balance::reported(allowance, call.config.clients, second, now);
-        let later =
-            call.ledger.since(call.charge.mark).of(self.dimension) - self.dimension.cost(call.used);
+        let mut balance = LimitBalance::reported(allowance, call.config.clients, second, now);
+        let later = call.ledger.since(call.charge.checkpoint).of(self.dimension)
+            - self.dimension.cost(call.used);
         // The report may describe the start of the call or its end. The lower balance applies.
         let since_start =
-            later - balance.returned_in(now.saturating_duration_since(call.charge.paid));
+            later - balance.returned_in(now.saturating_duration_since(call.charge.charged));
         let since_end = call.ledger.in_transit().of(self.dimension);
         let unseen = since_start.max(since_end).min(in_flight);
         balance.add(-unseen);
@@ -256,12 +256,12 @@ impl Meter {
         let has_drained = self
             .reported
             .is_some_and(|old| old.balance.per_second().is_some());
-        self.unreturned = if has_drained {
-            self.unreturned.min(in_flight)
+        self.not_refilled = if has_drained {
+            self.not_refilled.min(in_flight)
         } else {
             unseen
         };
-        balance.units = balance.units.min(balance.capacity() - self.unreturned);
+        balance.units = balance.units.min(balance.capacity() - self.not_refilled);
         balance
     }
 
@@ -292,7 +292,7 @@ impl Meter {
             .is_some_and(|old| old.balance.units < 1.0 && old.age(now) < old.reset)
     }
 
-    fn balances(&mut self) -> impl Iterator<Item = &mut Balance> {
+    fn balances(&mut self) -> impl Iterator<Item = &mut LimitBalance> {
         let configured = self.configured.iter_mut().map(|(_, balance)| balance);
         configured.chain(self.reported.as_mut().map(|report| &mut report.balance))
     }
