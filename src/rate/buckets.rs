@@ -14,7 +14,7 @@ use super::policy::{Limits, Usage};
 use super::table::Table;
 
 /// A warning is logged again only after its cause has been absent for this long.
-const QUIET: Duration = Duration::from_secs(10 * 60);
+const WARNING_RESET: Duration = Duration::from_secs(10 * 60);
 
 /// The buckets of all keys of a layer.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub(super) struct Buckets {
     unkeyed: Arc<Bucket>,
     /// For all keys if the table has no capacity.
     common: Arc<Bucket>,
-    pub(super) without_key: Mishap,
-    pub(super) without_room: Mishap,
+    pub(super) without_key: WarningCounter,
+    pub(super) table_full: WarningCounter,
 }
 
 /// The requests that a bucket belongs to.
@@ -39,7 +39,7 @@ pub(super) enum Owner {
 
 /// Counts calls that point to a configuration problem, and logs a warning about them.
 #[derive(Debug)]
-pub(super) struct Mishap {
+pub(super) struct WarningCounter {
     counter: Counter,
     scope: Scope,
     warning: &'static str,
@@ -49,7 +49,7 @@ pub(super) struct Mishap {
 
 impl Buckets {
     pub(super) fn new(start: Instant, limits: &Arc<Limits>, scope: &Scope) -> Self {
-        let mishap = |counter, warning| Mishap {
+        let warning_counter = |counter, warning| WarningCounter {
             counter,
             scope: scope.clone(),
             warning,
@@ -64,12 +64,12 @@ impl Buckets {
             table: Lock::default(),
             unkeyed: Arc::new(Bucket::new(start, limits)),
             common: Arc::new(Bucket::new(start, limits)),
-            without_key: mishap(
+            without_key: warning_counter(
                 without_key,
                 "a call has no key, and all such calls share one rate limit; \
                  behind a proxy, check that it sends the client's address",
             ),
-            without_room: mishap(
+            table_full: warning_counter(
                 scope.keys_without_room(),
                 "the rate limit has no room for a new key; if this traffic is normal, raise `keys`",
             ),
@@ -90,11 +90,11 @@ impl Buckets {
         let make = || Bucket::new(self.start, limits);
         let entry = self.table.lock().get(key, limits, self.nanos(now), make);
         let found = match entry {
-            Some(entry) if entry.has_room => return (Cow::Owned(entry.bucket), Owner::Key(key)),
+            Some(entry) if entry.fits => return (Cow::Owned(entry.bucket), Owner::Key(key)),
             Some(entry) => (Cow::Owned(entry.bucket), Owner::Key(key)),
             None => (Cow::Borrowed(&self.common), Owner::AllKeys),
         };
-        self.without_room.record(now);
+        self.table_full.record(now);
         found
     }
 
@@ -118,7 +118,7 @@ impl Buckets {
         self.table.lock().len()
     }
 
-    pub(super) fn are_at_rest(&self, limits: &Limits, now: Instant) -> bool {
+    pub(super) fn are_idle(&self, limits: &Limits, now: Instant) -> bool {
         let table = self.table.lock();
         let mut all = table.buckets().chain([&self.unkeyed, &self.common]);
         all.all(|bucket| bucket.usage(limits, self.nanos(now)) == Usage::NONE)
@@ -137,7 +137,7 @@ impl Buckets {
     }
 }
 
-impl Mishap {
+impl WarningCounter {
     #[cold]
     pub(super) fn record(&self, now: Instant) {
         self.counter.increment(1);
@@ -163,5 +163,5 @@ impl Mishap {
 }
 
 fn is_recent(last: Option<Instant>, now: Instant) -> bool {
-    last.is_some_and(|last| now.saturating_duration_since(last) < QUIET)
+    last.is_some_and(|last| now.saturating_duration_since(last) < WARNING_RESET)
 }

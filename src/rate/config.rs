@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_that_fills_in_centuries_is_rejected() {
+    fn limit_that_takes_over_ten_years_to_refill_is_rejected() {
         assert_eq!(rejected_field(Rate::new(1, Duration::MAX)), "period");
         assert_eq!(rejected_field(Rate::per_day(1).burst(3_651)), "period");
     }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn window_is_the_time_in_which_the_burst_comes_back() {
+    fn window_is_the_refill_time_of_the_burst() {
         assert_eq!(Rate::per_second(7).window(), 1);
         assert_eq!(Rate::per_second(100).burst(201).window(), 3);
         assert_eq!(Rate::per_hour(1_000).burst(10).window(), 36);

@@ -20,7 +20,7 @@ use crate::time::{self, Instant};
 use super::bucket::Bucket;
 use super::layer::{Current, Shared};
 use super::policy::{Decision, Payment};
-use super::remote::Applicant;
+use super::remote::SharedCall;
 use super::{RateExceeded, Report};
 
 /// The response future of a [`RateLimit`](super::RateLimit).
@@ -49,7 +49,7 @@ where
         let finish = |mut result: Self::Output, admitted: Admitted| {
             match (&admitted.bucket, &mut result) {
                 (Some(bucket), Ok(response)) if this.report.is_on() && !admitted.is_trial => {
-                    let remaining = admitted.tally.remaining(bucket);
+                    let remaining = admitted.call_guard.remaining(bucket);
                     this.report.report(&remaining, response);
                 }
                 (Some(bucket), Err(error)) if admitted.refund > 0 && is_limited(error) => {
@@ -79,7 +79,7 @@ impl<S: Service<Req>, Req, R> fmt::Debug for ResponseFuture<S, Req, R> {
 
 /// A call that has been charged, or that waits for the store of a shared limit.
 pub(super) struct Admitted {
-    pub(super) tally: Tally<Shared, ShardedRef<Shared>>,
+    pub(super) call_guard: Tally<Shared, ShardedRef<Shared>>,
     /// Set only if the layer reports the remaining units, or may have to refund them.
     pub(super) bucket: Option<Arc<Bucket>>,
     /// The units to refund if an inner rate limit rejects the call.
@@ -91,7 +91,7 @@ pub(super) struct Admitted {
 impl Admitted {
     /// Charges the call to a local limit. Returns its turn if it must wait.
     #[inline]
-    pub(super) fn pay(
+    pub(super) fn charge(
         &mut self,
         settings: &Current,
         bucket: &Arc<Bucket>,
@@ -101,10 +101,10 @@ impl Admitted {
     ) -> Result<Option<Turn>, Rejection> {
         let arrival = bucket.nanos(now);
         let ends = deadline.instant().map_or(u64::MAX, |at| bucket.nanos(at));
-        let mut place = None;
+        let mut slot = None;
         let (decision, payment) = bucket.admit(&settings.limits, cost, arrival, ends, || {
-            place = Place::take(self.tally.shared(), settings.config.queue);
-            place.is_some()
+            slot = QueueSlot::take(self.call_guard.shared(), settings.config.queue);
+            slot.is_some()
         });
         let wait = match decision {
             Decision::At(at) => Duration::from_nanos(at.saturating_sub(arrival)),
@@ -114,24 +114,24 @@ impl Admitted {
             Decision::NeverPasses => return Err(self.reject(Kind::CostTooHigh, cost)),
         };
         self.keep_for_refund(bucket, cost);
-        Ok(place.map(|place| {
+        Ok(slot.map(|slot| {
             let at = time::after(now, wait);
-            Turn::new(Arc::clone(bucket), Some(payment), place, at)
+            Turn::new(Arc::clone(bucket), Some(payment), slot, at)
         }))
     }
 
     /// Remembers the charge for a refund, if an inner rate limit may reject the call.
     #[inline]
     pub(super) fn keep_for_refund(&mut self, bucket: &Arc<Bucket>, cost: u32) {
-        if self.tally.has_inner_limit.is_on() {
+        if self.call_guard.has_inner_limit.is_on() {
             self.bucket.get_or_insert_with(|| Arc::clone(bucket));
             self.refund = cost;
         }
     }
 
     /// Asks the store of a shared limit, and waits for the turn that the call gets.
-    pub(super) async fn ask(mut self, applicant: Applicant) -> Result<Self, Rejection> {
-        match applicant.apply().await {
+    pub(super) async fn ask_store(mut self, shared_call: SharedCall) -> Result<Self, Rejection> {
+        match shared_call.decide().await {
             Ok(None) => Ok(self),
             Ok(Some(turn)) => self.wait(turn).await,
             Err(exceeded) => {
@@ -152,11 +152,11 @@ impl Admitted {
 
     /// Returns a rejection, with the exceeded limits if the layer reports them.
     fn reject(&mut self, kind: Kind, cost: u32) -> Rejection {
-        let rejection = self.tally.reject(kind, Executed::No);
+        let rejection = self.call_guard.reject(kind, Executed::No);
         let Some(bucket) = &self.bucket else {
             return rejection;
         };
-        let limits = RateExceeded::new(self.tally.remaining(bucket), cost);
+        let limits = RateExceeded::new(self.call_guard.remaining(bucket), cost);
         rejection.with_source(Arc::new(limits))
     }
 }
@@ -168,7 +168,7 @@ impl Claim for Admitted {
 
     #[inline]
     fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
-        &mut self.tally
+        &mut self.call_guard
     }
 }
 
@@ -178,29 +178,29 @@ pub(super) struct Turn {
     at: Option<Instant>,
     bucket: Arc<Bucket>,
     payment: Option<Payment>,
-    place: Place,
+    slot: QueueSlot,
 }
 
 impl Turn {
     pub(super) fn new(
         bucket: Arc<Bucket>,
         payment: Option<Payment>,
-        place: Place,
+        slot: QueueSlot,
         at: Option<Instant>,
     ) -> Self {
-        place.shared.waiting.increment(1.0);
+        slot.shared.waiting.increment(1.0);
         Self {
             at,
             bucket,
             payment,
-            place,
+            slot,
         }
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.place.shared.waiting.decrement(1.0);
+        self.slot.shared.waiting.decrement(1.0);
         if let Some(payment) = self.payment {
             self.bucket.undo(payment);
         }
@@ -208,23 +208,25 @@ impl Drop for Turn {
 }
 
 /// One call's slot in the queue of waiting calls. It is released on drop.
-pub(super) struct Place {
+pub(super) struct QueueSlot {
     shared: ShardedRef<Shared>,
 }
 
-impl Place {
+impl QueueSlot {
     /// Takes a slot, unless `queue` slots are already taken.
     pub(super) fn take(shared: &ShardedRef<Shared>, queue: u32) -> Option<Self> {
-        let mut places = shared.places.lock();
-        *places = places.checked_add(1).filter(|taken| *taken <= queue)?;
+        let mut slots_in_use = shared.slots_in_use.lock();
+        *slots_in_use = slots_in_use
+            .checked_add(1)
+            .filter(|taken| *taken <= queue)?;
         let shared = shared.clone();
         Some(Self { shared })
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
-        let mut places = self.shared.places.lock();
-        *places = places.saturating_sub(1);
+        let mut slots_in_use = self.shared.slots_in_use.lock();
+        *slots_in_use = slots_in_use.saturating_sub(1);
     }
 }

@@ -18,7 +18,7 @@ const PAUSE_PER_WAIT: u32 = 4;
 /// The grace period. Until the store has failed for this long, a call that the local share would
 /// reject goes to the store. That outlasts a fork of the store's process, a slow command, or one or
 /// two TCP retransmissions after 200 ms.
-pub(super) const GRACE: Duration = Duration::from_secs(1);
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of store requests that continue in the background. With a latency of 200 ms,
 /// that is enough for 20,000 calls a second.
 const LATE_REQUESTS: usize = 4096;
@@ -99,8 +99,8 @@ impl Remote {
             if !is_probe {
                 self.outages.succeeded(scope);
             }
-        } else if waited <= GRACE {
-            *self.slow_until.lock() = time::after(now, GRACE);
+        } else if waited <= GRACE_PERIOD {
+            *self.slow_until.lock() = time::after(now, GRACE_PERIOD);
             self.outages.succeeded(scope);
         }
     }
@@ -120,7 +120,7 @@ impl Remote {
             .saturating_mul(PAUSE_PER_WAIT);
         *self.next_probe.lock() = time::after(now, pause.max(PROBE_PAUSE));
         if !self.outages.is_failing() {
-            *self.grace.lock() = time::after(sent_at, GRACE);
+            *self.grace.lock() = time::after(sent_at, GRACE_PERIOD);
         }
         self.grace.lock().take_if(|ends| *ends <= now);
         self.outages.failed(scope, message, cause);

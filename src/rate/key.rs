@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_bits_of_the_prefix_count() {
+    fn only_the_prefix_bits_affect_the_key() {
         let key = |bits: u128, prefix| RateKey::network(Ipv6Addr::from(bits).into(), prefix);
         let bits = 0x2a01_0db8 << 96;
         for prefix in [0, 1, 48, 64, 127, 128, 129, u8::MAX] {

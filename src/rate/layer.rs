@@ -41,12 +41,12 @@ pub(super) struct Shared {
     pub(super) buckets: Buckets,
     pub(super) waiting: Gauge,
     /// The number of queue slots in use.
-    pub(super) places: Lock<u32>,
+    pub(super) slots_in_use: Lock<u32>,
     /// On if the server has another rate limit inside this one.
     pub(super) has_inner_limit: Toggle,
     /// Only for a limit that several processes share.
     pub(super) remote: Option<Arc<Remote>>,
-    pub(super) trial: Trial,
+    pub(super) dry_run: Trial,
     calls: Calls,
 }
 
@@ -69,11 +69,11 @@ impl Shared {
         bucket.remaining(&self.settings.get().limits, time::now())
     }
 
-    fn turn_trial(&self, is_on: bool) {
+    fn set_dry_run(&self, is_on: bool) {
         if is_on {
-            self.trial.prepare(self.calls.scope(), &KINDS);
+            self.dry_run.prepare(self.calls.scope(), &KINDS);
         }
-        self.trial.turn(is_on);
+        self.dry_run.turn(is_on);
     }
 }
 
@@ -114,18 +114,18 @@ impl RateLayer {
 
         let shared = Shared {
             buckets,
-            places: Lock::new(0),
+            slots_in_use: Lock::new(0),
             has_inner_limit: Toggle::new(false),
             waiting: scope.gauge(
                 "mainstay_rate_waiting",
                 "Calls that wait for their rate limit.",
             ),
             remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
-            trial: Trial::new(),
+            dry_run: Trial::new(),
             calls: Calls::new(scope, &KINDS),
             settings: Settings::new(Current { config, limits }),
         };
-        shared.turn_trial(shared.settings.get().config.is_trial());
+        shared.set_dry_run(shared.settings.get().config.is_trial());
         Ok(Self {
             shared: ShardedArc::new(shared),
             key: Unkeyed,
@@ -272,7 +272,7 @@ impl Steer for RateHandle {
     fn apply(&self, config: RateConfig) {
         let shared = &self.shared;
         shared.buckets.resize(config.keys, self.scope());
-        shared.turn_trial(config.is_trial());
+        shared.set_dry_run(config.is_trial());
         let now = shared.buckets.nanos(time::now());
         let limits = Arc::new(shared.settings.get().limits.change(&config, now));
         shared.settings.set(Current { config, limits });
@@ -282,7 +282,7 @@ impl Steer for RateHandle {
         let limits = &self.shared.settings.get().limits;
         // The usage recorded in a dry run must not keep this stack from being evicted for another
         // key.
-        self.shared.trial.is_on() || self.shared.buckets.are_at_rest(limits, now)
+        self.shared.dry_run.is_on() || self.shared.buckets.are_idle(limits, now)
     }
 
     fn is_degraded(&self) -> bool {
@@ -292,7 +292,7 @@ impl Steer for RateHandle {
     }
 
     fn trial(&self) -> Option<&Trial> {
-        Some(&self.shared.trial)
+        Some(&self.shared.dry_run)
     }
 
     fn figures(&self, now: Instant) -> Option<Figures> {
@@ -304,22 +304,22 @@ impl Steer for RateHandle {
             _ => format!("for each key; keys: {keys}"),
         };
         let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
-        let (without_room, is_full) = self.shared.buckets.without_room.seen(now);
-        let figures = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
+        let (table_full, is_full) = self.shared.buckets.table_full.seen(now);
+        let stats = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
             .note(
                 lacks_keys,
                 format_args!("; calls without a key: {without_key}"),
             )
             .note(
                 is_full,
-                format_args!("; table of keys full, calls without room: {without_room}"),
+                format_args!("; table of keys full, calls without room: {table_full}"),
             )
             .note(!config.enabled, "; off: no limit")
             .note(config.is_trial(), "; in trial: not enforced")
             .value("remaining", left)
             .value("calls_without_key", without_key)
-            .value("calls_without_room", without_room);
-        Some(figures.value("keys", u64::try_from(keys).ok()))
+            .value("calls_without_room", table_full);
+        Some(stats.value("keys", u64::try_from(keys).ok()))
     }
 }
 
@@ -349,16 +349,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn figures_show_recent_calls_without_key_or_room() {
+    async fn stats_show_recent_missing_keys_and_a_full_table() {
         let config = RateConfig::from(Rate::per_day(9)).keys(1);
         let layer = RateLayer::new("desk", config).unwrap();
         let layer = layer.key(|key: &Option<u8>| key.map(|key| RateKey::of(&key)));
-        let desk = layer.layer(service_fn(async |_| Ok::<_, BoxError>(())));
+        let service = layer.layer(service_fn(async |_| Ok::<_, BoxError>(())));
         let text = || layer.handle().figures(time::now()).unwrap().text;
-        desk.clone().oneshot(Some(1)).await.unwrap();
+        service.clone().oneshot(Some(1)).await.unwrap();
         assert!(text().ends_with("keys: 1"), "{}", text());
         for key in [None, Some(2), Some(3)] {
-            desk.clone().oneshot(key).await.unwrap();
+            service.clone().oneshot(key).await.unwrap();
         }
         let notes = "; calls without a key: 1; table of keys full, calls without room: 2";
         assert!(text().ends_with(notes), "{}", text());

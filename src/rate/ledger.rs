@@ -10,7 +10,7 @@ use super::config::LIMITS_MAX;
 use super::policy::{Arrivals, Limits};
 
 /// Credit expires after this time, so that it cannot add to a later burst.
-const CREDIT_LIFE: Duration = Duration::from_secs(1);
+const CREDIT_TTL: Duration = Duration::from_secs(1);
 
 /// The store's view of one key. It complements the arrival times that the local share uses.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl Ledger {
     }
 
     /// Records a call that passed, and that the store has not charged.
-    pub(super) fn owe(&mut self, limits: &Limits, cost: u32) {
+    pub(super) fn add_unreported(&mut self, limits: &Limits, cost: u32) {
         self.pass(cost);
         for (owed, limit) in self.unreported.iter_mut().zip(limits.list()) {
             *owed = owed.saturating_add(limit.price(cost));
@@ -99,7 +99,7 @@ impl Ledger {
     pub(super) fn add_credit(&mut self, cost: u32, now: u64) {
         if self.credit == 0 || now >= self.credit_ends {
             self.credit = 0;
-            self.credit_ends = now.saturating_add(time::nanos(CREDIT_LIFE));
+            self.credit_ends = now.saturating_add(time::nanos(CREDIT_TTL));
         }
         self.credit = self.credit.saturating_add(cost);
     }
@@ -115,7 +115,7 @@ impl Ledger {
     }
 
     /// Marks the usage in a failed request as unreported again.
-    pub(super) fn owe_again(&mut self, meters: &[Meter]) {
+    pub(super) fn restore_unreported(&mut self, meters: &[Meter]) {
         for (owed, meter) in self.unreported.iter_mut().zip(meters) {
             *owed = owed.saturating_add(time::nanos(meter.unreported));
         }

@@ -138,8 +138,9 @@
 //! - A call waits for the store at most half of the time to its deadline, and then uses the share.
 //! - A caller that leaves does not get its units back from the store.
 //! - [`RateHandle::remaining`] shows the last response that this process has had for the key.
-//! - The limit holds for any number of keys: [`keys`](RateConfig::keys) bounds only the memory of the
-//!   process. The store keeps each key until its limits are full again, so limit its memory too.
+//! - The limit holds for any number of keys: [`keys`](RateConfig::keys) bounds only the memory of
+//!   the process. The store keeps each key until its limits are full again, so limit its memory
+//!   too.
 //!
 //! # A trial
 //! [`trial`](RateConfig::trial) turns on a dry run, also known as shadow mode. The layer decides as
@@ -205,6 +206,7 @@
 mod bucket;
 mod buckets;
 mod config;
+mod dry_run;
 mod future;
 mod health;
 mod key;
@@ -220,7 +222,6 @@ mod report;
 mod service;
 mod store;
 mod table;
-mod trial;
 
 pub use crate::value::Rate;
 pub use config::RateConfig;

@@ -137,8 +137,8 @@ impl Limits {
         }
         let mut carried = Arrivals::default();
         for ((limit, arrival), rate) in self.of(&mut carried).zip(&self.rates) {
-            let place = rate.predecessor(&self.rates, &old.rates);
-            let before = place.and_then(|place| old.all.iter().zip(arrivals.0).nth(place));
+            let position = rate.predecessor(&self.rates, &old.rates);
+            let before = position.and_then(|position| old.all.iter().zip(arrivals.0).nth(position));
             if let Some((old, time)) = before {
                 *arrival = start.saturating_add(limit.carry(old, time.saturating_sub(start)));
             }

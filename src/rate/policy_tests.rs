@@ -92,7 +92,7 @@ fn calls_wait_in_order_up_to_the_longest_wait_i4() {
 }
 
 #[test]
-fn call_does_not_wait_until_its_deadline() {
+fn call_whose_turn_is_at_its_deadline_is_rejected() {
     let limits = waiting([Rate::per_second(1)], Duration::MAX);
     let mut key = Arrivals::default();
     assert_eq!(limits.admit(&mut key, 1, 0, NEVER), Decision::At(0));
@@ -104,7 +104,7 @@ fn call_does_not_wait_until_its_deadline() {
 }
 
 #[test]
-fn stricter_settings_keep_no_key_out_longer_than_they_say() {
+fn wait_after_a_change_is_bounded_by_the_new_limit() {
     let mut key = Arrivals::default();
     let hour = limits([Rate::per_hour(1)]);
     assert_eq!(hour.admit(&mut key, 1, 0, NEVER), Decision::At(0));
@@ -190,7 +190,7 @@ fn random_rates(rng: &Rng) -> Vec<Rate> {
 }
 
 #[test]
-fn random_calls_are_treated_as_by_a_simple_model() {
+fn random_calls_match_a_token_bucket_model() {
     for seed in 0..2_000 {
         let rng = Rng::seeded(seed);
         let rates = random_rates(&rng);
@@ -232,7 +232,7 @@ fn random_calls_are_treated_as_by_a_simple_model() {
 }
 
 #[test]
-fn window_holds_for_calls_that_wait_and_leave_i1() {
+fn rate_holds_when_waiting_calls_are_cancelled_i1() {
     for seed in 0..1_000 {
         let rng = Rng::seeded(seed);
         let rates = random_rates(&rng);
@@ -273,7 +273,7 @@ fn window_holds_for_calls_that_wait_and_leave_i1() {
 }
 
 #[test]
-fn last_call_that_leaves_gets_its_price_back() {
+fn only_the_last_waiting_call_is_refunded_on_cancel() {
     let limits = waiting([Rate::per_second(1)], Duration::MAX);
     let mut key = Arrivals::default();
     let mut call = || {
@@ -306,19 +306,21 @@ fn random_change_neither_refills_nor_takes_units_i6() {
         let before = old.remaining(key, now);
         for after in new.remaining(new.carry(&old, key), now) {
             let (rate, burst) = (after.rate(), after.rate().units());
-            let expected = rate.predecessor(&new_rates, &rates).map_or(burst, |place| {
-                let (old, left) = (rates[place], before[place].units());
-                let unused = burst.saturating_sub(old.units() - left);
-                let is_slower = rate.interval() > old.interval();
-                unused.max(if is_slower { 0 } else { left.min(burst) })
-            });
+            let expected = rate
+                .predecessor(&new_rates, &rates)
+                .map_or(burst, |position| {
+                    let (old, left) = (rates[position], before[position].units());
+                    let unused = burst.saturating_sub(old.units() - left);
+                    let is_slower = rate.interval() > old.interval();
+                    unused.max(if is_slower { 0 } else { left.min(burst) })
+                });
             assert_eq!(after.units(), expected, "seed {seed}");
         }
     }
 }
 
 #[test]
-fn limit_follows_the_one_with_its_period_or_the_nearest() {
+fn new_limit_inherits_from_the_same_or_nearest_period() {
     type Case<'a> = (&'a [Rate], &'a [Rate], &'a [Option<usize>]);
     let (second, hour, day) = (Rate::per_second, Rate::per_hour, Rate::per_day);
     let cases: [Case<'_>; 6] = [
@@ -337,8 +339,8 @@ fn limit_follows_the_one_with_its_period_or_the_nearest() {
             &[Some(1), Some(0)],
         ),
     ];
-    for (old, new, places) in cases {
+    for (old, new, positions) in cases {
         let found: Vec<_> = new.iter().map(|rate| rate.predecessor(new, old)).collect();
-        assert_eq!(found, places, "{old:?} to {new:?}");
+        assert_eq!(found, positions, "{old:?} to {new:?}");
     }
 }

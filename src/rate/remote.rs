@@ -24,15 +24,15 @@ use crate::time::{self, Instant, Timer};
 
 use super::bucket::Bucket;
 use super::buckets::Owner;
-use super::future::{Place, Turn};
-use super::health::{GRACE, Remote};
+use super::future::{QueueSlot, Turn};
+use super::health::{GRACE_PERIOD, Remote};
 use super::layer::Shared;
 use super::ledger::{Call, Ledger};
 use super::policy::{Arrivals, Decision, Limits, Payment};
-use super::store::{Charge, Charged};
+use super::store::{StoreFuture, StoreResponse};
 
 /// A call that needs a decision from a shared limit.
-pub(super) struct Applicant {
+pub(super) struct SharedCall {
     pub(super) shared: ShardedRef<Shared>,
     pub(super) remote: Arc<Remote>,
     pub(super) limits: Arc<Limits>,
@@ -41,7 +41,7 @@ pub(super) struct Applicant {
     pub(super) cost: u32,
     pub(super) deadline: Deadline,
     /// `None` if the call may not wait for its turn.
-    pub(super) place: Option<Place>,
+    pub(super) slot: Option<QueueSlot>,
     /// True if the call arrived during a dry run, which may end before the store responds.
     pub(super) is_trial: bool,
 }
@@ -55,22 +55,22 @@ pub(super) struct Exceeded {
 }
 
 /// The turn of a call, or `None` if it may pass now.
-pub(super) type Verdict = Result<Option<Turn>, Exceeded>;
+pub(super) type SharedDecision = Result<Option<Turn>, Exceeded>;
 
 /// The decision of this process's share: the call's wait and its charge.
-type Local = Result<(Duration, Payment), Exceeded>;
+type LocalDecision = Result<(Duration, Payment), Exceeded>;
 
 /// A request to the store that is in flight.
 struct Request {
-    response: Charge,
+    response: StoreFuture,
     sent_at: Instant,
     /// `None` for a probe.
     call: Option<Call>,
     max_wait: Duration,
 }
 
-impl Applicant {
-    pub(super) async fn apply(mut self) -> Verdict {
+impl SharedCall {
+    pub(super) async fn decide(mut self) -> SharedDecision {
         let (wait, payment) = match self.ask_store().await {
             Ok(wait) => (wait?, None),
             Err(local) => {
@@ -78,9 +78,8 @@ impl Applicant {
                 local.map(|(wait, payment)| (wait, Some(payment)))?
             }
         };
-        let place = self.place.take().filter(|_| !wait.is_zero());
-        Ok(place
-            .map(|place| Turn::new(self.bucket, payment, place, time::after(time::now(), wait))))
+        let slot = self.slot.take().filter(|_| !wait.is_zero());
+        Ok(slot.map(|slot| Turn::new(self.bucket, payment, slot, time::after(time::now(), wait))))
     }
 
     /// Decides the call without the store.
@@ -90,7 +89,7 @@ impl Applicant {
     }
 
     /// Returns the decision of the store, or that of the share as the error.
-    async fn ask_store(&self) -> Result<Result<Duration, Exceeded>, Local> {
+    async fn ask_store(&self) -> Result<Result<Duration, Exceeded>, LocalDecision> {
         let now = self.bucket.nanos(time::now());
         if self.update(|ledger, _| ledger.spend_credit(self.cost, now)) {
             return Ok(Ok(Duration::ZERO));
@@ -153,38 +152,46 @@ impl Applicant {
     }
 
     /// Returns the wait that the store asks for. Without it, returns the decision of the share.
-    async fn wait_for(&self, mut request: Request) -> Result<Duration, Local> {
+    async fn wait_for(&self, mut request: Request) -> Result<Duration, LocalDecision> {
         let (timeout, sent_at) = (self.remote.sharing.timeout, request.sent_at);
         // Half of a short deadline is left for the call itself.
         let left = self.left(sent_at);
-        let patience = left.checked_div(2).unwrap_or(left);
-        let mut response = within(time::after(sent_at, patience.min(timeout)), &mut request).await;
+        let allowed_wait = left.checked_div(2).unwrap_or(left);
+        let mut response = within(
+            time::after(sent_at, allowed_wait.min(timeout)),
+            &mut request,
+        )
+        .await;
         // One caller's short deadline is not a failure of the store.
-        if response.is_none() && patience >= timeout {
+        if response.is_none() && allowed_wait >= timeout {
             let cause = format!("the store did not respond within {timeout:?}");
             self.record_failure(sent_at, &cause);
             let local = self.use_share(request.call.is_some());
             let Some(grace) = self.grace_for(&local) else {
-                return Err(self.leave(request, local));
+                return Err(self.continue_in_background(request, local));
             };
-            let patience = patience.min(grace.saturating_duration_since(sent_at));
-            response = within(time::after(sent_at, patience), &mut request).await;
+            let allowed_wait = allowed_wait.min(grace.saturating_duration_since(sent_at));
+            response = within(time::after(sent_at, allowed_wait), &mut request).await;
         }
         let Some(response) = response else {
             let local = self.use_share(request.call.is_some());
-            return Err(self.leave(request, local));
+            return Err(self.continue_in_background(request, local));
         };
         let wait = self.record(&request, response);
         wait.ok_or_else(|| self.use_share(false))
     }
 
     /// Returns the end of the store's grace period, if the local share has rejected the call.
-    fn grace_for(&self, local: &Local) -> Option<Instant> {
+    fn grace_for(&self, local: &LocalDecision) -> Option<Instant> {
         self.remote.grace().filter(|_| local.is_err())
     }
 
     /// Records a response, and returns its wait unless it is an error.
-    fn record(&self, request: &Request, Charged { wait, meters }: Charged) -> Option<Duration> {
+    fn record(
+        &self,
+        request: &Request,
+        StoreResponse { wait, meters }: StoreResponse,
+    ) -> Option<Duration> {
         let scope = self.shared.calls().scope();
         match wait {
             Ok(wait) => {
@@ -197,14 +204,14 @@ impl Applicant {
             }
             Err(error) => {
                 self.record_failure(request.sent_at, &Causes(&*error));
-                self.update(|ledger, _| ledger.owe_again(&meters));
+                self.update(|ledger, _| ledger.restore_unreported(&meters));
                 None
             }
         }
     }
 
     fn record_failure(&self, sent_at: Instant, cause: &dyn Display) {
-        let message = if self.shared.trial.is_on() {
+        let message = if self.shared.dry_run.is_on() {
             "the store failed, so the trial counts by this process's share of the rate limit"
         } else {
             "the store failed, so this process admits its share of the rate limit"
@@ -214,26 +221,29 @@ impl Applicant {
     }
 
     /// Lets a late request continue in a background task, and returns `local`.
-    fn leave(&self, request: Request, local: Local) -> Local {
+    fn continue_in_background(&self, request: Request, local: LocalDecision) -> LocalDecision {
         let has_passed = request.call.is_some() && local.is_ok();
         let permit = self.remote.permit_late_request(has_passed);
         if let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) {
-            let follow = self.without_place().follow(request, has_passed);
+            let await_late_response = self.without_slot().await_late_response(request, has_passed);
             runtime.spawn(async move {
-                follow.await;
+                await_late_response.await;
                 drop(permit);
             });
         } else if has_passed {
             // The store may charge this call too. Charging it twice is safer than not at all.
-            self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
+            self.update(|ledger, _| ledger.add_unreported(&self.limits, self.cost));
         }
         local
     }
 
     /// Waits for a late response, and records where it differs from the decision of the share.
-    async fn follow(self, mut request: Request, has_passed: bool) {
+    async fn await_late_response(self, mut request: Request, has_passed: bool) {
         // After the grace period, the share has replaced the store, and the call counts as charged.
-        let ends = time::after(request.sent_at, GRACE.max(self.remote.sharing.timeout));
+        let ends = time::after(
+            request.sent_at,
+            GRACE_PERIOD.max(self.remote.sharing.timeout),
+        );
         let Some(response) = within(ends, &mut request).await else {
             return;
         };
@@ -244,7 +254,7 @@ impl Applicant {
                 // unreported usage.
                 call.passed = call.passed.saturating_add(self.cost.into());
                 if wait.is_none_or(|wait| wait > request.max_wait) {
-                    self.update(|ledger, _| ledger.owe(&self.limits, self.cost));
+                    self.update(|ledger, _| ledger.add_unreported(&self.limits, self.cost));
                 }
             }
             Some(_) if wait == Some(Duration::ZERO) => {
@@ -256,13 +266,13 @@ impl Applicant {
         self.record(&request, response);
     }
 
-    fn without_place(&self) -> Self {
+    fn without_slot(&self) -> Self {
         Self {
             shared: self.shared.clone(),
             remote: Arc::clone(&self.remote),
             limits: Arc::clone(&self.limits),
             bucket: Arc::clone(&self.bucket),
-            place: None,
+            slot: None,
             ..*self
         }
     }
@@ -275,7 +285,7 @@ impl Applicant {
 
     fn max_wait(&self, now: Instant) -> Duration {
         let longest = self.limits.max_wait().min(self.left(now));
-        self.place.as_ref().map_or(Duration::ZERO, |_| longest)
+        self.slot.as_ref().map_or(Duration::ZERO, |_| longest)
     }
 
     fn update<T>(&self, update: impl FnOnce(&mut Ledger, &mut Arrivals) -> T) -> T {
@@ -288,22 +298,22 @@ impl Applicant {
         let name = self.shared.calls().scope().name();
         // The suffix goes last. The key of an enforced limit never ends in text from the user, so
         // the two cannot collide.
-        let trial = if self.is_trial { ":trial" } else { "" };
+        let suffix = if self.is_trial { ":trial" } else { "" };
         match self.owner {
-            Owner::Unkeyed => format!("{}:unkeyed{trial}", &*name),
-            Owner::Key(key) => format!("{}:{:016x}{trial}", &*name, key.common()),
-            Owner::AllKeys => format!("{}:others{trial}", &*name),
+            Owner::Unkeyed => format!("{}:unkeyed{suffix}", &*name),
+            Owner::Key(key) => format!("{}:{:016x}{suffix}", &*name, key.common()),
+            Owner::AllKeys => format!("{}:others{suffix}", &*name),
         }
     }
 
     /// Charges the call to the local share, if the share admits it. If the call `is_sent` to the
     /// store, it is reported later only if the store does not charge it.
-    fn use_share(&self, is_sent: bool) -> Local {
+    fn use_share(&self, is_sent: bool) -> LocalDecision {
         let now = time::now();
         let (limits, shares) = (&self.limits, self.remote.sharing.processes);
         let arrival = self.bucket.nanos(now);
         let left = self
-            .place
+            .slot
             .as_ref()
             .map_or(Duration::ZERO, |_| self.left(now));
         let ends = arrival.saturating_add(time::nanos(left));
@@ -312,7 +322,7 @@ impl Applicant {
             let decision = limits.admit_share(share, self.cost, shares, arrival, ends);
             match decision {
                 Decision::At(_) if is_sent => ledger.pass(self.cost),
-                Decision::At(_) => ledger.owe(limits, self.cost),
+                Decision::At(_) => ledger.add_unreported(limits, self.cost),
                 Decision::Exceeded(_) | Decision::NeverPasses => {}
             }
             let after = *share;
@@ -330,7 +340,7 @@ impl Applicant {
 }
 
 /// Returns the response to `request`, or `None` at `ends`.
-async fn within(ends: Option<Instant>, request: &mut Request) -> Option<Charged> {
+async fn within(ends: Option<Instant>, request: &mut Request) -> Option<StoreResponse> {
     let mut timer = pin!(Timer::armed("rate", ends));
     poll_fn(|cx| match request.response.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),

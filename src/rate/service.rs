@@ -12,10 +12,10 @@ use crate::sync::ShardedArc;
 use crate::telemetry::Tally;
 use crate::time;
 
-use super::future::{Admitted, Place};
+use super::dry_run::DryRunCall;
+use super::future::{Admitted, QueueSlot};
 use super::layer::Shared;
-use super::remote::Applicant;
-use super::trial::TriedCall;
+use super::remote::SharedCall;
 use super::{Cost, FindKey, NoReport, OneUnit, RateKey, Report, ResponseFuture, Unkeyed};
 
 /// Limits the rate of calls, for each key; created by [`RateLayer`](super::RateLayer).
@@ -46,7 +46,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
     {
         let shared = &self.shared;
         let mut admitted = Admitted {
-            tally: Tally::by(shared.hold()),
+            call_guard: Tally::by(shared.hold()),
             bucket: None,
             refund: 0,
             is_trial: false,
@@ -58,7 +58,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         let now = time::now();
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
         if settings.config.trial {
-            let call = TriedCall {
+            let call = DryRunCall {
                 key: self.key.key(&request),
                 expects_key: self.key.expects_key(),
                 cost: self.cost.cost(&request),
@@ -70,8 +70,8 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
             return Admission::now(&mut self.inner, request, Deadline::NEVER, admitted);
         }
         if deadline.has_passed(now) {
-            let tally = &mut admitted.tally;
-            return Admission::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+            let call_guard = &mut admitted.call_guard;
+            return Admission::rejected(call_guard.reject(Kind::DeadlineExceeded, Executed::No));
         }
         let key = self.key.key(&request);
         let _caller = enter_caller(key, false);
@@ -85,7 +85,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         let remote = shared.remote.as_ref();
         if let Some(remote) = remote.filter(|_| limits.needs_state(cost)) {
             let queue = (!config.max_wait.is_zero()).then_some(config.queue);
-            let applicant = Applicant {
+            let shared_call = SharedCall {
                 shared: shared.hold(),
                 remote: Arc::clone(remote),
                 limits: Arc::clone(limits),
@@ -94,12 +94,12 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
                 bucket: bucket.into_owned(),
                 cost,
                 deadline,
-                place: queue.and_then(|queue| Place::take(admitted.tally.shared(), queue)),
+                slot: queue.and_then(|queue| QueueSlot::take(admitted.call_guard.shared(), queue)),
             };
-            let turn = admitted.ask(applicant);
+            let turn = admitted.ask_store(shared_call);
             return Admission::later(self.inner.clone(), request, now, deadline, turn);
         }
-        match admitted.pay(&settings, &bucket, cost, now, deadline) {
+        match admitted.charge(&settings, &bucket, cost, now, deadline) {
             Ok(None) => Admission::now(&mut self.inner, request, deadline, admitted),
             Ok(Some(turn)) => {
                 let turn = admitted.wait(turn);

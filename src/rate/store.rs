@@ -60,7 +60,7 @@ pub struct Meter {
 #[derive(Clone)]
 #[must_use]
 pub struct Sharing {
-    pub(super) store: Arc<dyn AnyStore>,
+    pub(super) store: Arc<dyn DynStore>,
     pub(super) processes: u32,
     pub(super) timeout: Duration,
 }
@@ -104,25 +104,30 @@ impl fmt::Debug for Sharing {
 }
 
 /// A request to a store. It borrows nothing, so it can outlive its call.
-pub(super) type Charge = Pin<Box<dyn Future<Output = Charged> + Send>>;
+pub(super) type StoreFuture = Pin<Box<dyn Future<Output = StoreResponse> + Send>>;
 
 /// The response of a store, with the meters of its request.
-pub(super) struct Charged {
+pub(super) struct StoreResponse {
     pub(super) wait: Result<Duration, BoxError>,
     pub(super) meters: Vec<Meter>,
 }
 
 /// A type-erased store, so that a shared layer has the same type as a local one.
-pub(super) trait AnyStore: Send + Sync {
-    fn charge(self: Arc<Self>, key: String, meters: Vec<Meter>, max_wait: Duration) -> Charge;
+pub(super) trait DynStore: Send + Sync {
+    fn charge(self: Arc<Self>, key: String, meters: Vec<Meter>, max_wait: Duration) -> StoreFuture;
 }
 
-impl<T: RateStore> AnyStore for T {
-    fn charge(self: Arc<Self>, key: String, mut meters: Vec<Meter>, max_wait: Duration) -> Charge {
+impl<T: RateStore> DynStore for T {
+    fn charge(
+        self: Arc<Self>,
+        key: String,
+        mut meters: Vec<Meter>,
+        max_wait: Duration,
+    ) -> StoreFuture {
         Box::pin(async move {
             let wait = RateStore::charge(&*self, &key, &mut meters, max_wait).await;
             let wait = wait.map_err(Into::into);
-            Charged { wait, meters }
+            StoreResponse { wait, meters }
         })
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Table {
 pub(super) struct Entry {
     pub(super) bucket: Arc<Bucket>,
     /// False if the key found the table full, until there is free capacity or the key is protected.
-    pub(super) has_room: bool,
+    pub(super) fits: bool,
 }
 
 impl Table {
@@ -48,22 +48,22 @@ impl Table {
     ) -> Option<Entry> {
         // Holding the clone keeps the checks below from dropping the key as unused.
         let known = self.entries.get(&key).cloned();
-        if known.as_ref().is_some_and(|entry| entry.has_room) {
+        if known.as_ref().is_some_and(|entry| entry.fits) {
             return known;
         }
         self.check_protected(limits, now);
         let has_candidate = self.check_others(limits, now);
-        let has_room = self.entries.len() < self.capacity;
+        let fits = self.entries.len() < self.capacity;
         if let Some(entry) = self.entries.get_mut(&key) {
-            entry.has_room |= has_room;
+            entry.fits |= fits;
             return Some(entry.clone());
         }
         if self.capacity == 0 {
             return None;
         }
-        self.make_room(has_candidate, limits, now);
+        self.evict(has_candidate, limits, now);
         let bucket = Arc::new(make());
-        let entry = Entry { bucket, has_room };
+        let entry = Entry { bucket, fits };
         self.entries.insert(key, entry.clone());
         self.others.push_back(key);
         Some(entry)
@@ -83,9 +83,9 @@ impl Table {
     }
 
     /// Evicts a key if a new one does not fit, or two keys if the capacity was lowered.
-    fn make_room(&mut self, mut has_candidate: bool, limits: &Limits, now: u64) {
+    fn evict(&mut self, mut has_candidate: bool, limits: &Limits, now: u64) {
         let fewest = self.entries.len().saturating_sub(2);
-        while self.others.len() >= self.room_for_others() && self.entries.len() > fewest {
+        while self.others.len() >= self.capacity_for_others() && self.entries.len() > fewest {
             if has_candidate {
                 self.others.pop_back().map(|key| self.entries.remove(&key));
             }
@@ -93,7 +93,7 @@ impl Table {
         }
     }
 
-    fn room_for_others(&self) -> usize {
+    fn capacity_for_others(&self) -> usize {
         let reserve = (self.capacity / 8).max(MIN_RESERVE);
         let unprotected = self.capacity.saturating_sub(self.protected.len());
         unprotected.max(reserve)
@@ -132,7 +132,7 @@ impl Table {
             if usage == Usage::NONE && !is_held {
                 self.entries.remove(&key);
             } else if usage.is_near_limit() && self.protected.len() < self.capacity {
-                entry.has_room = true;
+                entry.fits = true;
                 self.protected.push_back(key);
             } else if least.is_some_and(|(least, _)| least <= usage) {
                 self.others.push_back(key);
@@ -156,13 +156,13 @@ mod tests {
     const HOUR: u64 = 3_600_000_000_000;
 
     /// A table with ten units an hour for each key.
-    struct Desk {
+    struct Fixture {
         table: Table,
         limits: Arc<Limits>,
         now: u64,
     }
 
-    impl Desk {
+    impl Fixture {
         fn new(capacity: usize) -> Self {
             let table = Table {
                 capacity,
@@ -200,19 +200,19 @@ mod tests {
             let rng = Rng::seeded(seed);
             let below = |end: u64| rng.bits() % end;
             let capacity = 5 + below(600);
-            let mut desk = Desk::new(usize::try_from(capacity).unwrap());
+            let mut fixture = Fixture::new(usize::try_from(capacity).unwrap());
             // The first keys use up their limit again and again.
             for key in 0..5 {
-                assert!(desk.passes(key, 10));
+                assert!(fixture.passes(key, 10));
             }
             for key in 5..2_000 {
-                desk.now += below(HOUR / 500);
+                fixture.now += below(HOUR / 500);
                 let cost = u32::try_from(1 + below(10)).unwrap();
-                assert!(desk.passes(key, cost), "T1, seed {seed}");
-                desk.passes(key - below(key.min(300)), cost);
-                assert!(desk.has(key % 5), "T3, seed {seed}");
-                desk.passes(key % 5, 1);
-                let table = &desk.table;
+                assert!(fixture.passes(key, cost), "T1, seed {seed}");
+                fixture.passes(key - below(key.min(300)), cost);
+                assert!(fixture.has(key % 5), "T3, seed {seed}");
+                fixture.passes(key % 5, 1);
+                let table = &fixture.table;
                 let most = table.capacity + (table.capacity / 8).max(MIN_RESERVE);
                 assert!(table.entries.len() <= most, "T4, seed {seed}");
                 let queued = table.protected.len() + table.others.len();
@@ -222,35 +222,35 @@ mod tests {
     }
 
     #[test]
-    fn table_with_room_forgets_only_unused_full_limits_t2() {
-        let mut desk = Desk::new(1_000);
-        let held = desk.bucket(0);
-        desk.passes(1, 1);
-        desk.passes(2, 2);
-        desk.now = HOUR / 10;
+    fn table_below_capacity_drops_only_unused_keys_t2() {
+        let mut fixture = Fixture::new(1_000);
+        let held = fixture.bucket(0);
+        fixture.passes(1, 1);
+        fixture.passes(2, 2);
+        fixture.now = HOUR / 10;
         for key in 3..1_000 {
-            desk.passes(key, 1);
+            fixture.passes(key, 1);
         }
-        assert!(desk.has(0) && !desk.has(1) && (2..1_000).all(|key| desk.has(key)));
+        assert!(fixture.has(0) && !fixture.has(1) && (2..1_000).all(|key| fixture.has(key)));
         drop(held);
     }
 
     #[test]
-    fn smaller_capacity_keeps_values_until_they_are_idle() {
-        let mut desk = Desk::new(1_000);
+    fn lowered_capacity_keeps_limited_keys_until_idle() {
+        let mut fixture = Fixture::new(1_000);
         for key in 0..1_000 {
-            desk.passes(key, if key < 200 { 10 } else { 1 });
+            fixture.passes(key, if key < 200 { 10 } else { 1 });
         }
-        desk.table.capacity = 100;
+        fixture.table.capacity = 100;
         for key in 1_000..2_000 {
-            desk.passes(key, 1);
+            fixture.passes(key, 1);
         }
-        assert!((0..200).all(|key| desk.has(key)));
-        assert!(desk.table.entries.len() <= 200 + MIN_RESERVE);
-        desk.now = HOUR;
+        assert!((0..200).all(|key| fixture.has(key)));
+        assert!(fixture.table.entries.len() <= 200 + MIN_RESERVE);
+        fixture.now = HOUR;
         for key in 2_000..2_200 {
-            desk.passes(key, 1);
+            fixture.passes(key, 1);
         }
-        assert!(desk.table.entries.len() <= 100);
+        assert!(fixture.table.entries.len() <= 100);
     }
 }

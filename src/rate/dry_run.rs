@@ -14,10 +14,10 @@ use super::RateKey;
 use super::future::Admitted;
 use super::layer::Current;
 use super::policy::Decision;
-use super::remote::Applicant;
+use super::remote::SharedCall;
 
 /// A call that arrives during a dry run.
-pub(super) struct TriedCall {
+pub(super) struct DryRunCall {
     pub(super) key: Option<RateKey>,
     pub(super) expects_key: bool,
     pub(super) cost: u32,
@@ -25,16 +25,18 @@ pub(super) struct TriedCall {
     pub(super) now: Instant,
 }
 
-impl TriedCall {
+impl DryRunCall {
     /// Updates the limits as an enforcing layer would, but only counts a rejection.
     #[cold]
     pub(super) fn decide(self, settings: &Current, admitted: &mut Admitted) {
         admitted.is_trial = true;
-        let shared = admitted.tally.shared().clone();
+        let shared = admitted.call_guard.shared().clone();
         let caller = self.key.map(|key| CallerKey(key.own()));
-        shared.trial.count_call();
+        shared.dry_run.count_call();
         if self.deadline.has_passed(self.now) {
-            return shared.trial.count_rejection(Kind::DeadlineExceeded, caller);
+            return shared
+                .dry_run
+                .count_rejection(Kind::DeadlineExceeded, caller);
         }
         if self.key.is_none() && self.expects_key {
             shared.buckets.without_key.record(self.now);
@@ -43,7 +45,7 @@ impl TriedCall {
         let (bucket, owner) = shared.buckets.get(self.key, limits, self.now);
         let remote = shared.remote.as_ref();
         if let Some(remote) = remote.filter(|_| limits.needs_state(self.cost)) {
-            let applicant = Applicant {
+            let shared_call = SharedCall {
                 shared: shared.clone(),
                 remote: Arc::clone(remote),
                 limits: Arc::clone(limits),
@@ -51,36 +53,36 @@ impl TriedCall {
                 bucket: bucket.into_owned(),
                 cost: self.cost,
                 deadline: self.deadline,
-                place: None,
+                slot: None,
                 is_trial: true,
             };
-            return ask_in_background(applicant, caller);
+            return ask_in_background(shared_call, caller);
         }
         // A dry run has no `max_wait`, so no call needs a queue slot.
         let arrival = bucket.nanos(self.now);
         let (decision, _) = bucket.admit(limits, self.cost, arrival, u64::MAX, || false);
         match decision {
             Decision::At(_) => admitted.keep_for_refund(&bucket, self.cost),
-            Decision::Exceeded(_) => shared.trial.count_rejection(Kind::RateLimited, caller),
-            Decision::NeverPasses => shared.trial.count_rejection(Kind::CostTooHigh, caller),
+            Decision::Exceeded(_) => shared.dry_run.count_rejection(Kind::RateLimited, caller),
+            Decision::NeverPasses => shared.dry_run.count_rejection(Kind::CostTooHigh, caller),
         }
     }
 }
 
 /// Asks the store in a task, so that the call does not wait. If too many requests are in flight,
 /// the share of this process decides, as it does for a store that fails.
-fn ask_in_background(applicant: Applicant, caller: Option<CallerKey>) {
-    let shared = applicant.shared.clone();
-    let permit = applicant.remote.permit_late_request(false);
+fn ask_in_background(shared_call: SharedCall, caller: Option<CallerKey>) {
+    let shared = shared_call.shared.clone();
+    let permit = shared_call.remote.permit_late_request(false);
     let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
-        if !applicant.passes_by_share() {
-            shared.trial.count_rejection(Kind::RateLimited, caller);
+        if !shared_call.passes_by_share() {
+            shared.dry_run.count_rejection(Kind::RateLimited, caller);
         }
         return;
     };
     let ask = async move {
-        if applicant.apply().await.is_err() {
-            shared.trial.count_rejection(Kind::RateLimited, caller);
+        if shared_call.decide().await.is_err() {
+            shared.dry_run.count_rejection(Kind::RateLimited, caller);
         }
         drop(permit);
     };
