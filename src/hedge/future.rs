@@ -88,9 +88,9 @@ where
             return self.poll_call(cx);
         }
         let mut tried = self.tried;
-        let lent = tried.lend();
+        let entered = tried.lend();
         let polled = self.as_mut().poll_call(cx);
-        drop(lent);
+        drop(entered);
         *self.project().tried = tried;
         polled
     }
@@ -157,7 +157,7 @@ where
         // Quick failures do not count, because they would shorten the delay.
         let counts = ended.timed_out() || ended.outcome == Outcome::Success;
         this.guard.record(this.began.take().filter(|_| counts));
-        this.guard.settle_first(ended.outcome);
+        this.guard.record_first_outcome(ended.outcome);
         Poll::Ready(ended)
     }
 
@@ -174,7 +174,7 @@ where
         };
         let ended = Ended::new(ready!(hedge.as_mut().poll(cx)), this.classify);
         *this.hedge = None;
-        this.guard.settle_hedge(ended.outcome);
+        this.guard.record_hedge_outcome(ended.outcome);
         Poll::Ready(ended)
     }
 

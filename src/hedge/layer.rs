@@ -220,8 +220,8 @@ impl Steer for HedgeHandle {
     fn figures(&self, _: Instant) -> Option<Figures> {
         let seconds = self.snapshot().delay.map(|delay| delay.as_secs_f64());
         let text = seconds.map(|seconds| format!("after {:.0} ms", 1000.0 * seconds));
-        let figures = Figures::new("hedge", text.as_deref().unwrap_or("not active"));
-        Some(figures.value("delay_seconds", seconds))
+        let stats = Figures::new("hedge", text.as_deref().unwrap_or("not active"));
+        Some(stats.value("delay_seconds", seconds))
     }
 }
 

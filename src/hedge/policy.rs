@@ -18,11 +18,11 @@ use crate::verdict::REMEMBERED;
 use super::HedgeConfig;
 
 /// The credit that one hedge costs. Each call earns the configured share of that amount.
-const PRICE: u32 = Ratio::ONE.millionths();
+const HEDGE_COST: u32 = Ratio::ONE.millionths();
 /// Slow calls come in groups, so credit for this many hedges can be saved.
-const MAX_CREDIT: u32 = 30 * PRICE;
+const MAX_CREDIT: u32 = 30 * HEDGE_COST;
 /// The number of calls after which the delay is computed again.
-const REFRESH: u32 = 100;
+const CALLS_PER_REFRESH: u32 = 100;
 
 /// The durations of recent calls, and the credit for hedges.
 #[derive(Debug)]
@@ -87,11 +87,11 @@ impl Policy {
         };
         // The pause after a 429 is longer than after an overload, because a client near a
         // per-minute limit stays near it.
-        let is_allowed = self.credit >= PRICE
+        let is_allowed = self.credit >= HEDGE_COST
             && is_over(self.last_overload, self.config.window)
             && is_over(self.last_rate_limit, self.config.window.max(REMEMBERED));
         if is_allowed {
-            self.credit = self.credit.saturating_sub(PRICE);
+            self.credit = self.credit.saturating_sub(HEDGE_COST);
         }
         is_allowed
     }
@@ -99,7 +99,7 @@ impl Policy {
     /// Records a failed attempt. It costs the credit of one hedge, to leave the shared budget to
     /// its retry.
     pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
-        self.credit = self.credit.saturating_sub(PRICE);
+        self.credit = self.credit.saturating_sub(HEDGE_COST);
         if failure.is_overload() && failure.is_counted() {
             self.last_overload = Some(now);
         } else if failure.is_overload() {
@@ -115,7 +115,7 @@ impl Policy {
             self.window_began = now;
         }
         self.durations.record(duration);
-        if self.timing.is_none() || self.durations.in_window() % REFRESH == 1 {
+        if self.timing.is_none() || self.durations.in_window() % CALLS_PER_REFRESH == 1 {
             self.timing = self.compute_timing();
         }
     }

@@ -103,7 +103,7 @@ impl<S, Req> Plan<S, Req> {
 
 /// Reports a call to the counters and the budget, once, however the call ends.
 pub(super) struct HedgeGuard<S> {
-    tally: Tally<PerService<S>, ServiceRef<PerService<S>>>,
+    call_guard: Tally<PerService<S>, ServiceRef<PerService<S>>>,
     /// False if an outer retry layer reports the call to the budget.
     has_entered: bool,
     first: Outcome,
@@ -117,7 +117,7 @@ impl<S> HedgeGuard<S> {
             shared.budget.enter();
         }
         Self {
-            tally: Tally::by(shared.hold()),
+            call_guard: Tally::by(shared.hold()),
             has_entered: enters,
             first: Outcome::Ignored,
             receipt: None,
@@ -129,7 +129,7 @@ impl<S> HedgeGuard<S> {
     where
         S: Clone,
     {
-        self.tally.spare.lock().clone()
+        self.call_guard.spare.lock().clone()
     }
 
     /// Records the duration of the first attempt, if it was measured.
@@ -137,7 +137,7 @@ impl<S> HedgeGuard<S> {
         if let Some(began) = began {
             let now = time::now();
             let duration = now.saturating_duration_since(began);
-            self.tally.layer.policy.lock().record(duration, now);
+            self.call_guard.layer.policy.lock().record(duration, now);
         }
     }
 
@@ -145,18 +145,18 @@ impl<S> HedgeGuard<S> {
     pub(super) fn record_failure(&self, outcome: Outcome) {
         if let Some(failure) = outcome.failure().filter(|failure| failure.is_transient()) {
             let now = time::now();
-            self.tally.layer.policy.lock().fail(failure, now);
+            self.call_guard.layer.policy.lock().fail(failure, now);
         }
     }
 
     /// Asks the layer's own limit and the budget for a hedge. Returns true if both allow it.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
-        if self.tally.layer.policy.lock().withdraw(now) {
-            self.receipt = self.tally.budget.withdraw(now, None);
+        if self.call_guard.layer.policy.lock().withdraw(now) {
+            self.receipt = self.call_guard.budget.withdraw(now, None);
         }
         if self.receipt.is_none() {
-            self.tally.layer.denied.increment(1);
+            self.call_guard.layer.denied.increment(1);
         }
         self.receipt.is_some()
     }
@@ -165,31 +165,31 @@ impl<S> HedgeGuard<S> {
     /// 2.
     pub(super) fn log_hedge(&self, wait: Duration) {
         let cause = &"the first attempt is slow";
-        further_attempt(self.tally.calls().scope(), "hedging", 2, cause, wait);
+        further_attempt(self.call_guard.calls().scope(), "hedging", 2, cause, wait);
     }
 
-    pub(super) const fn settle_first(&mut self, outcome: Outcome) {
+    pub(super) const fn record_first_outcome(&mut self, outcome: Outcome) {
         self.first = outcome;
     }
 
-    pub(super) fn settle_hedge(&mut self, outcome: Outcome) {
+    pub(super) fn record_hedge_outcome(&mut self, outcome: Outcome) {
         let Some(receipt) = self.receipt.take() else {
             return;
         };
-        self.tally.budget.settle(Some(receipt), outcome);
+        self.call_guard.budget.settle(Some(receipt), outcome);
         match outcome {
-            Outcome::Success => self.tally.layer.won.increment(1),
-            Outcome::Failure(_) | Outcome::Ignored => self.tally.layer.lost.increment(1),
+            Outcome::Success => self.call_guard.layer.won.increment(1),
+            Outcome::Failure(_) | Outcome::Ignored => self.call_guard.layer.lost.increment(1),
         }
     }
 
     /// Records the end of the call. Calling this again has no effect.
     pub(super) fn close(&mut self, end: End) {
-        self.tally.end(end);
-        self.settle_hedge(Outcome::Ignored);
+        self.call_guard.end(end);
+        self.record_hedge_outcome(Outcome::Ignored);
         if mem::take(&mut self.has_entered) {
-            self.tally.budget.settle(None, self.first);
-            self.tally.budget.leave();
+            self.call_guard.budget.settle(None, self.first);
+            self.call_guard.budget.leave();
         }
     }
 }
