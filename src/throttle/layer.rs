@@ -46,7 +46,7 @@ impl Metered for Shared {
 
 impl Shared {
     /// Decides at random whether a call may pass.
-    pub(super) fn draw(&self, rng: &Rng) -> bool {
+    pub(super) fn should_pass(&self, rng: &Rng) -> bool {
         if !self.may_reject.is_on() {
             return true;
         }
@@ -203,8 +203,8 @@ impl Steer for ThrottleHandle {
 
     fn figures(&self, _: Instant) -> Option<Figures> {
         let share = self.shared.probability();
-        let figures = Figures::new("throttle", format!("rejects {:.0} %", 100.0 * share));
-        Some(figures.value("rejected_share", share))
+        let stats = Figures::new("throttle", format!("rejects {:.0} %", 100.0 * share));
+        Some(stats.value("rejected_share", share))
     }
 }
 

@@ -19,9 +19,9 @@ const BUCKETS: u32 = 30;
 /// After this time without an overload, each accepted call halves the share of rejections. A
 /// shorter time would mistake a service with a per-second limit for a recovered one, because it can
 /// accept all calls for almost a second.
-const QUIET: Duration = Duration::from_secs(1);
+const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 /// After this number of halvings the service has recovered, and its overloads are forgotten.
-const RECOVERED: u8 = 8;
+const HALVINGS_TO_RECOVER: u8 = 8;
 
 /// The calls of the window.
 #[derive(Debug)]
@@ -121,12 +121,12 @@ impl Policy {
     }
 
     fn recover(&mut self, now: Instant) {
-        let is_recent = |overload| now.saturating_duration_since(overload) < QUIET;
+        let is_recent = |overload| now.saturating_duration_since(overload) < RECOVERY_DELAY;
         if self.last_overload.is_none_or(is_recent) {
             return;
         }
         self.halvings = self.halvings.saturating_add(1);
-        if self.halvings == RECOVERED {
+        if self.halvings == HALVINGS_TO_RECOVER {
             self.last_overload = None;
             for counts in &mut self.buckets {
                 counts.rejected = 0.0;

@@ -57,8 +57,8 @@ where
     type Future = ResponseFuture<S::Future, K>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        let draw = || self.shared.draw(&self.rng);
-        if *self.passes.get_or_insert_with(draw) {
+        let should_pass = || self.shared.should_pass(&self.rng);
+        if *self.passes.get_or_insert_with(should_pass) {
             self.inner.poll_ready(cx)
         } else {
             Poll::Ready(Ok(()))
@@ -67,11 +67,11 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let mut call = Call {
-            tally: Tally::by(self.shared.hold()),
+            call_guard: Tally::by(self.shared.hold()),
             is_in_flight: false,
         };
-        let draw = || self.shared.draw(&self.rng);
-        let inner = if self.passes.take().unwrap_or_else(draw) {
+        let should_pass = || self.shared.should_pass(&self.rng);
+        let inner = if self.passes.take().unwrap_or_else(should_pass) {
             call.is_in_flight = self.shared.begin();
             Some(self.inner.call(request))
         } else {
@@ -103,14 +103,14 @@ pub struct ResponseFuture<F, K> {
 /// Records the end of a call once, however it ends.
 #[derive(Debug)]
 struct Call {
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    call_guard: Tally<Shared, ShardedRef<Shared>>,
     is_in_flight: bool,
 }
 
 impl Call {
     fn end(&mut self, outcome: Outcome) {
         if std::mem::take(&mut self.is_in_flight) {
-            self.tally.record(outcome);
+            self.call_guard.record(outcome);
         }
     }
 }
@@ -134,14 +134,14 @@ where
         let Some(inner) = this.inner.as_pin_mut() else {
             return Poll::Ready(Err(this
                 .call
-                .tally
+                .call_guard
                 .reject(Kind::Throttled, Executed::No)
                 .into()));
         };
         let result = ready!(inner.poll(cx));
         let outcome = this.classify.classify(result.as_ref());
         this.call.end(outcome);
-        this.call.tally.end(End::classified(&result, outcome));
+        this.call.call_guard.end(End::classified(&result, outcome));
         Poll::Ready(result)
     }
 }
