@@ -37,9 +37,9 @@ pub const fn service<S>(service: S) -> Second<S> {
 }
 
 /// A fallback response from a value or a function; made by [`value`] and [`from_fn`].
-pub struct FromFn<T>(pub(crate) Arc<Make<T>>);
+pub struct FromFn<T>(pub(crate) Arc<MakeResponse<T>>);
 
-type Make<T> = dyn Fn(&Degraded) -> Option<T> + Send + Sync;
+type MakeResponse<T> = dyn Fn(&Degraded) -> Option<T> + Send + Sync;
 
 impl<T> Clone for FromFn<T> {
     fn clone(&self) -> Self {
@@ -59,7 +59,7 @@ pub struct Second<S>(S);
 
 /// A call to the second service. If it fails, the error shows whether that service may have run the
 /// request.
-pub(crate) type Calling<T> = Pin<Box<dyn Future<Output = Result<T, Executed>> + Send>>;
+pub(crate) type SecondCall<T> = Pin<Box<dyn Future<Output = Result<T, Executed>> + Send>>;
 
 impl<S: Clone + Send + 'static> Second<S> {
     /// Calls the service, if there is a request and the deadline has not passed.
@@ -68,7 +68,7 @@ impl<S: Clone + Send + 'static> Second<S> {
         request: Option<Req>,
         deadline: Deadline,
         accept: fn(&S::Response) -> bool,
-    ) -> Calling<S::Response>
+    ) -> SecondCall<S::Response>
     where
         S: Service<Req, Future: Send, Response: 'static>,
     {
@@ -120,13 +120,18 @@ pub trait Answer<Req, Res> {
     fn keep(request: &Req) -> Option<Self::Kept>;
 
     /// Starts to produce the fallback's response.
-    fn start(&self, kept: Self::Kept, cause: &mut Degraded, deadline: Deadline) -> Self::Future;
+    fn start(
+        &self,
+        saved_request: Self::Kept,
+        cause: &mut Degraded,
+        deadline: Deadline,
+    ) -> Self::Future;
 
     /// Converts a response of the inner service for the caller.
     fn pass(response: Res) -> Self::Response;
 
     /// Converts the fallback's response for the caller.
-    fn substitute(spare: Self::Spare, cause: Degraded) -> Self::Response;
+    fn substitute(fallback_response: Self::Spare, cause: Degraded) -> Self::Response;
 }
 
 /// A value that can replace the response `Res`.
@@ -165,8 +170,8 @@ impl<Req, Res, T: StandsFor<Res>> Answer<Req, Res> for FromFn<T> {
         response
     }
 
-    fn substitute(spare: T, _: Degraded) -> Res {
-        spare.into_response()
+    fn substitute(fallback_response: T, _: Degraded) -> Res {
+        fallback_response.into_response()
     }
 }
 
@@ -178,7 +183,7 @@ where
     type Response = Res;
     type Spare = S::Response;
     type Kept = Req;
-    type Future = Calling<S::Response>;
+    type Future = SecondCall<S::Response>;
 
     fn keep(request: &Req) -> Option<Req> {
         Some(request.clone())
@@ -192,7 +197,7 @@ where
         response
     }
 
-    fn substitute(spare: S::Response, _: Degraded) -> Res {
-        spare.into_response()
+    fn substitute(fallback_response: S::Response, _: Degraded) -> Res {
+        fallback_response.into_response()
     }
 }

@@ -32,7 +32,7 @@ pub struct FallbackLayer<A, K = ByError, R = bool> {
 pub(super) struct Shared {
     pub(super) enabled: Toggle,
     calls: Calls,
-    answered: [(&'static str, Counter); 4],
+    responded: [(&'static str, Counter); 4],
     missed: [(&'static str, Counter); 2],
     totals: Lock<Totals>,
 }
@@ -40,9 +40,9 @@ pub(super) struct Shared {
 /// The counts for the status page.
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
-    answered: u64,
+    responded: u64,
     missed: u64,
-    last_answer: Option<Instant>,
+    last_response: Option<Instant>,
 }
 
 impl Metered for Shared {
@@ -54,7 +54,7 @@ impl Metered for Shared {
 impl Shared {
     fn new(name: Name) -> Self {
         let scope = Scope::new("fallback", name);
-        let answered = |cause| {
+        let responded = |cause| {
             let text = "Calls that got the response of a fallback, by cause.";
             let counter = scope.counter_by("mainstay_fallbacks_total", text, &[("cause", cause)]);
             (cause, counter)
@@ -67,7 +67,7 @@ impl Shared {
         };
         Self {
             enabled: Toggle::new(true),
-            answered: ["response", "error", "rejection", "switched_off"].map(answered),
+            responded: ["response", "error", "rejection", "switched_off"].map(responded),
             missed: ["may_have_run", "no_answer"].map(missed),
             totals: Lock::default(),
             calls: Calls::new(scope, &[Kind::DeadlineExceeded]),
@@ -75,7 +75,7 @@ impl Shared {
     }
 
     /// Counts a call that got the fallback's response instead of an error or a failed response.
-    pub(super) fn count_answer(&self, cause: &Degraded, was_error: bool) {
+    pub(super) fn count_fallback(&self, cause: &Degraded, was_error: bool) {
         let label = match cause.rejection().map(Rejection::kind) {
             Some(Kind::SwitchedOff) => "switched_off",
             Some(_) => "rejection",
@@ -83,11 +83,11 @@ impl Shared {
             None => "response",
         };
         fell_back(self.calls.scope(), label, || describe(cause));
-        count(&self.answered, label);
+        count(&self.responded, label);
         let now = time::now();
         let mut totals = self.totals.lock();
-        totals.answered = totals.answered.saturating_add(1);
-        totals.last_answer = Some(now);
+        totals.responded = totals.responded.saturating_add(1);
+        totals.last_response = Some(now);
     }
 
     pub(super) fn count_miss(&self, why: &'static str) {
@@ -212,17 +212,17 @@ impl Steer for FallbackHandle {
 
     fn figures(&self, now: Instant) -> Option<Figures> {
         let totals = *self.shared.totals.lock();
-        let age = totals.last_answer.map(|then| Age::since(then, now));
+        let age = totals.last_response.map(|then| Age::since(then, now));
         let text = match age {
             _ if !self.shared.enabled.is_on() => "off".to_owned(),
-            Some(age) => format!("answered {}, the last {age} ago", totals.answered),
+            Some(age) => format!("answered {}, the last {age} ago", totals.responded),
             None => "not used so far".to_owned(),
         };
         let missed = format!("; not answered {}", totals.missed);
-        let figures = Figures::new("fallback", text)
+        let stats = Figures::new("fallback", text)
             .note(totals.missed > 0, missed)
-            .value("answered", totals.answered)
+            .value("answered", totals.responded)
             .value("missed", totals.missed);
-        Some(figures.value("last_answer_age", age.map(|age| age.0.as_secs())))
+        Some(stats.value("last_answer_age", age.map(|age| age.0.as_secs())))
     }
 }

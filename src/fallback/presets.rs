@@ -17,7 +17,7 @@ use crate::http::{ByStatus, FallbackBody, SafeMethods};
 use crate::replay::Replay as _;
 use crate::value::Name;
 
-use super::answer::Calling;
+use super::answer::SecondCall;
 use super::{Answer, FallbackLayer, FromFn, Safe, Second};
 
 /// Turns the fallback `A` into an HTTP response, with the extension [`Degraded`] and
@@ -80,8 +80,8 @@ impl<Q, B, T: Into<Bytes>> Answer<Request<Q>, Response<B>> for Http<FromFn<Respo
     type Future = Ready<Result<Response<Bytes>, Executed>>;
 
     fn keep(request: &Request<Q>) -> Option<Self::Kept> {
-        let kept = || (request.uri().clone(), request.method() == Method::HEAD);
-        (!is_only_if_cached(request)).then(kept)
+        let saved_request = || (request.uri().clone(), request.method() == Method::HEAD);
+        (!is_only_if_cached(request)).then(saved_request)
     }
 
     fn start(&self, (uri, is_head): Self::Kept, cause: &mut Degraded, _: Deadline) -> Self::Future {
@@ -95,10 +95,10 @@ impl<Q, B, T: Into<Bytes>> Answer<Request<Q>, Response<B>> for Http<FromFn<Respo
         response.map(FallbackBody::own)
     }
 
-    fn substitute(spare: Response<Bytes>, cause: Degraded) -> Self::Response {
-        let (head, body) = spare.into_parts();
-        let body = FallbackBody::made(body, &head.headers);
-        marked(Response::from_parts(head, body), cause)
+    fn substitute(fallback_response: Response<Bytes>, cause: Degraded) -> Self::Response {
+        let (parts, body) = fallback_response.into_parts();
+        let body = FallbackBody::made(body, &parts.headers);
+        mark_degraded(Response::from_parts(parts, body), cause)
     }
 }
 
@@ -111,7 +111,7 @@ where
     type Response = Response<FallbackBody<B>>;
     type Spare = Response<T>;
     type Kept = Request<Q>;
-    type Future = Calling<Response<T>>;
+    type Future = SecondCall<Response<T>>;
 
     fn keep(request: &Request<Q>) -> Option<Request<Q>> {
         let copy = SafeMethods::default().copy(request);
@@ -132,8 +132,8 @@ where
         response.map(FallbackBody::own)
     }
 
-    fn substitute(spare: Response<T>, cause: Degraded) -> Self::Response {
-        marked(spare.map(FallbackBody::second), cause)
+    fn substitute(fallback_response: Response<T>, cause: Degraded) -> Self::Response {
+        mark_degraded(fallback_response.map(FallbackBody::second), cause)
     }
 }
 
@@ -156,7 +156,7 @@ const fn has_failed_code<B>(_: &Response<B>) -> bool {
     false
 }
 
-fn marked<B>(mut response: Response<B>, cause: Degraded) -> Response<B> {
+fn mark_degraded<B>(mut response: Response<B>, cause: Degraded) -> Response<B> {
     // The insert fails if the header map is full. The extension still marks the response.
     let no_store = HeaderValue::from_static("no-store");
     let _ = response.headers_mut().try_insert(CACHE_CONTROL, no_store);

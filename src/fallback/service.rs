@@ -56,14 +56,14 @@ where
         let plan = layer.shared.enabled.is_on().then(|| Plan {
             answer: layer.answer.clone(),
             classify: layer.classify.clone(),
-            kept: A::keep(&request),
+            saved_request: A::keep(&request),
             deadline,
             is_safe: layer.safe.is_safe(&request),
             was_resent: false,
         });
-        let claim = Counted(Tally::by(layer.shared.hold()));
+        let call_guard = Counted(Tally::by(layer.shared.hold()));
         ResponseFuture {
-            first: Admission::now(&mut self.inner, request, deadline, claim),
+            first: Admission::now(&mut self.inner, request, deadline, call_guard),
             plan,
             second: None,
             shared: layer.shared.hold(),
@@ -83,7 +83,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> 
     plan: Option<Plan<A::Kept, A, K>>,
     /// Boxed: most calls do not fail, and it would enlarge every future.
     #[expect(clippy::type_complexity, reason = "the result of the service")]
-    second: Option<Pin<Box<Answering<A::Future, S::Response, S::Error>>>>,
+    second: Option<Pin<Box<RunningFallback<A::Future, S::Response, S::Error>>>>,
     shared: ShardedRef<Shared>,
 }
 
@@ -91,7 +91,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> 
 struct Plan<Q, A, K> {
     answer: A,
     classify: K,
-    kept: Option<Q>,
+    saved_request: Option<Q>,
     deadline: Deadline,
     is_safe: bool,
     /// True if an attempt before the last one may have run.
@@ -100,7 +100,7 @@ struct Plan<Q, A, K> {
 
 /// A fallback that is producing its response.
 #[pin_project]
-struct Answering<F, T, E> {
+struct RunningFallback<F, T, E> {
     #[pin]
     future: F,
     /// The caller gets this failure if the fallback has no response.
@@ -140,7 +140,7 @@ impl<Q, A, K> Plan<Q, A, K> {
 
 /// Returns the rejection for a failed second service. It replaces the first failure, which would
 /// wrongly show that the request has not run.
-fn second_failed(first: Degraded, shared: &Shared) -> Rejection {
+fn second_service_failed(first: Degraded, shared: &Shared) -> Rejection {
     let source: BoxError = match (first.rejection, first.error, first.code) {
         (Some(rejection), ..) => rejection.into(),
         (_, Some(error), _) => (*error).into(),
@@ -177,33 +177,33 @@ where
             let Some((mut cause, plan)) = plan.as_ref().and_then(cause).zip(plan) else {
                 return Poll::Ready(result.map(A::pass));
             };
-            let Some(kept) = plan.kept else {
+            let Some(saved_request) = plan.saved_request else {
                 this.shared.count_miss("no_answer");
                 return Poll::Ready(result.map(A::pass));
             };
-            this.second.insert(Box::pin(Answering {
-                future: plan.answer.start(kept, &mut cause, plan.deadline),
+            this.second.insert(Box::pin(RunningFallback {
+                future: plan.answer.start(saved_request, &mut cause, plan.deadline),
                 failed: Some((result, cause)),
             }))
         };
         let second = second.as_mut().project();
-        let spare = ready!(second.future.poll(cx));
+        let fallback_response = ready!(second.future.poll(cx));
         let Some((result, cause)) = second.failed.take() else {
             unreachable!("polled after ready")
         };
-        let spare = match spare {
-            Ok(spare) => spare,
+        let fallback_response = match fallback_response {
+            Ok(fallback_response) => fallback_response,
             Err(executed) => {
                 this.shared.count_miss("no_answer");
                 if cause.executed == Executed::No && executed != Executed::No {
-                    return Poll::Ready(Err(second_failed(cause, this.shared).into()));
+                    return Poll::Ready(Err(second_service_failed(cause, this.shared).into()));
                 }
                 return Poll::Ready(result.map(A::pass));
             }
         };
-        this.shared.count_answer(&cause, result.is_err());
+        this.shared.count_fallback(&cause, result.is_err());
         cause.report();
-        Poll::Ready(Ok(A::substitute(spare, cause)))
+        Poll::Ready(Ok(A::substitute(fallback_response, cause)))
     }
 }
 
