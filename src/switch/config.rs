@@ -33,7 +33,7 @@ impl SwitchConfig {
     }
 
     /// Returns the share of users who get the feature now.
-    pub(super) const fn reach(&self) -> Ratio {
+    pub(super) const fn effective_share(&self) -> Ratio {
         if self.on { self.share } else { Ratio::ZERO }
     }
 }

@@ -38,7 +38,7 @@ impl Metered for Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        let off_share = 1.0 - self.settings.get().reach().as_f64();
+        let off_share = 1.0 - self.settings.get().effective_share().as_f64();
         self.off_share.lock().decrement(off_share);
     }
 }
@@ -47,12 +47,12 @@ impl Shared {
     /// Returns true if the feature is on for the user with this hash. Without a user, decides at
     /// random.
     pub(super) fn admits(&self, user: impl FnOnce() -> Option<u64>) -> bool {
-        let reach = self.settings.get().reach();
-        if reach == Ratio::ONE || reach == Ratio::ZERO {
-            return reach == Ratio::ONE;
+        let effective_share = self.settings.get().effective_share();
+        if effective_share == Ratio::ONE || effective_share == Ratio::ZERO {
+            return effective_share == Ratio::ONE;
         }
         let bits = user().map_or_else(|| Rng::thread().bits(), |user| mix(self.salt, user));
-        bits % 1_000_000 < u64::from(reach.millionths())
+        bits % 1_000_000 < u64::from(effective_share.millionths())
     }
 }
 
@@ -76,7 +76,7 @@ impl Switch {
         let shared = ShardedArc::new(Shared {
             settings: Settings::new(SwitchConfig::default()),
             salt,
-            tables: Tables::new(SwitchConfig::reach),
+            tables: Tables::new(SwitchConfig::effective_share),
             user_headers: Lock::default(),
             off_share: Lock::new(scope.gauge("mainstay_switch_off_share", text)),
             calls: Calls::new(scope, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
@@ -125,8 +125,8 @@ impl Steer for Switch {
     fn apply(&self, config: SwitchConfig) {
         let off_share = self.shared.off_share.lock();
         // In this order the gauge returns to exactly zero.
-        off_share.decrement(1.0 - self.current().reach().as_f64());
-        off_share.increment(1.0 - config.reach().as_f64());
+        off_share.decrement(1.0 - self.current().effective_share().as_f64());
+        off_share.increment(1.0 - config.effective_share().as_f64());
         self.shared.settings.set(config);
     }
 
@@ -141,18 +141,18 @@ impl Steer for Switch {
     }
 
     fn is_degraded(&self) -> bool {
-        self.current().reach() < Ratio::ONE
+        self.current().effective_share() < Ratio::ONE
     }
 
     fn figures(&self, _: Instant) -> Option<Figures> {
-        let reach = self.current().reach();
-        let percent = f64::from(reach.millionths()) / 10_000.0;
-        let text = match reach {
+        let effective_share = self.current().effective_share();
+        let percent = f64::from(effective_share.millionths()) / 10_000.0;
+        let text = match effective_share {
             Ratio::ZERO => "off".to_owned(),
             Ratio::ONE => "on".to_owned(),
             _ => format!("on for {percent} %"),
         };
-        Some(Figures::new("switch", text).value("on_share", reach.as_f64()))
+        Some(Figures::new("switch", text).value("on_share", effective_share.as_f64()))
     }
 }
 

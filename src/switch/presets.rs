@@ -29,7 +29,7 @@ impl Switch {
     /// Returns the headers that identify the user. The list is empty if the switch is fully on or
     /// off, because the user then does not matter.
     pub(crate) fn user_headers(&self) -> Vec<HeaderName> {
-        if matches!(self.config().reach(), Ratio::ZERO | Ratio::ONE) {
+        if matches!(self.config().effective_share(), Ratio::ZERO | Ratio::ONE) {
             return Vec::new();
         }
         let shared = self.layer().shared;

@@ -46,12 +46,12 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let SwitchLayer { shared, user } = &self.layer;
-        let mut tally = Tally::by(shared.hold());
+        let mut call_guard = Tally::by(shared.hold());
         ResponseFuture(if shared.admits(|| user.user(&request)) {
             let deadline = Deadline::current().unwrap_or(Deadline::NEVER);
-            Admission::now(&mut self.inner, request, deadline, Counted(tally))
+            Admission::now(&mut self.inner, request, deadline, Counted(call_guard))
         } else {
-            Admission::rejected(tally.reject(Kind::SwitchedOff, Executed::No))
+            Admission::rejected(call_guard.reject(Kind::SwitchedOff, Executed::No))
         })
     }
 }

@@ -16,8 +16,8 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         In,
     >
 {
-    /// Rejects the calls for which a feature is off; see [`switch`](crate::switch). It is inside the
-    /// fallback, and outside of all other layers.
+    /// Rejects the calls for which a feature is off; see [`switch`](crate::switch). It is inside
+    /// the fallback, and outside of all other layers.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn switch<User>(
         self,
