@@ -92,8 +92,8 @@ impl ChaosConfig {
         for fault in Fault::ALL {
             let share = fault.share(self);
             let allowed = "so small that the shares of all faults add up to at most 100%";
-            let wrong = || ConfigError::new(fault.label(), share, allowed);
-            left = left.checked_sub(share.millionths()).ok_or_else(wrong)?;
+            let invalid = || ConfigError::new(fault.label(), share, allowed);
+            left = left.checked_sub(share.millionths()).ok_or_else(invalid)?;
         }
         for (field, time) in [("delay_time", self.delay_time), ("lasts", self.lasts)] {
             if time.is_zero() {

@@ -49,7 +49,10 @@ impl Metered for Shared {
 impl Shared {
     /// Chooses and counts the fault of a call. Also returns the length of the delay, if the fault
     /// is one.
-    pub(super) fn draw(&self, is_selected: impl FnOnce() -> bool) -> Option<(Fault, Duration)> {
+    pub(super) fn choose_fault(
+        &self,
+        is_selected: impl FnOnce() -> bool,
+    ) -> Option<(Fault, Duration)> {
         if !self.may_be_running.is_on() {
             return None;
         }
@@ -58,13 +61,13 @@ impl Shared {
             self.end(now);
             return None;
         }
-        let drawn = is_selected().then(|| experiment.draw())??;
-        if let Some((_, counter)) = self.faults.iter().find(|(fault, _)| *fault == drawn.0) {
+        let chosen = is_selected().then(|| experiment.choose_fault())??;
+        if let Some((_, counter)) = self.faults.iter().find(|(fault, _)| *fault == chosen.0) {
             counter.increment(1);
         }
         let mut injected = self.injected.lock();
         *injected = injected.saturating_add(1);
-        Some(drawn)
+        Some(chosen)
     }
 
     fn end(&self, now: Instant) {
@@ -99,8 +102,8 @@ impl ChaosLayer {
 }
 
 impl<M> ChaosLayer<M> {
-    /// Creates a layer that also has the fault [`respond`](ChaosConfig::respond). `response` returns
-    /// a response of the inner service's type, such as a 503.
+    /// Creates a layer that also has the fault [`respond`](ChaosConfig::respond). `response`
+    /// returns a response of the inner service's type, such as a 503.
     ///
     /// # Errors
     /// If a setting is out of range.
@@ -267,10 +270,10 @@ impl Steer for ChaosHandle {
             None if experiment.config.enabled => "ended".to_owned(),
             None => "off".to_owned(),
         };
-        let figures = Figures::new("chaos", text)
+        let stats = Figures::new("chaos", text)
             .note(injected > 0, format!("; injected {injected}"))
             .value("running", is_running)
             .value("injected", injected);
-        Some(figures.value("seconds_left", left.map(|left| left.0.as_secs())))
+        Some(stats.value("seconds_left", left.map(|left| left.0.as_secs())))
     }
 }

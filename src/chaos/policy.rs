@@ -91,11 +91,11 @@ impl Experiment {
 
     /// Chooses the fault of the next call. Also returns the length of the delay, if the fault is
     /// one.
-    pub(super) fn draw(&self) -> Option<(Fault, Duration)> {
-        let (drawn, mut sum) = (self.rng.bits() % 1_000_000, 0_u64);
+    pub(super) fn choose_fault(&self) -> Option<(Fault, Duration)> {
+        let (random, mut sum) = (self.rng.bits() % 1_000_000, 0_u64);
         let fault = Fault::ALL.into_iter().find(|fault| {
             sum = sum.saturating_add(fault.share(&self.config).millionths().into());
-            drawn < sum
+            random < sum
         })?;
         let longest = self.config.delay_time;
         let spread = Duration::from_nanos(self.config.delay_jitter.of(time::nanos(longest)));

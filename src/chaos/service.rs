@@ -89,9 +89,9 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let layer = &self.layer;
-        let tally = Tally::by(layer.shared.hold());
-        let drawn = layer.shared.draw(|| layer.only.selects(&request));
-        let injection = drawn.map(|(fault, delay)| {
+        let call_guard = Tally::by(layer.shared.hold());
+        let chosen = layer.shared.choose_fault(|| layer.only.selects(&request));
+        let injection = chosen.map(|(fault, delay)| {
             let response = (fault == Fault::Respond).then(|| layer.response.make());
             Box::pin(Injection {
                 fault,
@@ -101,7 +101,7 @@ where
                 timer: Timer::unarmed(),
             })
         });
-        let inner = if let Some((Fault::Fail | Fault::Hang | Fault::Respond, _)) = drawn {
+        let inner = if let Some((Fault::Fail | Fault::Hang | Fault::Respond, _)) = chosen {
             // Releases the capacity that `poll_ready` has reserved.
             self.inner = self.inner.clone();
             None
@@ -111,7 +111,7 @@ where
         ResponseFuture {
             inner,
             injection,
-            tally,
+            call_guard,
         }
     }
 }
@@ -127,7 +127,7 @@ pub struct ResponseFuture<F: Future> {
     inner: Option<F>,
     /// Boxed: most calls have no fault, and it would enlarge every future.
     injection: Option<Pin<Box<Injection<F::Output>>>>,
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    call_guard: Tally<Shared, ShardedRef<Shared>>,
 }
 
 #[pin_project]
@@ -144,7 +144,7 @@ struct Injection<T> {
 
 impl<T> Injection<T> {
     /// Returns `Ready` once a delay has passed, or the fault has ended.
-    fn poll_hold(self: Pin<&mut Self>, shared: &Shared, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_delay(self: Pin<&mut Self>, shared: &Shared, cx: &mut Context<'_>) -> Poll<()> {
         let mut this = self.project();
         let until = match this.fault {
             Fault::Delay => time::after(*this.since.get_or_insert_with(time::now), *this.delay),
@@ -177,7 +177,7 @@ where
         if let Some(inner) = this.inner.as_mut().as_pin_mut() {
             let result = ready!(inner.poll(cx));
             let Some(injection) = this.injection else {
-                this.tally.answered(&result);
+                this.call_guard.answered(&result);
                 return Poll::Ready(result);
             };
             *injection.as_mut().project().result = Some(result);
@@ -186,21 +186,21 @@ where
         let Some(injection) = this.injection else {
             unreachable!("a call without a fault has an inner future")
         };
-        ready!(injection.as_mut().poll_hold(this.tally, cx));
+        ready!(injection.as_mut().poll_delay(this.call_guard, cx));
         let injection = injection.as_mut().project();
         let rejection = match (injection.result.take(), *injection.fault) {
             (Some(Ok(_)), Fault::LoseResponse) => {
-                let lost = this.tally.reject(Kind::Injected, Executed::Unknown);
+                let lost = this.call_guard.reject(Kind::Injected, Executed::Unknown);
                 lost.message(&"the response was lost by an injected fault")
             }
             (Some(result), fault) => {
                 if fault == Fault::Respond {
                     injected::report();
                 }
-                this.tally.answered(&result);
+                this.call_guard.answered(&result);
                 return Poll::Ready(result);
             }
-            (None, _) => this.tally.reject(Kind::Injected, Executed::No),
+            (None, _) => this.call_guard.reject(Kind::Injected, Executed::No),
         };
         Poll::Ready(Err(rejection.into()))
     }
