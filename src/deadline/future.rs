@@ -12,7 +12,7 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
 use crate::time::{self, Instant, Timer};
 
-use super::message::Record;
+use super::message::Counters;
 
 /// The response future of [`DeadlineServer`](super::DeadlineServer) and
 /// [`DeadlineClient`](super::DeadlineClient).
@@ -45,7 +45,7 @@ struct Call<F> {
     priority: Option<Priority>,
     #[pin]
     timer: Timer,
-    tally: Tally<Record>,
+    call_guard: Tally<Counters>,
 }
 
 /// The deadline of a call.
@@ -62,7 +62,7 @@ pub(super) enum CallDeadline {
 }
 
 impl CallDeadline {
-    pub(super) const fn head(self) -> Deadline {
+    pub(super) const fn get(self) -> Deadline {
         match self {
             Self::Unlimited => Deadline::NEVER,
             Self::Until { deadline, .. } => deadline,
@@ -70,7 +70,7 @@ impl CallDeadline {
     }
 
     /// Returns the rejection of a call that passed its deadline at `now`.
-    fn expire(self, now: Instant, tally: &mut Tally<Record>) -> Rejection {
+    fn expire(self, now: Instant, call_guard: &mut Tally<Counters>) -> Rejection {
         let Self::Until {
             started,
             deadline,
@@ -80,7 +80,7 @@ impl CallDeadline {
             unreachable!("the timer is armed only if there is a deadline")
         };
         let elapsed = now.saturating_duration_since(started);
-        let rejection = tally.reject(kind, Executed::Unknown);
+        let rejection = call_guard.reject(kind, Executed::Unknown);
         rejection.with_limit(deadline.remaining(started), elapsed)
     }
 }
@@ -90,7 +90,7 @@ impl<F, C> ResponseFuture<F, C> {
         inner: F,
         deadline: CallDeadline,
         priority: Option<Priority>,
-        tally: Tally<Record>,
+        call_guard: Tally<Counters>,
         cover: C,
     ) -> Self {
         let call = Call {
@@ -98,7 +98,7 @@ impl<F, C> ResponseFuture<F, C> {
             deadline,
             priority,
             timer: Timer::unarmed(),
-            tally,
+            call_guard,
         };
         Self {
             state: State::Called(call),
@@ -107,8 +107,8 @@ impl<F, C> ResponseFuture<F, C> {
     }
 
     /// Rejects the call without calling the inner service.
-    pub(super) fn rejected(mut tally: Tally<Record>, cover: C) -> Self {
-        let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+    pub(super) fn rejected(mut call_guard: Tally<Counters>, cover: C) -> Self {
+        let rejection = call_guard.reject(Kind::DeadlineExceeded, Executed::No);
         Self {
             state: State::Rejected(Some(rejection)),
             cover,
@@ -134,7 +134,7 @@ where
             StateProjection::Called(mut call) => {
                 match ready!(call.as_mut().poll_response(this.cover, cx)) {
                     Ok(result) => {
-                        let deadline = call.deadline.head().of_body();
+                        let deadline = call.deadline.get().of_body();
                         let covered = |response| this.cover.cover(response, deadline);
                         return Poll::Ready(result.map(covered));
                     }
@@ -163,21 +163,22 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, Rejection>> {
         let mut this = self.project();
-        let deadline = this.deadline.head();
+        let deadline = this.deadline.get();
         let polled = {
             let _deadline = enter_deadline(deadline);
             let _priority = this.priority.map(Entered::new);
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            this.tally.judged(&result, |response| cover.judge(response));
+            this.call_guard
+                .judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
         if !this.timer.is_armed() {
             this.timer.as_mut().arm("deadline", deadline.instant());
         }
         ready!(this.timer.poll_fired(cx));
-        Poll::Ready(Err(this.deadline.expire(time::now(), this.tally)))
+        Poll::Ready(Err(this.deadline.expire(time::now(), this.call_guard)))
     }
 }
 

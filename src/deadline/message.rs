@@ -68,18 +68,18 @@ pub(super) fn remove_fields<Req: Carrier>(request: &mut Req, formats: &[Format])
 
 /// The counters of one layer.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct Counters {
     calls: Calls,
     malformed: Counter,
 }
 
-impl Metered for Record {
+impl Metered for Counters {
     fn calls(&self) -> &Calls {
         &self.calls
     }
 }
 
-impl Record {
+impl Counters {
     /// `kinds` are the rejections that the layer can return.
     pub(super) fn new(scope: Scope, kinds: &[Kind]) -> Arc<Self> {
         Arc::new(Self {

@@ -201,8 +201,8 @@ impl Text {
     /// `TEXT_LENGTH` bytes.
     fn prepend(&mut self, byte: u8) {
         self.start = self.start.saturating_sub(1);
-        if let Some(place) = self.bytes.get_mut(self.start) {
-            *place = byte;
+        if let Some(slot) = self.bytes.get_mut(self.start) {
+            *slot = byte;
         }
     }
 

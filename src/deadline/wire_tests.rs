@@ -47,7 +47,7 @@ fn grpc_reads_every_unit() {
 
 #[test]
 fn grpc_value_other_than_digits_and_unit_is_malformed() {
-    let wrong = [
+    let malformed = [
         "",
         "n",
         "S",
@@ -70,7 +70,7 @@ fn grpc_value_other_than_digits_and_unit_is_malformed() {
         "100000000n",
         "1,1S",
     ];
-    for value in wrong {
+    for value in malformed {
         assert_eq!(grpc(value), None, "{value:?}");
     }
     assert_eq!(GRPC.parse(b"\xff\xffS"), None);
@@ -89,7 +89,7 @@ fn milliseconds_are_plain_digits() {
         assert_eq!(read("0250"), Some(Duration::from_millis(250)));
         let longest = Duration::from_millis(9_999_999_999_999_999_999);
         assert_eq!(read("9999999999999999999"), Some(longest));
-        for wrong in [
+        for malformed in [
             "",
             "10000000000000000000",
             "+1",
@@ -100,7 +100,7 @@ fn milliseconds_are_plain_digits() {
             "1ms",
             "1m",
         ] {
-            assert_eq!(read(wrong), None, "{wrong:?}");
+            assert_eq!(read(malformed), None, "{malformed:?}");
         }
     }
     let named = Format::millis(Field::new("x-left").unwrap());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tower::Layer;
 
-use crate::deadline::message::Record;
+use crate::deadline::message::Counters;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
@@ -27,7 +27,7 @@ pub struct DeadlineClientLayer<C = HeadOnly> {
 /// State that the services of one layer share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) record: Arc<Record>,
+    pub(super) counters: Arc<Counters>,
     pub(super) settings: Settings<DeadlineClientConfig>,
 }
 
@@ -45,7 +45,7 @@ impl DeadlineClientLayer {
         config.validate()?;
         let scope = Scope::new("deadline_client", name.into());
         let shared = Shared {
-            record: Record::new(scope, &[Kind::DeadlineExceeded, Kind::Timeout]),
+            counters: Counters::new(scope, &[Kind::DeadlineExceeded, Kind::Timeout]),
             settings: Settings::new(config),
         };
         Ok(Self {
@@ -111,11 +111,11 @@ impl SettingsOnly for DeadlineClientHandle {
     const VALIDATE: Validate<DeadlineClientConfig> = DeadlineClientConfig::validate;
 
     fn scope(&self) -> &Scope {
-        self.shared.record.calls().scope()
+        self.shared.counters.calls().scope()
     }
 
     fn calls(&self) -> Option<&Calls> {
-        Some(self.shared.record.calls())
+        Some(self.shared.counters.calls())
     }
 
     fn settings(&self) -> &Settings<DeadlineClientConfig> {

@@ -126,10 +126,10 @@ mod tests {
             None
         );
 
-        let picky = &limits(Duration::ZERO, NONE, 10 * MS);
-        assert_eq!(given(picky, less(10 * MS), None), None);
-        assert_eq!(given(picky, 10 * MS, None), Some(10 * MS));
-        assert_eq!(given(picky, NONE, Some(9 * MS)), None);
+        let with_min = &limits(Duration::ZERO, NONE, 10 * MS);
+        assert_eq!(given(with_min, less(10 * MS), None), None);
+        assert_eq!(given(with_min, 10 * MS, None), Some(10 * MS));
+        assert_eq!(given(with_min, NONE, Some(9 * MS)), None);
         let all = &limits(Duration::ZERO, NONE, NONE);
         assert_eq!(given(all, NONE, None), Some(NONE));
         assert_eq!(given(all, 1000 * MS, None), None);

@@ -48,7 +48,7 @@ impl<S, C> DeadlineClient<S, C> {
     /// call.
     fn plan<Req: Carrier>(&self, request: &mut Req) -> Option<CallDeadline> {
         let fields = ParsedFields::read(request, &self.formats);
-        self.shared.record.count_malformed(fields);
+        self.shared.counters.count_malformed(fields);
         let settings = self.shared.settings.get();
         if settings.send_priority {
             message::write_priority(request);
@@ -99,17 +99,17 @@ where
     }
 
     fn call(&mut self, mut request: Req) -> Self::Future {
-        let tally = Tally::new(&self.shared.record);
+        let call_guard = Tally::new(&self.shared.counters);
         let cover = self.cover.clone();
         if !self.shared.settings.get().enabled {
             let call = self.inner.call(request);
-            return ResponseFuture::called(call, CallDeadline::Unlimited, None, tally, cover);
+            return ResponseFuture::called(call, CallDeadline::Unlimited, None, call_guard, cover);
         }
         let Some(deadline) = self.plan(&mut request) else {
-            return ResponseFuture::rejected(tally, cover);
+            return ResponseFuture::rejected(call_guard, cover);
         };
-        message::attach_deadline(&mut request, deadline.head());
-        let _entered = enter_deadline(deadline.head());
-        ResponseFuture::called(self.inner.call(request), deadline, None, tally, cover)
+        message::attach_deadline(&mut request, deadline.get());
+        let _entered = enter_deadline(deadline.get());
+        ResponseFuture::called(self.inner.call(request), deadline, None, call_guard, cover)
     }
 }

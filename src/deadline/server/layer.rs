@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tower::Layer;
 
-use crate::deadline::message::Record;
+use crate::deadline::message::Counters;
 use crate::deadline::share::SharedRejections;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
@@ -32,7 +32,7 @@ pub struct DeadlineServerLayer<C = HeadOnly, T = Nobody> {
 /// State that the services of one layer share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) record: Arc<Record>,
+    pub(super) counters: Arc<Counters>,
     pub(super) rejected: Counter,
     pub(super) admitted: Counter,
     pub(super) settings: Settings<DeadlineServerConfig>,
@@ -63,7 +63,7 @@ impl DeadlineServerLayer {
         let shared = Shared {
             rejected: expired("refused"),
             admitted: expired("passed"),
-            record: Record::new(scope, &[Kind::DeadlineExceeded]),
+            counters: Counters::new(scope, &[Kind::DeadlineExceeded]),
             settings: Settings::new(config),
             rejections: SharedRejections::default(),
         };
@@ -161,11 +161,11 @@ impl SettingsOnly for DeadlineServerHandle {
     const VALIDATE: Validate<DeadlineServerConfig> = DeadlineServerConfig::validate;
 
     fn scope(&self) -> &Scope {
-        self.shared.record.calls().scope()
+        self.shared.counters.calls().scope()
     }
 
     fn calls(&self) -> Option<&Calls> {
-        Some(self.shared.record.calls())
+        Some(self.shared.counters.calls())
     }
 
     fn settings(&self) -> &Settings<DeadlineServerConfig> {

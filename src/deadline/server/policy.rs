@@ -162,7 +162,7 @@ mod tests {
     fn i5_only_a_sent_deadline_limits_the_body() {
         let now = time::now();
         let (deadline, before) = (at(now, SECOND), at(now, 9 * SECOND));
-        let body_deadline = |sent, head, existing| with_body(sent, head, existing).of_body();
+        let body_deadline = |sent, own, existing| with_body(sent, own, existing).of_body();
         assert_eq!(body_deadline(Some(SECOND), deadline, before), deadline);
         for sent in [None, Some(NONE)] {
             assert_eq!(body_deadline(sent, deadline, before), before);
