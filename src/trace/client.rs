@@ -10,7 +10,7 @@ use crate::telemetry::{self, Scope};
 use crate::value::{Name, Rng};
 
 use super::normalize::normalize;
-use super::origin::{Contexts, Origin};
+use super::origin::{Origin, OriginCounters};
 use super::{Baggage, Never, Sampler, TraceContext, TraceHandle, TraceState, policy};
 
 /// Makes [`TraceClient`] services.
@@ -27,7 +27,7 @@ pub struct TraceClientLayer<M = Never> {
 #[derive(Clone, Debug)]
 struct Shared {
     handle: TraceHandle,
-    contexts: Contexts,
+    counters: OriginCounters,
     rng: Rng,
     /// False until a sampler is set. The type parameter is `Never` until then, and is not called.
     has_sampler: bool,
@@ -48,7 +48,7 @@ impl TraceClientLayer {
             Origin::Malformed,
         ];
         let shared = Shared {
-            contexts: Contexts::new(&scope, &origins),
+            counters: OriginCounters::new(&scope, &origins),
             rng: Rng::thread(),
             has_sampler: false,
             carries_baggage: false,
@@ -171,7 +171,7 @@ where
         if self.shared.handle.is_on() {
             match self.shared.writer {
                 Writer::Own | Writer::Forward => self.send(&mut request),
-                Writer::Other => normalize(&mut request, TraceState::LIMIT, &self.shared.contexts),
+                Writer::Other => normalize(&mut request, TraceState::LIMIT, &self.shared.counters),
             }
         }
         self.inner.call(request)
@@ -204,7 +204,7 @@ impl<S, M: Sampler> TraceClient<S, M> {
             request.attach(root.clone());
             (root, Origin::Minted)
         };
-        shared.contexts.count(origin);
+        shared.counters.count(origin);
         let id_field = if forwards { "parent_id" } else { "span_id" };
         telemetry::record([("trace_id", &call.trace_id()), (id_field, &call.span_id())]);
         call.inject(request);

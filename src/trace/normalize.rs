@@ -10,7 +10,7 @@ use crate::error::ConfigError;
 use crate::telemetry::Scope;
 use crate::value::Name;
 
-use super::origin::{Contexts, Origin};
+use super::origin::{Origin, OriginCounters};
 use super::{TraceContext, TraceHandle, TraceState, policy};
 
 /// Makes [`NormalizeTrace`] services.
@@ -26,7 +26,7 @@ pub struct NormalizeTraceLayer {
 #[derive(Clone, Debug)]
 struct Shared {
     handle: TraceHandle,
-    contexts: Contexts,
+    counters: OriginCounters,
     state_bytes_max: usize,
 }
 
@@ -35,7 +35,7 @@ impl NormalizeTraceLayer {
     pub fn new(name: impl Into<Name>) -> Self {
         let scope = Scope::new("trace_normalize", name.into());
         let shared = Shared {
-            contexts: Contexts::new(&scope, &[Origin::Continued, Origin::Malformed]),
+            counters: OriginCounters::new(&scope, &[Origin::Continued, Origin::Malformed]),
             state_bytes_max: TraceState::LIMIT,
             handle: TraceHandle::new(scope),
         };
@@ -101,7 +101,7 @@ where
     fn call(&mut self, mut request: Req) -> Self::Future {
         let shared = &self.shared;
         if shared.handle.is_on() {
-            normalize(&mut request, shared.state_bytes_max, &shared.contexts);
+            normalize(&mut request, shared.state_bytes_max, &shared.counters);
         }
         self.inner.call(request)
     }
@@ -109,11 +109,15 @@ where
 
 /// Leaves at most one `traceparent` and one `tracestate` field, in canonical form. It starts no
 /// trace, and the parent span id stays unchanged.
-pub(super) fn normalize<C: Carrier>(carrier: &mut C, state_bytes_max: usize, contexts: &Contexts) {
+pub(super) fn normalize<C: Carrier>(
+    carrier: &mut C,
+    state_bytes_max: usize,
+    counters: &OriginCounters,
+) {
     let extracted = TraceContext::read(carrier, state_bytes_max);
-    contexts.count_state(&extracted);
+    counters.count_state(&extracted);
     if let Some(origin) = policy::origin(&extracted) {
-        contexts.count(origin);
+        counters.count(origin);
     }
     match extracted.context {
         // Writing the same values again would allocate.

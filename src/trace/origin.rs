@@ -36,12 +36,12 @@ impl Origin {
 
 /// The metrics of one layer.
 #[derive(Clone, Debug)]
-pub(super) struct Contexts {
+pub(super) struct OriginCounters {
     by_origin: Vec<(Origin, Counter)>,
     states_dropped: Counter,
 }
 
-impl Contexts {
+impl OriginCounters {
     /// Creates a counter for each of the `origins` that can occur in this layer.
     pub(super) fn new(scope: &Scope, origins: &[Origin]) -> Self {
         let counter = |origin: &Origin| {

@@ -102,25 +102,25 @@ mod tests {
     use crate::telemetry::Scope;
     use crate::trace::Never;
     use crate::trace::normalize::normalize;
-    use crate::trace::origin::Contexts;
+    use crate::trace::origin::OriginCounters;
 
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
     /// A message that counts how often a field was set.
     #[derive(Default)]
-    struct Counting {
+    struct CountingCarrier {
         fields: Vec<(Field, Vec<u8>)>,
         sets: usize,
     }
 
-    impl Counting {
+    impl CountingCarrier {
         fn with(mut self, field: Field, value: &str) -> Self {
             self.fields.push((field, value.into()));
             self
         }
     }
 
-    impl Carrier for Counting {
+    impl Carrier for CountingCarrier {
         fn get_all(&self, field: Field) -> impl Iterator<Item = &[u8]> {
             let named = self.fields.iter().filter(move |(name, _)| *name == field);
             named.map(|(_, value)| value.as_slice())
@@ -139,10 +139,10 @@ mod tests {
 
     /// Normalizes a message and returns how often a field was set. Checks that the result is
     /// canonical.
-    fn sets(mut message: Counting) -> usize {
+    fn sets(mut message: CountingCarrier) -> usize {
         let context = TraceContext::extract(&message);
         let scope = Scope::new("trace_normalize", "n".into());
-        normalize(&mut message, 512, &Contexts::new(&scope, &[]));
+        normalize(&mut message, 512, &OriginCounters::new(&scope, &[]));
         let after = TraceContext::read(&message, 512);
         assert!(after.is_canonical && after.context == context);
         let parent = context.unwrap().parent().to_bytes();
@@ -152,13 +152,16 @@ mod tests {
 
     #[test]
     fn only_non_canonical_fields_are_rewritten() {
-        let valid = || Counting::default().with(TRACEPARENT, PARENT);
+        let valid = || CountingCarrier::default().with(TRACEPARENT, PARENT);
         assert_eq!(sets(valid()), 0);
         assert_eq!(sets(valid().with(TRACESTATE, "a=1,b=2")), 0);
 
         for flags in ["00", "01", "02", "03"] {
             let parent = PARENT.replace("-01", &format!("-{flags}"));
-            assert_eq!(sets(Counting::default().with(TRACEPARENT, &parent)), 0);
+            assert_eq!(
+                sets(CountingCarrier::default().with(TRACEPARENT, &parent)),
+                0
+            );
         }
         for parent in [
             format!("{PARENT} "),
@@ -169,7 +172,7 @@ mod tests {
             PARENT.replace("-01", "-11"),
             PARENT.replace("-01", "-f1"),
         ] {
-            let odd = Counting::default().with(TRACEPARENT, &parent);
+            let odd = CountingCarrier::default().with(TRACEPARENT, &parent);
             assert_eq!(sets(odd), 1, "{parent}");
         }
         assert_eq!(sets(valid().with(TRACESTATE, "")), 1);
@@ -182,7 +185,7 @@ mod tests {
     }
 
     fn extracted(parent: &str) -> Extracted {
-        let message = Counting::default()
+        let message = CountingCarrier::default()
             .with(TRACEPARENT, parent)
             .with(TRACESTATE, "a=1");
         TraceContext::read(&message, 512)

@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::error::ConfigError;
 use crate::telemetry::Scope;
 use crate::trace::normalize::validate_state_bytes;
-use crate::trace::origin::{Contexts, Origin};
+use crate::trace::origin::{Origin, OriginCounters};
 use crate::trace::{Boundary, Never, TraceHandle, TraceState};
 use crate::value::{Name, Rng};
 
@@ -28,7 +28,7 @@ pub struct TraceServerLayer<M = Never, T = Boundary> {
 #[derive(Clone, Debug)]
 pub(super) struct Shared {
     pub(super) handle: TraceHandle,
-    pub(super) contexts: Contexts,
+    pub(super) counters: OriginCounters,
     pub(super) rng: Rng,
     /// False until a sampler is set. The type parameter is `Never` until then, and is not called.
     /// It stays `Never` because user code may name that type.
@@ -59,7 +59,7 @@ impl TraceServerLayer {
             Origin::Malformed,
         ];
         let shared = Shared {
-            contexts: Contexts::new(&scope, &origins),
+            counters: OriginCounters::new(&scope, &origins),
             rng: Rng::thread(),
             has_sampler: false,
             formats: Formats::W3c,

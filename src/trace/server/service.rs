@@ -77,14 +77,14 @@ impl<S, M: Sampler, T> TraceServer<S, M, T> {
         if reads_b3 && extracted.context.is_none() {
             extracted = read_b3(request);
         }
-        shared.contexts.count_state(&extracted);
+        shared.counters.count_state(&extracted);
         let sampler = shared.has_sampler.then_some(&self.sampler);
         let Received {
             context,
             origin,
             is_in_request,
         } = policy::receive(extracted, boundary, sampler, &shared.rng);
-        shared.contexts.count(origin);
+        shared.counters.count(origin);
         let id_field = match origin {
             Origin::Continued => "parent_id",
             _ => "span_id",
