@@ -81,23 +81,23 @@ EDITS = [
 # other one matters too.
 PASSES = "passes"
 RESULTS = {
-    "witness_tests::candidate_cannot_replace_an_active_lease": {"replace": "I1"},
-    "witness_tests::late_promises_elect_only_one_holder": {"replace+late": "I1", "replace": PASSES, "late": PASSES},
-    "witness_tests::stale_accept_does_not_count_as_own_lease": {"replace+own": "I1", "replace": PASSES, "own": PASSES},
-    "witness_tests::stale_accept_of_earlier_incarnation_is_harmless": {
+    "scripted_tests::candidate_cannot_replace_an_active_lease": {"replace": "I1"},
+    "scripted_tests::late_promises_elect_only_one_holder": {"replace+late": "I1", "replace": PASSES, "late": PASSES},
+    "scripted_tests::stale_accept_does_not_count_as_own_lease": {"replace+own": "I1", "replace": PASSES, "own": PASSES},
+    "scripted_tests::stale_accept_of_earlier_incarnation_is_harmless": {
         "node+token": "I1",
         "node": PASSES,
         "token": PASSES,
     },
-    "witness_tests::terms_of_two_nodes_have_increasing_tokens": {"token": "I2", "tie": "I2", "node": PASSES},
-    "witness_tests::terms_of_one_node_have_increasing_tokens": {"node": "I2"},
-    "witness_tests::tokens_increase_although_ballots_decrease": {
+    "scripted_tests::terms_of_two_nodes_have_increasing_tokens": {"token": "I2", "tie": "I2", "node": PASSES},
+    "scripted_tests::terms_of_one_node_have_increasing_tokens": {"node": "I2"},
+    "scripted_tests::tokens_increase_although_ballots_decrease": {
         "ballot+token": "I2",
         "ballot": PASSES,
         "token": PASSES,
     },
-    "witness_tests::duplicate_replies_do_not_elect": {"votes": "I1"},
-    "witness_tests::late_release_does_not_end_a_new_lease": {"release": "I1"},
+    "scripted_tests::duplicate_replies_do_not_elect": {"votes": "I1"},
+    "scripted_tests::late_release_does_not_end_a_new_lease": {"release": "I1"},
     "random_tests::one_holder_at_a_time_with_increasing_tokens": {
         "replace": "I1",
         "release": "I1",

@@ -109,8 +109,8 @@ mod platform {
 
     pub(super) fn elapsed() -> Duration {
         static ORIGIN: OnceLock<Instant> = OnceLock::new();
-        let present = now();
-        present.saturating_duration_since(*ORIGIN.get_or_init(|| present))
+        let current = now();
+        current.saturating_duration_since(*ORIGIN.get_or_init(|| current))
     }
 }
 
@@ -168,9 +168,9 @@ mod tests {
     fn clock_never_goes_back() {
         let mut last = BootClock.now();
         for _ in 0..10_000 {
-            let present = BootClock.now();
-            assert!(present >= last);
-            last = present;
+            let current = BootClock.now();
+            assert!(current >= last);
+            last = current;
         }
     }
 

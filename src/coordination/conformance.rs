@@ -57,20 +57,38 @@ type CaseResult<T = ()> = Result<T, Step>;
 pub async fn check<S: LeaseStore>(open: impl Fn(&str, NodeId) -> S) -> Result<(), Report> {
     let mut report = Report::empty();
     let mut record = |case, result| report.record(case, result);
-    record("lease_excludes_other_nodes", excludes(nodes(&open)).await);
-    record("renewal_keeps_the_token", renews(nodes(&open)).await);
+    record(
+        "lease_excludes_other_nodes",
+        lease_excludes_other_nodes(open_nodes(&open)).await,
+    );
+    record(
+        "renewal_keeps_the_token",
+        renewal_keeps_the_token(open_nodes(&open)).await,
+    );
     record(
         "renewal_without_lease_is_lost",
-        never_held(nodes(&open)).await,
+        renewal_without_lease_is_lost(open_nodes(&open)).await,
     );
-    record("released_lease_is_free", releases(nodes(&open)).await);
+    record(
+        "released_lease_is_free",
+        released_lease_is_free(open_nodes(&open)).await,
+    );
     record(
         "new_term_has_a_larger_token",
-        second_term(nodes(&open)).await,
+        new_term_has_a_larger_token(open_nodes(&open)).await,
     );
-    record("token_is_above_the_floor", floor(nodes(&open)).await);
-    record("dropped_request_is_released", dropped(nodes(&open)).await);
-    record("one_of_many_requests_is_granted", race(nodes(&open)).await);
+    record(
+        "token_is_above_the_floor",
+        token_is_above_the_floor(open_nodes(&open)).await,
+    );
+    record(
+        "dropped_request_is_released",
+        dropped_request_is_released(open_nodes(&open)).await,
+    );
+    record(
+        "one_of_many_requests_is_granted",
+        one_of_many_requests_is_granted(open_nodes(&open)).await,
+    );
     report.into_result()
 }
 
@@ -80,98 +98,112 @@ pub async fn check<S: LeaseStore>(open: impl Fn(&str, NodeId) -> S) -> Result<()
 /// If a case failed.
 pub async fn check_expiry<S: LeaseStore>(open: impl Fn(&str, NodeId) -> S) -> Result<(), Report> {
     let mut report = Report::empty();
-    let result = expires(nodes(&open)).await;
+    let result = lease_without_renewal_ends_after_its_ttl(open_nodes(&open)).await;
     report.record("lease_without_renewal_ends_after_its_ttl", result);
-    report.record("renewed_lease_does_not_end", stays(nodes(&open)).await);
+    report.record(
+        "renewed_lease_does_not_end",
+        renewed_lease_does_not_end(open_nodes(&open)).await,
+    );
     report.into_result()
 }
 
 /// Opens the lease of one new resource for three nodes.
-fn nodes<S>(open: &impl Fn(&str, NodeId) -> S) -> [S; 3] {
+fn open_nodes<S>(open: &impl Fn(&str, NodeId) -> S) -> [S; 3] {
     let resource = format!("case-{:016x}", Rng::thread().bits());
     [1, 2, 3].map(|node| open(&resource, NodeId(node)))
 }
 
-async fn excludes<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
+async fn lease_excludes_other_nodes<S: LeaseStore>(
+    [mut first, mut second, _]: [S; 3],
+) -> CaseResult {
     let (clock, timing) = (first.clock(), first.timing());
     let requested = clock.now();
-    let grant = acquired(first.acquire(None).await)?;
+    let grant = expect_acquired(first.acquire(None).await)?;
     let latest = clock.now().after(timing.ttl());
     if grant.ends < requested.after(timing.ttl()) || grant.ends > latest {
         let expected = "an end one ttl after the request";
-        return Err(step("acquire", expected, format!("{grant:?}")));
+        return Err(failed_step("acquire", expected, format!("{grant:?}")));
     }
     if grant.usable_until != grant.ends.before(timing.margin()) {
         let expected = "`usable_until` one margin before the end";
-        return Err(step("acquire", expected, format!("{grant:?}")));
+        return Err(failed_step("acquire", expected, format!("{grant:?}")));
     }
-    is_taken(second.acquire(None).await)
+    expect_taken(second.acquire(None).await)
 }
 
-async fn renews<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
-    let grant = acquired(first.acquire(None).await)?;
+async fn renewal_keeps_the_token<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
+    let grant = expect_acquired(first.acquire(None).await)?;
     for _ in 0..3 {
-        sleep(part(&first, 10)).await;
-        let renewed = renewed(first.renew().await)?;
-        same_term(grant, renewed)?;
-        is_taken(second.acquire(None).await)?;
+        sleep(ttl_fraction(&first, 10)).await;
+        let renewed = expect_renewed(first.renew().await)?;
+        expect_same_term(grant, renewed)?;
+        expect_taken(second.acquire(None).await)?;
     }
     Ok(())
 }
 
-async fn never_held<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
-    is_lost(first.renew().await)?;
-    acquired(second.acquire(None).await)?;
-    is_lost(first.renew().await)?;
+async fn renewal_without_lease_is_lost<S: LeaseStore>(
+    [mut first, mut second, _]: [S; 3],
+) -> CaseResult {
+    expect_lost(first.renew().await)?;
+    expect_acquired(second.acquire(None).await)?;
+    expect_lost(first.renew().await)?;
     first.release().await;
-    renewed(second.renew().await).map(drop)
+    expect_renewed(second.renew().await).map(drop)
 }
 
-async fn releases<S: LeaseStore>([mut first, mut second, mut third]: [S; 3]) -> CaseResult {
-    let old = acquired(first.acquire(None).await)?;
+async fn released_lease_is_free<S: LeaseStore>(
+    [mut first, mut second, mut third]: [S; 3],
+) -> CaseResult {
+    let old = expect_acquired(first.acquire(None).await)?;
     first.release().await;
-    is_lost(first.renew().await)?;
-    let new = soon(&mut second, None).await?;
-    larger(old.token, new.token)?;
+    expect_lost(first.renew().await)?;
+    let new = acquire_free_lease(&mut second, None).await?;
+    expect_larger_token(old.token, new.token)?;
     // A repeated release must not release the lease of the new holder.
     first.release().await;
-    is_taken(third.acquire(None).await)?;
-    renewed(second.renew().await).map(drop)
+    expect_taken(third.acquire(None).await)?;
+    expect_renewed(second.renew().await).map(drop)
 }
 
-async fn second_term<S: LeaseStore>([mut first, ..]: [S; 3]) -> CaseResult {
-    let old = acquired(first.acquire(None).await)?;
-    let new = soon(&mut first, None).await?;
-    larger(old.token, new.token)?;
-    sleep(part(&first, 10)).await;
-    same_term(new, renewed(first.renew().await)?)
+async fn new_term_has_a_larger_token<S: LeaseStore>([mut first, ..]: [S; 3]) -> CaseResult {
+    let old = expect_acquired(first.acquire(None).await)?;
+    let new = acquire_free_lease(&mut first, None).await?;
+    expect_larger_token(old.token, new.token)?;
+    sleep(ttl_fraction(&first, 10)).await;
+    expect_same_term(new, expect_renewed(first.renew().await)?)
 }
 
-async fn floor<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
-    let token = acquired(first.acquire(None).await)?.token;
+async fn token_is_above_the_floor<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
+    let token = expect_acquired(first.acquire(None).await)?.token;
     first.release().await;
     let floor = FencingToken::from_number(token.number().saturating_add(1_000));
     let floor = floor.unwrap_or(token);
-    let raised = soon(&mut second, Some(floor)).await?;
-    larger(floor, raised.token)?;
+    let raised = acquire_free_lease(&mut second, Some(floor)).await?;
+    expect_larger_token(floor, raised.token)?;
     second.release().await;
-    larger(raised.token, soon(&mut first, None).await?.token)
+    expect_larger_token(
+        raised.token,
+        acquire_free_lease(&mut first, None).await?.token,
+    )
 }
 
 /// The store may grant the lease although the request was dropped.
-async fn dropped<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
+async fn dropped_request_is_released<S: LeaseStore>(
+    [mut first, mut second, _]: [S; 3],
+) -> CaseResult {
     for wait in [0, 100, 400, 1_600].map(Duration::from_micros) {
         timeout(wait, first.acquire(None)).await.ok();
         first.release().await;
         first.released().await;
-        soon(&mut second, None).await?;
+        acquire_free_lease(&mut second, None).await?;
         second.release().await;
         second.released().await;
     }
     Ok(())
 }
 
-async fn race<S: LeaseStore>(nodes: [S; 3]) -> CaseResult {
+async fn one_of_many_requests_is_granted<S: LeaseStore>(nodes: [S; 3]) -> CaseResult {
     let mut nodes = Vec::from(nodes);
     let mut last = None;
     for _ in 0..8 {
@@ -192,47 +224,62 @@ async fn race<S: LeaseStore>(nodes: [S; 3]) -> CaseResult {
         }
         if tokens.len() > 1 {
             let expected = "at most one grant";
-            return Err(step("concurrent requests", expected, format!("{tokens:?}")));
+            return Err(failed_step(
+                "concurrent requests",
+                expected,
+                format!("{tokens:?}"),
+            ));
         }
         if let (Some(old), Some(new)) = (last, tokens.first()) {
-            larger(old, *new)?;
+            expect_larger_token(old, *new)?;
         }
         last = tokens.first().copied().or(last);
     }
     last.map(drop)
-        .ok_or_else(|| step("eight rounds of requests", "a grant", "none"))
+        .ok_or_else(|| failed_step("eight rounds of requests", "a grant", "none"))
 }
 
-async fn expires<S: LeaseStore>([mut first, mut second, mut third]: [S; 3]) -> CaseResult {
+async fn lease_without_renewal_ends_after_its_ttl<S: LeaseStore>(
+    [mut first, mut second, mut third]: [S; 3],
+) -> CaseResult {
     let clock = first.clock();
-    let old = acquired(first.acquire(None).await)?;
+    let old = expect_acquired(first.acquire(None).await)?;
     let latest = old.ends.after(first.timing().ttl().saturating_mul(2));
     let new = acquire_until(&mut second, None, || clock.now() > latest).await?;
     if clock.now() < old.ends {
         let early = format!("a grant {:?} earlier", old.ends.since(clock.now()));
-        return Err(step("acquire", "no grant before the lease ends", early));
+        return Err(failed_step(
+            "acquire",
+            "no grant before the lease ends",
+            early,
+        ));
     }
-    larger(old.token, new.token)?;
-    is_lost(first.renew().await)?;
+    expect_larger_token(old.token, new.token)?;
+    expect_lost(first.renew().await)?;
     first.release().await;
-    is_taken(third.acquire(None).await)?;
-    renewed(second.renew().await).map(drop)
+    expect_taken(third.acquire(None).await)?;
+    expect_renewed(second.renew().await).map(drop)
 }
 
-async fn stays<S: LeaseStore>([mut first, mut second, _]: [S; 3]) -> CaseResult {
-    let grant = acquired(first.acquire(None).await)?;
+async fn renewed_lease_does_not_end<S: LeaseStore>(
+    [mut first, mut second, _]: [S; 3],
+) -> CaseResult {
+    let grant = expect_acquired(first.acquire(None).await)?;
     for _ in 0..12 {
-        sleep(part(&first, 4)).await;
-        same_term(grant, renewed(first.renew().await)?)?;
-        is_taken(second.acquire(None).await)?;
+        sleep(ttl_fraction(&first, 4)).await;
+        expect_same_term(grant, expect_renewed(first.renew().await)?)?;
+        expect_taken(second.acquire(None).await)?;
     }
     Ok(())
 }
 
 /// Acquires a lease that is free. The first attempts may fail, because a release may take a moment.
-async fn soon<S: LeaseStore>(store: &mut S, floor: Option<FencingToken>) -> CaseResult<Grant> {
+async fn acquire_free_lease<S: LeaseStore>(
+    store: &mut S,
+    floor: Option<FencingToken>,
+) -> CaseResult<Grant> {
     let clock = store.clock();
-    let latest = clock.now().after(part(store, 2));
+    let latest = clock.now().after(ttl_fraction(store, 2));
     acquire_until(store, floor, || clock.now() > latest).await
 }
 
@@ -244,61 +291,65 @@ async fn acquire_until<S: LeaseStore>(
     loop {
         let granted = store.acquire(floor).await;
         if granted.is_ok() || is_late() {
-            return acquired(granted);
+            return expect_acquired(granted);
         }
-        sleep(part(store, 50)).await;
+        sleep(ttl_fraction(store, 50)).await;
     }
 }
 
-/// Returns the ttl divided by `parts`.
-fn part<S: LeaseStore>(store: &S, parts: u32) -> Duration {
-    store.timing().ttl().checked_div(parts).unwrap_or_default()
+/// Returns the ttl divided by `divisor`.
+fn ttl_fraction<S: LeaseStore>(store: &S, divisor: u32) -> Duration {
+    store
+        .timing()
+        .ttl()
+        .checked_div(divisor)
+        .unwrap_or_default()
 }
 
-fn acquired(granted: Result<Grant, AcquireError>) -> CaseResult<Grant> {
-    granted.map_err(|error| step("acquire", "a grant", format!("{error:?}")))
+fn expect_acquired(granted: Result<Grant, AcquireError>) -> CaseResult<Grant> {
+    granted.map_err(|error| failed_step("acquire", "a grant", format!("{error:?}")))
 }
 
-fn renewed(granted: Result<Grant, RenewError>) -> CaseResult<Grant> {
-    granted.map_err(|error| step("renew", "a grant", format!("{error:?}")))
+fn expect_renewed(granted: Result<Grant, RenewError>) -> CaseResult<Grant> {
+    granted.map_err(|error| failed_step("renew", "a grant", format!("{error:?}")))
 }
 
-fn is_taken(found: Result<Grant, AcquireError>) -> CaseResult {
+fn expect_taken(found: Result<Grant, AcquireError>) -> CaseResult {
     match found {
         Err(AcquireError::Taken { .. }) => Ok(()),
-        found => Err(step("acquire", "Taken", format!("{found:?}"))),
+        found => Err(failed_step("acquire", "Taken", format!("{found:?}"))),
     }
 }
 
-fn is_lost(found: Result<Grant, RenewError>) -> CaseResult {
+fn expect_lost(found: Result<Grant, RenewError>) -> CaseResult {
     match found {
         Err(RenewError::Lost) => Ok(()),
-        found => Err(step("renew", "Lost", format!("{found:?}"))),
+        found => Err(failed_step("renew", "Lost", format!("{found:?}"))),
     }
 }
 
-fn larger(old: FencingToken, new: FencingToken) -> CaseResult {
+fn expect_larger_token(old: FencingToken, new: FencingToken) -> CaseResult {
     if new > old {
         return Ok(());
     }
-    Err(step(
+    Err(failed_step(
         "acquire",
         format!("a token above {old}"),
         new.to_string(),
     ))
 }
 
-fn same_term(old: Grant, new: Grant) -> CaseResult {
+fn expect_same_term(old: Grant, new: Grant) -> CaseResult {
     if new.token == old.token && new.ends > old.ends {
         return Ok(());
     }
     let expected = format!("token {} and a later end than {:?}", old.token, old.ends);
-    Err(step("renew", expected, format!("{new:?}")))
+    Err(failed_step("renew", expected, format!("{new:?}")))
 }
 
-fn step(what: &str, expected: impl Into<String>, found: impl Into<String>) -> Step {
+fn failed_step(operation: &str, expected: impl Into<String>, found: impl Into<String>) -> Step {
     Step {
-        what: what.to_owned(),
+        what: operation.to_owned(),
         expected: expected.into(),
         found: found.into(),
     }

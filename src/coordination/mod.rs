@@ -364,12 +364,14 @@ mod leader;
 mod lease;
 mod members;
 mod message;
+mod not_leader;
 mod proposer;
 pub mod protocol;
 mod quorum;
 #[cfg(test)]
 mod random_tests;
-mod refusal;
+#[cfg(test)]
+mod scripted_tests;
 #[cfg(test)]
 mod search_tests;
 mod store;
@@ -378,8 +380,6 @@ mod timing;
 mod token;
 #[cfg(feature = "serde")]
 mod wire;
-#[cfg(test)]
-mod witness_tests;
 
 #[cfg(feature = "test-util")]
 pub use clock::manual::ManualClock;
@@ -398,12 +398,12 @@ pub use leader::{LeaderConfig, LeaderFuture, LeaderHandle, LeaderLayer, LeaderOn
 pub use lease::{AcquireError, FolderLease, LeaseStore, RenewError, Safety};
 pub use members::{Members, MembersConfig};
 pub use message::{AcceptorId, Incarnation, NodeId, Owner};
+pub use not_leader::NotLeader;
 pub use proposer::{Abandoned, Grant};
 pub use quorum::{
     AcceptorError, AcceptorFuture, AcceptorService, LeaseRequest, LeaseResponse, QuorumConfig,
     QuorumLease,
 };
-pub use refusal::NotLeader;
 pub use store::{EphemeralTokenStore, FileTokenStore, StoreError, TokenRecord, TokenStore};
 pub use timing::{Timing, TimingConfig};
 pub use token::{FencingToken, MalformedToken};

@@ -31,46 +31,46 @@ use settings::{Broken, Settings};
 
 const SEEDS: u64 = 2_000;
 
-fn number(name: &str) -> Option<u64> {
-    let number = std::env::var(name).ok()?;
-    Some(number.parse().expect("the variable must be a number"))
+fn env_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().expect("the variable must be a number"))
 }
 
 fn seeds() -> Range<u64> {
-    match number("MAINSTAY_SEED") {
+    match env_number("MAINSTAY_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("MAINSTAY_SEEDS").unwrap_or(rounds(SEEDS)),
+        None => 0..env_number("MAINSTAY_SEEDS").unwrap_or(rounds(SEEDS)),
     }
 }
 
 /// Runs all seeds, with one thread for each processor.
-fn all(seeds: Range<u64>) -> (Tally, Stats) {
+fn run_seeds(seeds: Range<u64>) -> (Tally, Stats) {
     let threads = thread::available_parallelism().map_or(1, usize::from) as u64;
-    let part = |thread| {
+    let run_thread_seeds = |thread| {
         let seeds = seeds.clone();
-        let (mut tally, mut stats) = (Tally::default(), Stats::default());
+        let (mut events, mut stats) = (Tally::default(), Stats::default());
         for seed in seeds.filter(|seed| seed % threads == thread) {
             let options = Settings::options(seed, Broken::Nothing);
-            let settings = Settings::drawn(seed, Broken::Nothing);
+            let settings = Settings::from_seed(seed, Broken::Nothing);
             let election = |options: &_| Election::with(settings, options);
             match run(&options, election(&options)) {
                 Ok(ended) => {
-                    tally += ended.tally;
+                    events += ended.tally;
                     stats += ended.cluster.stats;
                 }
                 Err(failure) => panic!("MAINSTAY_SEED={seed}: {}", shrink(failure, election)),
             }
         }
-        (tally, stats)
+        (events, stats)
     };
     thread::scope(|scope| {
-        let parts: Vec<_> = (0..threads)
-            .map(|thread| scope.spawn(move || part(thread)))
+        let workers: Vec<_> = (0..threads)
+            .map(|thread| scope.spawn(move || run_thread_seeds(thread)))
             .collect();
         let mut sum = (Tally::default(), Stats::default());
-        for part in parts {
-            let (tally, stats) = part.join().unwrap_or_else(|panic| resume_unwind(panic));
-            sum.0 += tally;
+        for worker in workers {
+            let (events, stats) = worker.join().unwrap_or_else(|panic| resume_unwind(panic));
+            sum.0 += events;
             sum.1 += stats;
         }
         sum
@@ -81,32 +81,42 @@ fn all(seeds: Range<u64>) -> (Tally, Stats) {
 fn one_holder_at_a_time_with_increasing_tokens() {
     let seeds = seeds();
     let count = seeds.end - seeds.start;
-    let (tally, stats) = all(seeds);
-    println!("{tally:?}\n{stats:?}");
+    let (events, stats) = run_seeds(seeds);
+    println!("{events:?}\n{stats:?}");
     if count >= rounds(SEEDS) {
         // Schedules without events would prove nothing.
-        for often in [stats.terms, stats.renewals, tally.crashes(), tally.pauses()] {
-            assert!(often > count);
+        for frequent in [
+            stats.terms,
+            stats.renewals,
+            events.crashes(),
+            events.pauses(),
+        ] {
+            assert!(frequent > count);
         }
-        for some in [stats.resigned, stats.seals, stats.settled, tally.cuts()] {
-            assert!(some > count / 3);
+        for occasional in [
+            stats.resigned,
+            stats.seals,
+            stats.liveness_checks,
+            events.cuts(),
+        ] {
+            assert!(occasional > count / 3);
         }
-        for few in [
+        for rare in [
             stats.late,
             stats.rejected,
-            tally.torn_writes(),
-            tally.disks_lost(),
+            events.torn_writes(),
+            events.disks_lost(),
         ] {
-            assert!(few > count / 50);
+            assert!(rare > count / 50);
         }
     }
 }
 
 /// Searches for a seed that shows the broken part, and prints it with the faults that it needs.
-fn seeds_until_seen(broken: Broken, invariant: &str) {
+fn find_violation(broken: Broken, invariant: &str) {
     let found = (0..2 * SEEDS).find_map(|seed| {
         let options = Settings::options(seed, broken);
-        let settings = Settings::drawn(seed, broken);
+        let settings = Settings::from_seed(seed, broken);
         let failure = run(&options, Election::with(settings, &options)).err()?;
         failure
             .what()
@@ -115,57 +125,57 @@ fn seeds_until_seen(broken: Broken, invariant: &str) {
     });
     let (seed, failure) =
         found.unwrap_or_else(|| panic!("no seed violates an invariant with {broken:?}"));
-    let settings = Settings::drawn(seed, broken);
-    let least = shrink(failure.clone(), |options| Election::with(settings, options));
-    let (what, faults) = (failure.what(), least.faults());
+    let settings = Settings::from_seed(seed, broken);
+    let smallest = shrink(failure.clone(), |options| Election::with(settings, options));
+    let (what, faults) = (failure.what(), smallest.faults());
     println!("{broken:?} fails with seed {seed}: {what}; it needs the faults {faults:?}");
 }
 
 #[test]
 fn volatile_tokens_are_granted_twice() {
-    seeds_until_seen(Broken::VolatileHigh, "I2");
+    find_violation(Broken::VolatileToken, "I2");
 }
 
 #[test]
 fn missing_quarantine_allows_two_holders() {
-    seeds_until_seen(Broken::NoQuarantine, "I1");
+    find_violation(Broken::NoQuarantine, "I1");
 }
 
 #[test]
 fn acceptor_with_a_lost_disk_grants_a_token_twice() {
-    seeds_until_seen(Broken::Rejoins, "I2");
+    find_violation(Broken::RejoinsWithoutDisk, "I2");
 }
 
 #[test]
 fn missing_drift_margin_allows_two_holders() {
-    seeds_until_seen(Broken::NoDriftMargin, "I1");
+    find_violation(Broken::NoDriftMargin, "I1");
 }
 
 #[test]
 fn stopped_clock_allows_two_holders() {
-    seeds_until_seen(Broken::ClockStops, "I1");
+    find_violation(Broken::ClockStops, "I1");
 }
 
 #[test]
 fn ttl_above_the_acceptors_limit_allows_two_holders() {
-    seeds_until_seen(Broken::AnyTtl, "I1");
+    find_violation(Broken::UnderstatedTtl, "I1");
 }
 
 #[test]
 fn missing_gate_admits_late_writes() {
-    seeds_until_seen(Broken::NoGate, "I7");
+    find_violation(Broken::NoGate, "I7");
 }
 
 #[test]
 fn seal_without_draining_admits_late_writes() {
-    seeds_until_seen(Broken::NoDrain, "I7");
+    find_violation(Broken::NoDrain, "I7");
 }
 
 #[test]
 fn same_seed_gives_the_same_run() {
     let once = || {
         let options = Settings::options(7, Broken::Nothing);
-        let settings = Settings::drawn(7, Broken::Nothing);
+        let settings = Settings::from_seed(7, Broken::Nothing);
         run(&options, Election::with(settings, &options))
             .unwrap()
             .tally

@@ -26,14 +26,14 @@
 mod bounds;
 mod branch;
 mod interner;
-mod parts;
 mod search;
 mod trace;
+mod transitions;
 mod world;
 
-use bounds::{ANY, Bounds};
-use parts::Invariant;
+use bounds::{Bounds, UNLIMITED};
 use search::{Search, Stats};
+use transitions::Invariant;
 
 /// One attempt for each proposer, and no limit for other events.
 const ONE_EACH: Bounds = Bounds {
@@ -42,13 +42,13 @@ const ONE_EACH: Bounds = Bounds {
     is_one_node: false,
     ballots: [1, 1],
     skipped: [0, 0],
-    lives: [1, 1],
-    crashes: ANY,
-    resigns: ANY,
+    incarnations: [1, 1],
+    crashes: UNLIMITED,
+    resigns: UNLIMITED,
     quarantine: true,
-    steps: ANY,
+    steps: UNLIMITED,
     rejections: false,
-    seizes: false,
+    skips_prepare: false,
     symmetric: true,
     bursts: true,
     merged: true,
@@ -64,8 +64,8 @@ const RENEWAL: Bounds = Bounds {
 };
 
 /// One proposer can crash and come back while its old messages are still in the network.
-const TWO_LIVES: Bounds = Bounds {
-    lives: [2, 1],
+const TWO_INCARNATIONS: Bounds = Bounds {
+    incarnations: [2, 1],
     crashes: 1,
     resigns: 0,
     steps: 2,
@@ -101,16 +101,16 @@ const REJECTIONS: Bounds = Bounds {
 };
 
 /// Both proposers can skip the prepare phase.
-const SEIZED: Bounds = Bounds {
-    seizes: true,
+const SKIP_PREPARE: Bounds = Bounds {
+    skips_prepare: true,
     crashes: 2,
     resigns: 1,
     ..ONE_EACH
 };
 
 /// Both proposers can skip the prepare phase in each of two attempts.
-const SEIZED_TWICE: Bounds = Bounds {
-    seizes: true,
+const SKIP_PREPARE_TWICE: Bounds = Bounds {
+    skips_prepare: true,
     ..RELEASE
 };
 
@@ -132,7 +132,7 @@ const REJECTED_RENEWAL: Bounds = Bounds {
 };
 
 /// The larger bounds that `MAINSTAY_DEPTH` selects.
-const FURTHER: [Bounds; 4] = [
+const LARGER_BOUNDS: [Bounds; 4] = [
     Bounds {
         ballots: [2, 1],
         crashes: 1,
@@ -142,8 +142,8 @@ const FURTHER: [Bounds; 4] = [
     Bounds {
         crashes: 1,
         resigns: 1,
-        steps: ANY,
-        ..TWO_LIVES
+        steps: UNLIMITED,
+        ..TWO_INCARNATIONS
     },
     Bounds {
         ballots: [2, 2],
@@ -152,13 +152,13 @@ const FURTHER: [Bounds; 4] = [
     Bounds {
         ttl: 3,
         margin: 1,
-        steps: ANY,
+        steps: UNLIMITED,
         ..RENEWAL
     },
 ];
 
 /// Searches all schedules within the bounds, and panics on a violation.
-fn exhaust(bounds: Bounds) -> Stats {
+fn search_all(bounds: Bounds) -> Stats {
     let mut search = Search::new(bounds);
     if let Some(trace) = search.run(|_| true) {
         panic!("{bounds:?}\n{trace}");
@@ -168,7 +168,7 @@ fn exhaust(bounds: Bounds) -> Stats {
 }
 
 /// Returns the length of the shortest schedule that leads to two holders.
-fn shortest(bounds: Bounds) -> usize {
+fn shortest_violation(bounds: Bounds) -> usize {
     let mut search = Search::new(bounds);
     let trace = search.run(|invariant| invariant == Invariant::I1);
     let trace = trace.expect("a schedule leads to two holders");
@@ -178,7 +178,7 @@ fn shortest(bounds: Bounds) -> usize {
 
 #[test]
 fn one_attempt_each_is_safe_in_all_schedules() {
-    let stats = exhaust(ONE_EACH);
+    let stats = search_all(ONE_EACH);
     assert!(stats.elections > 0 && stats.crashes > 0 && stats.releases > 0);
     assert_eq!(stats.token, 2, "two terms, one after the other");
 }
@@ -186,7 +186,7 @@ fn one_attempt_each_is_safe_in_all_schedules() {
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn renewal_is_safe_in_all_schedules() {
-    let stats = exhaust(RENEWAL);
+    let stats = search_all(RENEWAL);
     assert!(stats.elections > 0 && stats.renewals > 0 && stats.crashes > 0);
     assert_eq!(stats.token, 3);
 }
@@ -194,26 +194,26 @@ fn renewal_is_safe_in_all_schedules() {
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn restarted_node_is_safe_in_all_schedules() {
-    for bounds in [TWO_LIVES, ONE_NODE] {
-        let stats = exhaust(bounds);
+    for bounds in [TWO_INCARNATIONS, ONE_NODE] {
+        let stats = search_all(bounds);
         assert!(stats.elections > 0 && stats.crashes > 0 && stats.token > 1);
-        assert_eq!(stats.deaths > 0, bounds.lives != [1, 1]);
+        assert_eq!(stats.restarts > 0, bounds.incarnations != [1, 1]);
     }
 }
 
 #[test]
 fn release_and_rejections_are_safe_in_all_schedules() {
-    let stats = exhaust(RELEASE);
+    let stats = search_all(RELEASE);
     assert!(stats.elections > 0 && stats.renewals > 0 && stats.releases > 0);
-    let stats = exhaust(REJECTIONS);
+    let stats = search_all(REJECTIONS);
     assert!(stats.elections > 0 && stats.token > 1);
 }
 
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn skipping_the_prepare_phase_is_safe_in_all_schedules() {
-    for bounds in [SEIZED, SEIZED_TWICE] {
-        let stats = exhaust(bounds);
+    for bounds in [SKIP_PREPARE, SKIP_PREPARE_TWICE] {
+        let stats = search_all(bounds);
         assert!(stats.elections > 0 && stats.releases > 0 && stats.token > 1);
     }
 }
@@ -222,7 +222,7 @@ fn skipping_the_prepare_phase_is_safe_in_all_schedules() {
 #[test]
 fn abandoned_renewal_is_safe_in_all_schedules() {
     for bounds in [MARGIN, REJECTED_RENEWAL] {
-        let stats = exhaust(bounds);
+        let stats = search_all(bounds);
         assert!(stats.renewals > 0);
     }
 }
@@ -238,20 +238,24 @@ fn search_shortcuts_hide_no_state() {
         steps: 2,
         ..ONE_EACH
     };
-    let named = |bounds| Bounds {
+    let without_symmetry = |bounds| Bounds {
         symmetric: false,
         ..bounds
     };
-    let singly = |bounds| Bounds {
+    let without_bursts = |bounds| Bounds {
         bursts: false,
         ..bounds
     };
-    let exactly = |bounds| Bounds {
+    let without_merging = |bounds| Bounds {
         merged: false,
         ..bounds
     };
-    let classes = exhaust(small).worlds;
-    for larger in [named(small), singly(small), exactly(small)] {
+    let classes = search_all(small).worlds;
+    for larger in [
+        without_symmetry(small),
+        without_bursts(small),
+        without_merging(small),
+    ] {
         let mut search = Search::new(larger);
         assert!(search.run(|_| true).is_none());
         println!("{larger:?}\n{:?}", search.stats);
@@ -263,7 +267,10 @@ fn search_shortcuts_hide_no_state() {
         steps: 0,
         ..small
     };
-    assert_eq!(shortest(no_quarantine), shortest(named(no_quarantine)));
+    assert_eq!(
+        shortest_violation(no_quarantine),
+        shortest_violation(without_symmetry(no_quarantine))
+    );
 }
 
 #[test]
@@ -272,7 +279,7 @@ fn larger_bounds_are_safe_in_all_schedules() {
     let depth = std::env::var("MAINSTAY_DEPTH").map_or(1, |depth| {
         depth.parse().expect("MAINSTAY_DEPTH must be a number")
     });
-    for bounds in FURTHER.into_iter().take(depth) {
-        exhaust(bounds);
+    for bounds in LARGER_BOUNDS.into_iter().take(depth) {
+        search_all(bounds);
     }
 }

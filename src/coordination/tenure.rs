@@ -99,7 +99,7 @@ impl Tenure {
             return self.emit_once(LastEvent::AtRisk, Due::AtRisk);
         }
         if now >= self.renew_at && self.last_event < LastEvent::Expiring {
-            self.renew_at = now.after(self.timing.again(jitter));
+            self.renew_at = now.after(self.timing.retry_interval(jitter));
             return Some(Due::Renew);
         }
         None
@@ -148,7 +148,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     /// The middle of the range, for which jitter changes nothing.
-    const EVEN: u64 = 1 << 63;
+    const NO_JITTER: u64 = 1 << 63;
 
     fn at(ms: u32) -> Moment {
         Moment::from_origin(MS * ms)
@@ -165,7 +165,7 @@ mod tests {
     /// A lease that ends 1 s after the origin, with a margin of 100 ms.
     fn tenure() -> Tenure {
         let config = TimingConfig::default().ttl(1000 * MS).margin(100 * MS);
-        Tenure::new(Timing::new(config).unwrap(), grant(1000), EVEN)
+        Tenure::new(Timing::new(config).unwrap(), grant(1000), NO_JITTER)
     }
 
     #[test]
@@ -174,10 +174,10 @@ mod tests {
         let mut seen = Vec::new();
         while let Some(wakes) = tenure.wakes() {
             assert_eq!(
-                tenure.due(wakes.before(Duration::from_nanos(1)), EVEN),
+                tenure.due(wakes.before(Duration::from_nanos(1)), NO_JITTER),
                 None
             );
-            let due = tenure.due(wakes, EVEN).unwrap();
+            let due = tenure.due(wakes, NO_JITTER).unwrap();
             seen.push((wakes.since(Moment::ORIGIN).as_millis(), due));
         }
         let expected = [
@@ -203,7 +203,7 @@ mod tests {
                 usable_until: at(1000 - margin),
                 ..grant(1000)
             };
-            for jitter in [0, EVEN, u64::MAX] {
+            for jitter in [0, NO_JITTER, u64::MAX] {
                 let mut tenure = Tenure::new(timing, grant, jitter);
                 let first = tenure.wakes().unwrap();
                 assert_eq!(tenure.due(first, jitter), Some(Due::Renew), "{margin}");
@@ -226,13 +226,13 @@ mod tests {
     fn i2_renewal_in_the_margin_is_ignored() {
         let mut late = tenure();
         assert!(
-            !late.renew(grant(1900), at(900), EVEN),
+            !late.renew(grant(1900), at(900), NO_JITTER),
             "the margin begins at 900 ms"
         );
         let mut expiring = tenure();
         assert_eq!(expiring.due(at(900), 0), Some(Due::Expiring));
         // The clock must not go back. If it does, the margin still applies.
-        assert!(!expiring.renew(grant(1800), at(899), EVEN));
+        assert!(!expiring.renew(grant(1800), at(899), NO_JITTER));
         assert_eq!(expiring.grant(), grant(1000));
     }
 
@@ -245,11 +245,11 @@ mod tests {
             token: other,
             ..grant(1400)
         };
-        assert!(!tenure.renew(foreign, at(500), EVEN));
-        assert!(!tenure.renew(grant(999), at(500), EVEN));
-        assert!(tenure.renew(grant(1400), at(899), EVEN));
-        assert_eq!(tenure.due(at(733), EVEN), None, "too early");
-        assert_eq!(tenure.due(at(734), EVEN), Some(Due::Renew));
+        assert!(!tenure.renew(foreign, at(500), NO_JITTER));
+        assert!(!tenure.renew(grant(999), at(500), NO_JITTER));
+        assert!(tenure.renew(grant(1400), at(899), NO_JITTER));
+        assert_eq!(tenure.due(at(733), NO_JITTER), None, "too early");
+        assert_eq!(tenure.due(at(734), NO_JITTER), Some(Due::Renew));
         assert_eq!(tenure.due(at(900), 0), Some(Due::AtRisk), "again");
     }
 }

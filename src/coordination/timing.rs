@@ -139,7 +139,7 @@ impl Timing {
     }
 
     /// The time between two sends of a message: a tenth of the ttl, with jitter.
-    pub(super) fn again(&self, jitter: u64) -> Duration {
+    pub(super) fn retry_interval(&self, jitter: u64) -> Duration {
         with_jitter(nth(self.ttl, 10), jitter)
     }
 }
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn value_out_of_range_is_rejected_with_name_and_range() {
         let config = TimingConfig::default();
-        for (wrong, field, value, range) in [
+        for (invalid, field, value, range) in [
             (config.tick(Duration::ZERO), "tick", "0", "above zero"),
             (config.ttl(Duration::ZERO), "ttl", "0", "10 ticks"),
             (config.ttl(10 * MS).tick(MS + NS), "ttl", "10ms", "10 ticks"),
@@ -193,8 +193,12 @@ mod tests {
             (config.drift(f64::INFINITY), "drift", "inf", "0 to 0.5"),
             (config.drift(f64::NAN), "drift", "NaN", "0 to 0.5"),
         ] {
-            assert_eq!(Timing::new(wrong).unwrap_err().field(), field, "{wrong:?}");
-            let text = error_text(wrong);
+            assert_eq!(
+                Timing::new(invalid).unwrap_err().field(),
+                field,
+                "{invalid:?}"
+            );
+            let text = error_text(invalid);
             assert!(text.contains(field) && text.contains(range), "{text}");
             assert!(text.contains(value), "{text}");
         }
@@ -204,7 +208,7 @@ mod tests {
     fn values_at_the_edge_of_the_range_are_accepted() {
         let config = TimingConfig::default();
         let short = config.ttl(10 * MS).margin(9 * MS);
-        for right in [
+        for valid in [
             config,
             short,
             short.margin(Duration::ZERO),
@@ -214,7 +218,7 @@ mod tests {
             config.drift(0.5),
             config.tick(NS),
         ] {
-            assert!(Timing::new(right).is_ok(), "{right:?}");
+            assert!(Timing::new(valid).is_ok(), "{valid:?}");
         }
     }
 
@@ -224,10 +228,10 @@ mod tests {
         for drift in [0.0, 0.01, 0.1, 0.5] {
             for ttl in [10 * MS, Duration::from_secs(2), DAY] {
                 let timing = Timing::new(config.ttl(ttl).margin(MS).drift(drift)).unwrap();
-                let true_of_holder = ttl.div_f64(1.0 - drift);
-                let true_of_acceptor = timing.held().div_f64(1.0 + drift);
-                assert!(true_of_acceptor > true_of_holder, "{drift} {ttl:?}");
-                let longest = true_of_holder.mul_f64(1.0 + drift) + 2 * MS;
+                let holder_real_time = ttl.div_f64(1.0 - drift);
+                let acceptor_real_time = timing.held().div_f64(1.0 + drift);
+                assert!(acceptor_real_time > holder_real_time, "{drift} {ttl:?}");
+                let longest = holder_real_time.mul_f64(1.0 + drift) + 2 * MS;
                 assert!(timing.held() <= longest, "no longer than necessary");
                 assert_eq!(timing.quarantine(), timing.held());
             }

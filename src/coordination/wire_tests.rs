@@ -26,7 +26,7 @@ const BALLOT: &str =
     r#"{"counter":7,"owner":{"node":2,"incarnation":"000000000000000000000000000005ee"}}"#;
 
 /// Checks that `value` is written as `text`, and read back from it.
-fn golden<T>(value: &T, text: &str)
+fn assert_wire_format<T>(value: &T, text: &str)
 where
     T: Serialize + for<'de> Deserialize<'de> + PartialEq + fmt::Debug,
 {
@@ -38,9 +38,9 @@ where
 #[test]
 fn format_of_proposer_messages_is_stable() {
     let ballot = ballot(7, 0x5ee);
-    golden(&ballot.owner, OWNER);
-    golden(&ballot, BALLOT);
-    golden(
+    assert_wire_format(&ballot.owner, OWNER);
+    assert_wire_format(&ballot, BALLOT);
+    assert_wire_format(
         &Message::Prepare(Prepare { ballot }),
         r#"{"prepare":{"ballot":BALLOT}}"#,
     );
@@ -49,11 +49,11 @@ fn format_of_proposer_messages_is_stable() {
         token: token(u64::MAX),
         ttl: Duration::from_millis(2500),
     };
-    golden(
+    assert_wire_format(
         &Message::Accept(accept),
         r#"{"accept":{"ballot":BALLOT,"token":18446744073709551615,"ttl":{"secs":2,"nanos":500000000}}}"#,
     );
-    golden(
+    assert_wire_format(
         &Message::Release(Release { ballot }),
         r#"{"release":{"ballot":BALLOT}}"#,
     );
@@ -73,11 +73,11 @@ fn format_of_acceptor_replies_is_stable() {
         live: Some(live),
         high: None,
     };
-    golden(
+    assert_wire_format(
         &Reply::Promise(promise),
         r#"{"promise":{"ballot":BALLOT,"from":4294967295,"live":{"ballot":BALLOT,"remaining":{"secs":1,"nanos":0}},"high":null}}"#,
     );
-    golden(
+    assert_wire_format(
         &Reply::Accepted(Accepted { ballot, from }),
         r#"{"accepted":{"ballot":BALLOT,"from":4294967295}}"#,
     );
@@ -88,7 +88,7 @@ fn format_of_acceptor_replies_is_stable() {
         live: None,
         high: Some(FencingToken::FIRST),
     };
-    golden(
+    assert_wire_format(
         &Reply::Nack(nack),
         r#"{"nack":{"ballot":BALLOT,"from":4294967295,"promised":BALLOT,"live":null,"high":1}}"#,
     );
@@ -138,10 +138,10 @@ fn only_integers_from_1_are_tokens() {
 fn incarnation_has_exactly_one_text() {
     for number in [0, 1, u128::from(u64::MAX), u128::MAX] {
         let text = format!("\"{number:032x}\"");
-        golden(&Incarnation(number), &text);
+        assert_wire_format(&Incarnation(number), &text);
     }
     let long = format!("{:033x}", 5);
-    for odd in [
+    for invalid in [
         json!(5),
         json!(null),
         json!(""),
@@ -153,7 +153,7 @@ fn incarnation_has_exactly_one_text() {
         json!("0x0000000000000000000000000005ee"),
         json!("é00000000000000000000000000005e"),
     ] {
-        assert!(is_rejected::<Incarnation>(&odd), "{odd}");
+        assert!(is_rejected::<Incarnation>(&invalid), "{invalid}");
     }
     let error = serde_json::from_value::<Incarnation>(json!("x".repeat(1 << 20))).unwrap_err();
     assert!(
@@ -214,7 +214,7 @@ fn unknown_or_multiple_message_kinds_are_rejected() {
     let ballot = serde_json::to_value(ballot(1, 1)).unwrap();
     let prepare = json!({ "ballot": ballot });
     assert!(!is_rejected::<Message>(&json!({ "prepare": prepare })));
-    for odd in [
+    for invalid in [
         json!({}),
         json!("prepare"),
         json!({ "Prepare": prepare }),
@@ -225,7 +225,7 @@ fn unknown_or_multiple_message_kinds_are_rejected() {
         json!({ "accept": { "ballot": ballot, "token": 1, "ttl": 1 } }),
         json!({ "accept": { "ballot": ballot, "token": 1, "ttl": { "secs": u64::MAX, "nanos": u32::MAX } } }),
     ] {
-        assert!(is_rejected::<Message>(&odd), "{odd}");
+        assert!(is_rejected::<Message>(&invalid), "{invalid}");
     }
     let twice = r#"{"counter":1,"counter":2,"owner":{"node":2,"incarnation":"000000000000000000000000000005ee"}}"#;
     assert!(serde_json::from_str::<Ballot>(twice).is_err());
@@ -246,7 +246,7 @@ fn replies() -> impl Strategy<Value = Reply> {
     let live =
         (ballots(), any::<Duration>()).prop_map(|(ballot, remaining)| Live { ballot, remaining });
     let (live, high) = (prop::option::of(live), prop::option::of(token));
-    let parts = (
+    let fields = (
         0..3,
         ballots(),
         any::<u32>().prop_map(AcceptorId),
@@ -254,7 +254,7 @@ fn replies() -> impl Strategy<Value = Reply> {
         high,
         prop::option::of(ballots()),
     );
-    parts.prop_map(|(which, ballot, from, live, high, promised)| match which {
+    fields.prop_map(|(which, ballot, from, live, high, promised)| match which {
         0 => Reply::Accepted(Accepted { ballot, from }),
         1 => Reply::Promise(Promise {
             ballot,
@@ -272,14 +272,14 @@ fn replies() -> impl Strategy<Value = Reply> {
     })
 }
 
-fn again<T: Serialize + for<'de> Deserialize<'de>>(value: &T) -> T {
+fn round_trip<T: Serialize + for<'de> Deserialize<'de>>(value: &T) -> T {
     serde_json::from_str(&serde_json::to_string(value).unwrap()).unwrap()
 }
 
 proptest! {
     #[test]
     fn replies_round_trip(reply in replies()) {
-        prop_assert_eq!(again(&reply), reply);
+        prop_assert_eq!(round_trip(&reply), reply);
     }
 
     #[test]
@@ -292,7 +292,7 @@ proptest! {
             Message::Accept(Accept { ballot, token, ttl }),
             Message::Release(Release { ballot }),
         ] {
-            prop_assert_eq!(again(&message), message);
+            prop_assert_eq!(round_trip(&message), message);
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::value::Rng;
 
 use super::events::ElectionEvents;
 use super::guard::{Floor, MinHold};
-use super::held_lease::{HeldLease, TermEnd, bounded};
+use super::held_lease::{HeldLease, TermEnd, clamp_grant};
 use super::seal::{Seal, Unsealed};
 use super::wait::{Either, join, pause, race};
 use super::{CampaignError, ElectionConfig, LeaseGuard};
@@ -84,8 +84,8 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
             let CampaignRequest { reply, waits, turn } = campaign;
             let mut waiting = Some(reply);
             while let Some(mut reply) = waiting.take() {
-                let unwanted = race(stop.requested(), reply.closed());
-                match race(unwanted, self.acquire(waits)).await {
+                let cancelled = race(stop.requested(), reply.closed());
+                match race(cancelled, self.acquire(waits)).await {
                     Either::Left(_) => self.release_lease().await,
                     Either::Right(Err(error)) => drop(reply.send(Err(error))),
                     Either::Right(Ok(None)) => drop(reply.send(Ok(None))),
@@ -102,7 +102,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     /// Requests the lease until it is granted. If `waits` is false, returns `None` when another
     /// node leads. If the future is dropped, the store may still get the lease.
     async fn acquire(&mut self, waits: bool) -> Result<Option<Grant>, CampaignError> {
-        let mut was_there = true;
+        let mut was_available = true;
         loop {
             if let Some(next_request) = self.next_request {
                 sleep_until(next_request).await;
@@ -114,30 +114,30 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 self.back_off();
                 return Err(CampaignError::Exhausted);
             }
-            let began = self.clock.now();
+            let requested_at = self.clock.now();
             match self.request().await {
                 Some(Ok(grant)) => return Ok(Some(grant)),
                 // The request took longer than a lease lasts. A granted lease is useless now, and
                 // it would block other nodes.
                 None => {
-                    self.events.unanswered();
+                    self.events.request_timed_out();
                     self.release_lease().await;
                 }
                 Some(Err(AcquireError::Taken { leader, retry })) => {
-                    self.events.follows(leader);
+                    self.events.other_node_leads(leader);
                     if !waits && self.store.found_leader() {
                         return Ok(None);
                     }
                     let retry = if waits {
                         retry
                     } else {
-                        retry.min(self.recheck_delay(self.clock.now().since(began)))
+                        retry.min(self.recheck_delay(self.clock.now().since(requested_at)))
                     };
                     self.wait_to_retry(retry).await;
                 }
                 Some(Err(error @ AcquireError::Unavailable { retry, .. })) => {
-                    self.events.unavailable(&error, was_there);
-                    was_there = false;
+                    self.events.unavailable(&error, was_available);
+                    was_available = false;
                     self.wait_to_retry(retry).await;
                     continue;
                 }
@@ -146,7 +146,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     return Err(CampaignError::Exhausted);
                 }
             }
-            was_there = true;
+            was_available = true;
         }
     }
 
@@ -155,10 +155,10 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     async fn request(&mut self) -> Option<Result<Grant, AcquireError>> {
         self.may_hold_lease = true;
         let requested_at = self.clock.now();
-        let asking = self.store.acquire(self.floor.get());
-        match race(asking, pause(self.timing.ttl())).await {
+        let acquiring = self.store.acquire(self.floor.get());
+        match race(acquiring, pause(self.timing.ttl())).await {
             Either::Left(response) => {
-                Some(response.map(|grant| bounded(grant, requested_at, &self.timing)))
+                Some(response.map(|grant| clamp_grant(grant, requested_at, &self.timing)))
             }
             Either::Right(()) => None,
         }
@@ -181,10 +181,10 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     /// lower limit to avoid a flood of requests. Its upper limit is the longest time that a lease
     /// can last.
     async fn wait_to_retry(&mut self, retry: Duration) {
-        let least = nth(self.timing.ttl(), 100);
-        let most = self.timing.held();
-        let hinted = race(self.store.freed(), pause(retry.min(most)));
-        join(hinted, pause(least)).await;
+        let min_wait = nth(self.timing.ttl(), 100);
+        let max_wait = self.timing.held();
+        let hinted_wait = race(self.store.freed(), pause(retry.min(max_wait)));
+        join(hinted_wait, pause(min_wait)).await;
     }
 
     /// Leads for one term. Takes the sender out of `reply` when the term begins.
@@ -207,8 +207,8 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 }
             };
             let beginning = race(given_up, beginning);
-            let ending = race(held.watch_deadlines(), held.renew_when_due(&mut self.store));
-            match race(ending, beginning).await {
+            let keeping_lease = race(held.watch_deadlines(), held.renew_when_due(&mut self.store));
+            match race(keeping_lease, beginning).await {
                 Either::Left(Either::Left(end) | Either::Right(end))
                 | Either::Right(Either::Left(end) | Either::Right(end)) => end,
             }
@@ -251,7 +251,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
 
     /// Delays the next request.
     fn back_off(&mut self) {
-        self.next_request = time::after(time::now(), self.timing.again(self.rng.bits()));
+        self.next_request = time::after(time::now(), self.timing.retry_interval(self.rng.bits()));
     }
 }
 

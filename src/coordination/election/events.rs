@@ -17,7 +17,7 @@ const UNAVAILABLE: &str = "lease unavailable: this node cannot become the leader
 #[derive(Debug)]
 pub(super) struct ElectionEvents {
     leadership: watch::Sender<Leadership>,
-    scope: Scope,
+    labels: Scope,
     outages: OutageLog,
     leading: Gauge,
     at_risk: Counter,
@@ -31,9 +31,9 @@ pub(super) struct ElectionEvents {
 
 impl ElectionEvents {
     pub(super) fn new(name: Name, leadership: watch::Sender<Leadership>) -> Self {
-        let scope = Scope::new("election", name);
+        let labels = Scope::new("election", name);
         let ends = |end| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_election_ends_total",
                 "Leadership terms that ended, by reason.",
                 &[("end", end)],
@@ -42,38 +42,38 @@ impl ElectionEvents {
         Self {
             leadership,
             outages: OutageLog::new(),
-            leading: scope.gauge("mainstay_election_leading", "1 while this node leads."),
-            at_risk: scope.counter(
+            leading: labels.gauge("mainstay_election_leading", "1 while this node leads."),
+            at_risk: labels.counter(
                 "mainstay_election_at_risk_total",
                 "Times that half of a lease passed without a renewal.",
             ),
-            terms: scope.counter(
+            terms: labels.counter(
                 "mainstay_election_terms_total",
                 "Leadership terms that began.",
             ),
-            renewals: scope.histogram(
+            renewals: labels.histogram(
                 "mainstay_election_renewal_seconds",
                 "Time that successful lease renewals took.",
             ),
-            renewals_failed: scope.counter(
+            renewals_failed: labels.counter(
                 "mainstay_election_renewals_failed_total",
                 "Lease renewals that failed or had no result.",
             ),
             resigned: ends("resigned"),
             lost: ends("lost"),
             unsealed: ends("unsealed"),
-            scope,
+            labels,
         }
     }
 
     /// Reports that another node leads. `leader` is `None` if it is unknown.
-    pub(super) fn follows(&self, leader: Option<NodeId>) {
-        self.outages.succeeded(&self.scope);
-        self.leadership.send_if_modified(|present| {
+    pub(super) fn other_node_leads(&self, leader: Option<NodeId>) {
+        self.outages.succeeded(&self.labels);
+        self.leadership.send_if_modified(|current| {
             let is_known =
-                matches!(present, Leadership::Follower { leader: known } if *known == leader);
+                matches!(current, Leadership::Follower { leader: known } if *known == leader);
             if !is_known {
-                *present = Leadership::Follower { leader };
+                *current = Leadership::Follower { leader };
             }
             !is_known
         });
@@ -84,24 +84,24 @@ impl ElectionEvents {
         match error.source() {
             Some(source) => self
                 .outages
-                .failed(&self.scope, UNAVAILABLE, &Causes(source)),
+                .failed(&self.labels, UNAVAILABLE, &Causes(source)),
             // No error is behind it. For example, two candidates have split the votes.
-            None if is_first => event(&self.scope, UNAVAILABLE, format_args!("{error}")),
+            None if is_first => event(&self.labels, UNAVAILABLE, format_args!("{error}")),
             None => {}
         }
     }
 
-    pub(super) fn unanswered(&self) {
+    pub(super) fn request_timed_out(&self) {
         let cause = "the store did not respond within the ttl";
-        self.outages.failed(&self.scope, UNAVAILABLE, &cause);
+        self.outages.failed(&self.labels, UNAVAILABLE, &cause);
     }
 
     pub(super) fn elected(&self, term: &Term) {
-        self.outages.succeeded(&self.scope);
+        self.outages.succeeded(&self.labels);
         self.terms.increment(1);
         self.leading.increment(1.0);
         event(
-            &self.scope,
+            &self.labels,
             "this node was elected as the leader",
             format_args!("term {}", term.token()),
         );
@@ -112,7 +112,7 @@ impl ElectionEvents {
         self.at_risk.increment(1);
         let left = term.remaining();
         event(
-            &self.scope,
+            &self.labels,
             "leadership at risk: half of the lease has passed without a renewal",
             format_args!(
                 "term {} ends in {left:?} unless it is renewed",
@@ -123,7 +123,7 @@ impl ElectionEvents {
     }
 
     pub(super) fn renewed(&self, term: &Term, took: Duration, was_at_risk: bool) {
-        self.outages.succeeded(&self.scope);
+        self.outages.succeeded(&self.labels);
         self.renewals.record(took);
         if was_at_risk {
             self.publish(Leadership::Elected(term.clone()));
@@ -135,31 +135,31 @@ impl ElectionEvents {
         if let RenewError::Unknown { .. } = error {
             let causes = Causes(error.source().unwrap_or(error));
             self.outages.failed(
-                &self.scope,
+                &self.labels,
                 "lease not renewed: the request to the store failed",
                 &causes,
             );
         }
     }
 
-    pub(super) fn unsealed(&self, token: FencingToken, why: &dyn fmt::Display) {
+    pub(super) fn unsealed(&self, token: FencingToken, reason: &dyn fmt::Display) {
         self.unsealed.increment(1);
         warning(
-            &self.scope,
+            &self.labels,
             "term not begun: this node has the lease, but cannot lead",
-            format_args!("term {token}: {why}"),
+            format_args!("term {token}: {reason}"),
         );
     }
 
     /// Reports the end of a term that had begun. Another method reports the reason.
-    pub(super) fn over(&self) {
+    pub(super) fn term_ended(&self) {
         self.leading.decrement(1.0);
     }
 
     pub(super) fn resigned(&self, token: FencingToken) {
         self.resigned.increment(1);
         event(
-            &self.scope,
+            &self.labels,
             "this node has resigned as the leader",
             format_args!("term {token}"),
         );
@@ -174,7 +174,7 @@ impl ElectionEvents {
     pub(super) fn lost(&self, token: FencingToken) {
         self.lost.increment(1);
         warning(
-            &self.scope,
+            &self.labels,
             "leadership lost: this node is no longer the leader",
             format_args!("term {token}"),
         );

@@ -47,7 +47,7 @@ impl<F> Guarded<F> {
 impl<F: Future> Guarded<F> {
     /// Like `poll`, but keeps the inner future after it has ended. The future stays accessible, and
     /// counts as work of the term until this value is dropped.
-    pub(in crate::coordination) fn poll_keeping(
+    pub(in crate::coordination) fn poll_and_keep_inner(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, LeadershipLost>> {
@@ -73,7 +73,7 @@ impl<F: Future> Future for Guarded<F> {
     type Output = Result<F::Output, LeadershipLost>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let response = ready!(self.as_mut().poll_keeping(cx));
+        let response = ready!(self.as_mut().poll_and_keep_inner(cx));
         let mut this = self.project();
         this.inner.set(None);
         this.lost.project().work.end();

@@ -91,8 +91,8 @@ impl HeldLease {
         wait_until(&*self.clock, moment).await;
     }
 
-    pub(super) fn unsealed(&self, why: &dyn fmt::Display) {
-        self.events.unsealed(self.term.token(), why);
+    pub(super) fn unsealed(&self, reason: &dyn fmt::Display) {
+        self.events.unsealed(self.term.token(), reason);
     }
 
     /// Reports that the term has begun.
@@ -113,7 +113,7 @@ impl HeldLease {
         poll_fn(|cx| {
             loop {
                 let now = self.clock.now();
-                if let Some(end) = self.look(now) {
+                if let Some(end) = self.handle_due_events(now) {
                     return Poll::Ready(end);
                 }
                 // Set the timer at each poll, because a renewal may have moved the deadline.
@@ -126,7 +126,7 @@ impl HeldLease {
         .await
     }
 
-    fn look(&self, now: Moment) -> Option<TermEnd> {
+    fn handle_due_events(&self, now: Moment) -> Option<TermEnd> {
         loop {
             let jitter = self.rng.bits();
             let mut state = self.state.lock();
@@ -175,7 +175,7 @@ impl HeldLease {
         let (now, jitter) = (self.clock.now(), self.rng.bits());
         let grant = match response {
             Ok(grant) if grant.token == self.term.token() => {
-                bounded(grant, requested_at, &self.timing)
+                clamp_grant(grant, requested_at, &self.timing)
             }
             Err(error @ RenewError::Unknown { .. }) => {
                 self.events.not_renewed(&error);
@@ -223,7 +223,7 @@ impl HeldLease {
         let before = mem::replace(&mut state.stage, next);
         drop(state);
         match before {
-            Stage::Elected => self.events.over(),
+            Stage::Elected => self.events.term_ended(),
             Stage::Expiring => {}
             Stage::Unreported | Stage::Ended => return,
         }
@@ -237,7 +237,7 @@ impl HeldLease {
 
 /// Limits a grant to the contract of lease stores, because safety depends on it. A lease ends one
 /// ttl after it was requested, and is usable until one margin before that.
-pub(super) fn bounded(grant: Grant, requested_at: Moment, timing: &Timing) -> Grant {
+pub(super) fn clamp_grant(grant: Grant, requested_at: Moment, timing: &Timing) -> Grant {
     let ends = grant.ends.min(requested_at.after(timing.ttl()));
     let usable_until = grant.usable_until.min(ends.before(timing.margin()));
     Grant {

@@ -67,7 +67,7 @@ impl LeadershipWatch {
     pub fn latest(&mut self) -> &Leadership {
         // An error means that no further change will follow. The last change may still be unread.
         if self.receiver.has_changed().unwrap_or(true) {
-            self.look();
+            self.refresh();
         }
         &self.seen
     }
@@ -79,7 +79,7 @@ impl LeadershipWatch {
 
     /// Returns the current state and leaves the position of the watch unchanged. It takes a lock
     /// that is held for longer only by a change of state.
-    pub(in crate::coordination) fn now(&self) -> impl Deref<Target = Leadership> + '_ {
+    pub(in crate::coordination) fn peek(&self) -> impl Deref<Target = Leadership> + '_ {
         self.receiver.borrow()
     }
 
@@ -90,11 +90,11 @@ impl LeadershipWatch {
     /// If the future is dropped, the change counts as unread.
     pub async fn changed(&mut self) -> Option<&Leadership> {
         self.receiver.changed().await.ok()?;
-        self.look();
+        self.refresh();
         Some(&self.seen)
     }
 
-    fn look(&mut self) {
+    fn refresh(&mut self) {
         self.seen = self.receiver.borrow_and_update().clone();
     }
 }
@@ -129,15 +129,15 @@ mod tests {
         assert_eq!(number(watch.latest()), Some(2));
         assert!(watch.changed().now_or_never().is_none(), "seen already");
         sender.send_replace(lost(3));
-        let mut twin = watch.clone();
+        let mut clone = watch.clone();
         drop(sender);
         assert_eq!(
             number(watch.latest()),
             Some(3),
             "the last change is still returned"
         );
-        let changed = twin.changed().now_or_never().unwrap();
+        let changed = clone.changed().now_or_never().unwrap();
         assert_eq!(changed.and_then(number), Some(3));
-        assert!(twin.changed().now_or_never().unwrap().is_none());
+        assert!(clone.changed().now_or_never().unwrap().is_none());
     }
 }

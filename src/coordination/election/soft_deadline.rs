@@ -42,7 +42,7 @@ impl SoftDeadline {
             deadline = match ended {
                 Ok(_) => OVER,
                 // The term was renewed or given up in the meantime.
-                Err(present) => present,
+                Err(current) => current,
             };
         }
         None
@@ -51,7 +51,7 @@ impl SoftDeadline {
     /// Extends the deadline. Returns false if the term is over.
     #[must_use]
     pub(super) fn renew(&self, deadline: Moment) -> bool {
-        let later = |present: u64| (present != OVER).then(|| present.max(nanos(deadline)));
+        let later = |current: u64| (current != OVER).then(|| current.max(nanos(deadline)));
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, later)
             .is_ok()

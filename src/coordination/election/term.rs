@@ -93,11 +93,11 @@ impl Term {
     /// Dropping `future` does not stop work that it has started elsewhere, such as a spawned task,
     /// a blocking thread or a request that was sent.
     pub fn run<F: Future>(&self, future: F) -> Guarded<F> {
-        self.begin().run(future)
+        self.begin_work().run(future)
     }
 
     /// Registers work of the term that has no future yet.
-    pub(in crate::coordination) fn begin(&self) -> WorkGuard {
+    pub(in crate::coordination) fn begin_work(&self) -> WorkGuard {
         WorkGuard::begin(self.clone())
     }
 
@@ -130,16 +130,17 @@ impl Term {
     /// Ends the term, and returns the time at which its lease ends. If the term was already over,
     /// this is an upper limit.
     pub(super) fn resign(&self, margin: Duration) -> Moment {
-        let soft = self.end();
-        soft.unwrap_or_else(|| self.shared.clock.now())
+        let soft_deadline = self.end();
+        soft_deadline
+            .unwrap_or_else(|| self.shared.clock.now())
             .after(margin)
     }
 
     /// Ends the term. Returns its soft deadline, or `None` if it was already over.
     fn end(&self) -> Option<Moment> {
-        let soft = self.shared.deadline.give_up();
+        let soft_deadline = self.shared.deadline.give_up();
         wake(|| self.shared.given_up.notify_waiters());
-        soft
+        soft_deadline
     }
 
     /// Waits until no work runs under the term.

@@ -14,7 +14,7 @@ use crate::coordination::{ManualClock, Moment, Timing, TimingConfig, TokioClock}
 
 const MS: Duration = Duration::from_millis(1);
 /// tokio's timers have a grain of one millisecond.
-const GRAIN: Duration = MS;
+const TIMER_RESOLUTION: Duration = MS;
 
 fn grant(usable: Duration) -> Grant {
     Grant {
@@ -28,14 +28,14 @@ fn term(usable: Duration) -> Term {
     Term::new(Arc::new(TokioClock::new()), &grant(usable))
 }
 
-fn by(clock: &ManualClock, usable: Duration) -> Term {
+fn term_with_clock(clock: &ManualClock, usable: Duration) -> Term {
     Term::new(Arc::new(clock.clone()), &grant(usable))
 }
 
 #[derive(Default)]
-struct Wakes(Mutex<u32>);
+struct WakeCounter(Mutex<u32>);
 
-impl Wake for Wakes {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         *self.0.lock().unwrap() += 1;
     }
@@ -53,10 +53,10 @@ impl Drop for OnDrop {
 async fn work_is_dropped_at_soft_deadline() {
     let (term, start) = (term(1800 * MS), Instant::now());
     let dropped = Rc::new(Cell::new(false));
-    let bomb = OnDrop(Rc::clone(&dropped));
+    let drop_flag = OnDrop(Rc::clone(&dropped));
     let lost = term
         .run(async move {
-            let _bomb = bomb;
+            let _drop_flag = drop_flag;
             pending::<()>().await;
         })
         .await
@@ -66,7 +66,7 @@ async fn work_is_dropped_at_soft_deadline() {
         "the future must be dropped before the result is returned"
     );
     assert_eq!(lost.token(), term.token());
-    assert!((1800 * MS..=1800 * MS + GRAIN).contains(&start.elapsed()));
+    assert!((1800 * MS..=1800 * MS + TIMER_RESOLUTION).contains(&start.elapsed()));
     assert!(!term.is_valid());
     assert_eq!(term.remaining(), Duration::ZERO);
 }
@@ -90,7 +90,10 @@ async fn renewal_postpones_end_of_waiting_futures() {
     };
     let ((), lost, work) = tokio::join!(renewing, ends, work);
     for end in [lost, work] {
-        assert!((2500 * MS..=2500 * MS + GRAIN).contains(&end), "{end:?}");
+        assert!(
+            (2500 * MS..=2500 * MS + TIMER_RESOLUTION).contains(&end),
+            "{end:?}"
+        );
     }
 }
 
@@ -106,7 +109,7 @@ async fn giving_up_ends_term_at_once_and_wakes_waiters() {
     let work = term.run(pending::<()>());
     let (work, (), ()) = tokio::join!(work, term.lost(), giving_up);
     assert!(work.is_err());
-    assert!(start.elapsed() <= 100 * MS + GRAIN);
+    assert!(start.elapsed() <= 100 * MS + TIMER_RESOLUTION);
     assert!(!term.renew(&grant(9000 * MS)));
     let polled = Cell::new(false);
     let late = term.run(async { polled.set(true) });
@@ -118,7 +121,7 @@ async fn giving_up_ends_term_at_once_and_wakes_waiters() {
 #[tokio::test(start_paused = true)]
 async fn clock_jump_ends_term_before_next_poll() {
     let clock = ManualClock::default();
-    let term = by(&clock, 1000 * MS);
+    let term = term_with_clock(&clock, 1000 * MS);
     let polls = Cell::new(0);
     let mut work = Box::pin(term.run(std::future::poll_fn(|_| {
         polls.set(polls.get() + 1);
@@ -135,9 +138,9 @@ async fn clock_jump_ends_term_before_next_poll() {
 #[tokio::test(start_paused = true)]
 async fn slow_clock_neither_ends_term_early_nor_busy_loops() {
     let clock = ManualClock::default();
-    let term = by(&clock, 1000 * MS);
+    let term = term_with_clock(&clock, 1000 * MS);
     let mut lost = Box::pin(term.lost());
-    let count = Arc::new(Wakes::default());
+    let count = Arc::new(WakeCounter::default());
     let waker = Arc::clone(&count).into();
     let mut cx = Context::from_waker(&waker);
     for polls in 1..=10 {
@@ -174,14 +177,14 @@ async fn panic_in_work_does_not_end_term() {
 
 /// A clock that renews the term during one of its readings, like a concurrent thread.
 #[derive(Debug, Default)]
-struct Raced {
+struct RenewingClock {
     base: ManualClock,
     term: Mutex<Option<Term>>,
     readings: Mutex<usize>,
     was_renewed: Mutex<bool>,
 }
 
-impl Clock for Raced {
+impl Clock for RenewingClock {
     fn now(&self) -> Moment {
         let mut readings = self.readings.lock().unwrap();
         *readings = readings.wrapping_sub(1);
@@ -198,9 +201,9 @@ impl Clock for Raced {
 #[tokio::test(start_paused = true)]
 async fn resign_during_renewal_waits_for_renewed_lease() {
     for reading in 1..=3 {
-        let clock = Arc::new(Raced::default());
+        let clock = Arc::new(RenewingClock::default());
         *clock.readings.lock().unwrap() = reading;
-        let term = Term::new(Arc::<Raced>::clone(&clock), &grant(1000 * MS));
+        let term = Term::new(Arc::<RenewingClock>::clone(&clock), &grant(1000 * MS));
         *clock.term.lock().unwrap() = Some(term.clone());
         let timing = Timing::new(TimingConfig::default()).unwrap();
         let (_release, released) = tokio::sync::oneshot::channel();
@@ -222,9 +225,9 @@ async fn resign_during_renewal_waits_for_renewed_lease() {
 async fn ended_work_is_dropped_even_if_its_future_is_kept() {
     let term = term(1000 * MS);
     let dropped = Rc::new(Cell::new(false));
-    let bomb = OnDrop(Rc::clone(&dropped));
+    let drop_flag = OnDrop(Rc::clone(&dropped));
     let mut work = Box::pin(term.run(async move {
-        let _bomb = bomb;
+        let _drop_flag = drop_flag;
         pending::<()>().await;
     }));
     assert!(work.as_mut().now_or_never().is_none());

@@ -25,7 +25,7 @@ impl Wake for Flag {
 struct Model {
     deadline: SoftDeadline,
     work: Work,
-    is_at_work: AtomicBool,
+    is_working: AtomicBool,
 }
 
 impl Model {
@@ -33,7 +33,7 @@ impl Model {
         Arc::new(Self {
             deadline: SoftDeadline::new(Moment::from_origin(std::time::Duration::MAX)),
             work: Work::default(),
-            is_at_work: AtomicBool::new(false),
+            is_working: AtomicBool::new(false),
         })
     }
 
@@ -45,8 +45,8 @@ impl Model {
     fn work(&self) {
         self.work.begin();
         if self.is_valid() {
-            self.is_at_work.store(true, Ordering::SeqCst);
-            self.is_at_work.store(false, Ordering::SeqCst);
+            self.is_working.store(true, Ordering::SeqCst);
+            self.is_working.store(false, Ordering::SeqCst);
         }
         self.work.end();
     }
@@ -66,7 +66,7 @@ fn loom_w1_w2_no_work_runs_after_join_and_last_end_wakes_it() {
         let mut joining = pin!(model.work.joined());
         let joined = joining.as_mut().poll(&mut Context::from_waker(&waker));
         if joined.is_ready() {
-            assert!(!model.is_at_work.load(Ordering::SeqCst));
+            assert!(!model.is_working.load(Ordering::SeqCst));
         }
         for worker in workers {
             worker.join().unwrap();
@@ -84,7 +84,7 @@ fn loom_w2_work_ending_during_join_wakes_it() {
         let model = Model::new();
         // Begin before the threads start, so that few preemptions are enough.
         model.work.begin();
-        let ending = {
+        let worker = {
             let model = Arc::clone(&model);
             thread::spawn(move || model.work.end())
         };
@@ -92,7 +92,7 @@ fn loom_w2_work_ending_during_join_wakes_it() {
         let waker = Waker::from(Arc::clone(&flag));
         let mut joining = pin!(model.work.joined());
         let joined = joining.as_mut().poll(&mut Context::from_waker(&waker));
-        ending.join().unwrap();
+        worker.join().unwrap();
         if joined.is_pending() {
             assert!(flag.0.load(Ordering::SeqCst), "the join was not woken");
         }
@@ -108,7 +108,7 @@ fn loom_w1_work_started_after_join_sees_ended_term() {
             thread::spawn(move || {
                 model.deadline.give_up();
                 let joined = model.work.joined().now_or_never().is_some();
-                assert!(!joined || !model.is_at_work.load(Ordering::SeqCst));
+                assert!(!joined || !model.is_working.load(Ordering::SeqCst));
                 joined
             })
         };

@@ -44,19 +44,19 @@ pub(super) struct DeferredCall<S, Req, T> {
     waiting: WaitingCall,
     inner: S,
     request: Req,
-    bearer: T,
+    extractor: T,
     /// The context of the caller, because the future may be polled outside of that context.
-    carried: Carried,
+    context: Carried,
 }
 
 impl<S, Req, T> DeferredCall<S, Req, T> {
-    pub(super) fn new(inner: S, request: Req, bearer: T, waiting: WaitingCall) -> Self {
+    pub(super) fn new(inner: S, request: Req, extractor: T, waiting: WaitingCall) -> Self {
         Self {
             waiting,
             inner,
             request,
-            bearer,
-            carried: Carried::take(),
+            extractor,
+            context: Carried::take(),
         }
     }
 }
@@ -69,13 +69,13 @@ where
     /// Calls the instance that was made ready, in the context of the original call.
     fn call(self, admitted: &AdmittedCall, cx: &mut Context<'_>) -> Poll<S::Future> {
         let (mut inner, mut request) = (self.inner, self.request);
-        self.bearer.let_in(&mut request, admitted.permit());
+        self.extractor.let_in(&mut request, admitted.permit());
         let mut request = Some(request);
         let call = poll_fn(|_| match request.take() {
             Some(request) => Poll::Ready(inner.call(request)),
             None => Poll::Pending,
         });
-        pin!(self.carried.over(call)).poll(cx)
+        pin!(self.context.over(call)).poll(cx)
     }
 }
 
@@ -125,7 +125,7 @@ where
                 }
                 StateProjection::Running(inner, admitted) => {
                     let result = ready!(inner.poll(cx));
-                    admitted.tally.answered(&result);
+                    admitted.call_guard.answered(&result);
                     // Drops the inner future and then the permit, before the caller gets the
                     // response.
                     state.set(State::Ended(None));
@@ -154,22 +154,22 @@ impl<S: Service<Req>, Req, T> fmt::Debug for ResponseFuture<S, Req, T> {
 #[derive(Debug)]
 pub(super) struct AdmittedCall {
     permit: Option<Permit>,
-    pub(super) tally: Tally<Shared>,
+    pub(super) call_guard: Tally<Shared>,
 }
 
 impl AdmittedCall {
-    pub(super) fn new(permit: Permit, tally: Tally<Shared>) -> Self {
-        tally.in_flight.increment(1.0);
+    pub(super) fn new(permit: Permit, call_guard: Tally<Shared>) -> Self {
+        call_guard.in_flight.increment(1.0);
         Self {
             permit: Some(permit),
-            tally,
+            call_guard,
         }
     }
 
-    pub(super) fn unfenced(tally: Tally<Shared>) -> Self {
-        tally.unfenced.increment(1);
+    pub(super) fn unfenced(call_guard: Tally<Shared>) -> Self {
+        call_guard.unfenced.increment(1);
         let permit = None;
-        Self { permit, tally }
+        Self { permit, call_guard }
     }
 
     pub(super) const fn permit(&self) -> Option<&Permit> {
@@ -180,7 +180,7 @@ impl AdmittedCall {
 impl Drop for AdmittedCall {
     fn drop(&mut self) {
         if self.permit.is_some() {
-            self.tally.in_flight.decrement(1.0);
+            self.call_guard.in_flight.decrement(1.0);
         }
     }
 }
@@ -190,16 +190,16 @@ impl Drop for AdmittedCall {
 pub(super) struct WaitingCall {
     entry: PendingEntry,
     since: Instant,
-    tally: Tally<Shared>,
+    call_guard: Tally<Shared>,
 }
 
 impl WaitingCall {
-    pub(super) fn new(entry: PendingEntry, tally: Tally<Shared>) -> Self {
-        tally.waiting.increment(1.0);
+    pub(super) fn new(entry: PendingEntry, call_guard: Tally<Shared>) -> Self {
+        call_guard.waiting.increment(1.0);
         Self {
             entry,
             since: time::now(),
-            tally,
+            call_guard,
         }
     }
 
@@ -207,10 +207,10 @@ impl WaitingCall {
     fn poll_admitted(&mut self, cx: &mut Context<'_>) -> Poll<Result<AdmittedCall, Rejection>> {
         self.entry.as_mut().poll(cx).map(|entered| {
             let waited = time::now().saturating_duration_since(self.since);
-            self.tally.waited.record(waited);
+            self.call_guard.waited.record(waited);
             match entered {
-                Ok(permit) => Ok(AdmittedCall::new(permit, self.tally.hand_on())),
-                Err(error) => Err(reject(&mut self.tally, error)),
+                Ok(permit) => Ok(AdmittedCall::new(permit, self.call_guard.hand_on())),
+                Err(error) => Err(reject(&mut self.call_guard, error)),
             }
         })
     }
@@ -218,16 +218,16 @@ impl WaitingCall {
 
 impl Drop for WaitingCall {
     fn drop(&mut self) {
-        self.tally.waiting.decrement(1.0);
+        self.call_guard.waiting.decrement(1.0);
     }
 }
 
 /// Counts a rejection and creates it.
-pub(super) fn reject(tally: &mut Tally<Shared>, error: GateError) -> Rejection {
+pub(super) fn reject(call_guard: &mut Tally<Shared>, error: GateError) -> Rejection {
     if let GateError::Stale(stale) = &error {
-        tally.log_stale(*stale);
+        call_guard.log_stale(*stale);
     }
-    let rejection = error.rejection(tally.name());
-    tally.end(End::Rejected(rejection.kind()));
+    let rejection = error.rejection(call_guard.name());
+    call_guard.end(End::Rejected(rejection.kind()));
     rejection
 }

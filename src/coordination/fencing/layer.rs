@@ -110,7 +110,7 @@ pub struct FencingLayer<T = TokenField> {
     gate: FencingGate,
     shared: Arc<Shared>,
     rules: AdmissionRules,
-    bearer: T,
+    extractor: T,
 }
 
 /// What to do with a request that has no token.
@@ -159,8 +159,8 @@ impl Shared {
     pub(super) fn log_stale(&self, stale: Stale) {
         let before = self.last_logged.lock().replace(stale.high());
         if before != Some(stale.high()) {
-            let scope = self.calls.scope();
-            event(scope, "stale token rejected", format_args!("{stale}"));
+            let labels = self.calls.scope();
+            event(labels, "stale token rejected", format_args!("{stale}"));
         }
     }
 }
@@ -169,7 +169,7 @@ impl FencingLayer {
     /// Puts `gate` in front of a service. `name` names the layer in metrics, events and rejections.
     /// Keep a clone of the gate to seal it or to read its state.
     pub fn new(name: impl Into<Name>, gate: FencingGate) -> Self {
-        let scope = Scope::new("fencing", name.into());
+        let labels = Scope::new("fencing", name.into());
         let kinds = [
             Kind::StaleToken,
             Kind::TokenMissing,
@@ -177,23 +177,23 @@ impl FencingLayer {
             Kind::TermUnrecorded,
         ];
         let shared = Shared {
-            in_flight: scope.gauge(
+            in_flight: labels.gauge(
                 "mainstay_fencing_in_flight",
                 "Calls that run with a fencing token.",
             ),
-            waiting: scope.gauge(
+            waiting: labels.gauge(
                 "mainstay_fencing_waiting",
                 "Calls of a new term that wait for those of the old one.",
             ),
-            waited: scope.histogram(
+            waited: labels.histogram(
                 "mainstay_fencing_wait_seconds",
                 "Time that calls of a new term waited for those of the old one.",
             ),
-            unfenced: scope.counter(
+            unfenced: labels.counter(
                 "mainstay_fencing_unfenced_total",
                 "Calls that were admitted without a fencing token.",
             ),
-            calls: Calls::new(scope, &kinds),
+            calls: Calls::new(labels, &kinds),
             last_logged: Lock::new(None),
         };
         Self {
@@ -203,7 +203,7 @@ impl FencingLayer {
                 on_missing: OnMissing::Refuse,
                 overlap: Overlap::Forbidden,
             },
-            bearer: TokenField,
+            extractor: TokenField,
         }
     }
 }
@@ -211,12 +211,12 @@ impl FencingLayer {
 impl<T> FencingLayer<T> {
     /// Sets how the layer reads the token of a request. Default: [`TokenField`].
     #[must_use]
-    pub fn bearer<U>(self, bearer: U) -> FencingLayer<U> {
+    pub fn bearer<U>(self, extractor: U) -> FencingLayer<U> {
         FencingLayer {
             gate: self.gate,
             shared: self.shared,
             rules: self.rules,
-            bearer,
+            extractor,
         }
     }
 
@@ -248,7 +248,7 @@ impl<S, T: Clone> Layer<S> for FencingLayer<T> {
             self.gate.clone(),
             Arc::clone(&self.shared),
             self.rules,
-            self.bearer.clone(),
+            self.extractor.clone(),
         )
     }
 }

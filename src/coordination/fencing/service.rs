@@ -26,7 +26,7 @@ pub struct Fencing<S, T = TokenField> /* needs S::Error: StackError (add error::
     gate: FencingGate,
     shared: Arc<Shared>,
     rules: AdmissionRules,
-    bearer: T,
+    extractor: T,
 }
 
 impl<S, T> Fencing<S, T> {
@@ -35,14 +35,14 @@ impl<S, T> Fencing<S, T> {
         gate: FencingGate,
         shared: Arc<Shared>,
         rules: AdmissionRules,
-        bearer: T,
+        extractor: T,
     ) -> Self {
         Self {
             inner,
             gate,
             shared,
             rules,
-            bearer,
+            extractor,
         }
     }
 
@@ -64,23 +64,27 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut tally = Tally::new(&self.shared);
-        let token = match self.bearer.token(&request) {
+        let mut call_guard = Tally::new(&self.shared);
+        let token = match self.extractor.token(&request) {
             Ok(Some(token)) => token,
             Ok(None) if self.rules.on_missing == OnMissing::Pass => {
-                return self.run(request, AdmittedCall::unfenced(tally));
+                return self.run(request, AdmittedCall::unfenced(call_guard));
             }
             Ok(None) => {
-                return FencingFuture::rejected(tally.reject(Kind::TokenMissing, Executed::No));
+                return FencingFuture::rejected(
+                    call_guard.reject(Kind::TokenMissing, Executed::No),
+                );
             }
             Err(_) => {
-                return FencingFuture::rejected(tally.reject(Kind::TokenMalformed, Executed::No));
+                return FencingFuture::rejected(
+                    call_guard.reject(Kind::TokenMalformed, Executed::No),
+                );
             }
         };
         match self.gate.try_enter_with(token, self.rules.overlap) {
-            Ok(permit) => self.run(request, AdmittedCall::new(permit, tally)),
-            Err(GateError::Unrecorded) => self.wait(request, token, tally),
-            Err(error) => FencingFuture::rejected(reject(&mut tally, error)),
+            Ok(permit) => self.run(request, AdmittedCall::new(permit, call_guard)),
+            Err(GateError::Unrecorded) => self.wait(request, token, call_guard),
+            Err(error) => FencingFuture::rejected(reject(&mut call_guard, error)),
         }
     }
 }
@@ -91,7 +95,7 @@ impl<S: Clone, T: Clone> Fencing<S, T> {
         S: Service<Req>,
         T: Bearer<Req>,
     {
-        self.bearer.let_in(&mut request, admitted.permit());
+        self.extractor.let_in(&mut request, admitted.permit());
         FencingFuture::running(self.inner.call(request), admitted)
     }
 
@@ -100,19 +104,19 @@ impl<S: Clone, T: Clone> Fencing<S, T> {
         &mut self,
         request: Req,
         token: FencingToken,
-        tally: Tally<Shared>,
+        call_guard: Tally<Shared>,
     ) -> FencingFuture<S, Req, T>
     where
         S: Service<Req>,
     {
         let entry = self.gate.pending_entry(token, self.rules.overlap);
-        let waiting = WaitingCall::new(entry, tally);
+        let waiting = WaitingCall::new(entry, call_guard);
         let fresh = self.inner.clone();
         let inner = mem::replace(&mut self.inner, fresh);
         FencingFuture::deferred(DeferredCall::new(
             inner,
             request,
-            self.bearer.clone(),
+            self.extractor.clone(),
             waiting,
         ))
     }

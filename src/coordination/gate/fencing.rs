@@ -136,7 +136,7 @@ impl FencingGate {
         overlap: Overlap,
     ) -> Result<Permit, GateError> {
         let mut state = self.shared.state.lock();
-        if overlap == Overlap::Forbidden && !state.has_none_older(token) {
+        if overlap == Overlap::Forbidden && !state.has_no_older_permits(token) {
             state.check(token)?;
             return Err(GateError::Unrecorded);
         }
@@ -154,11 +154,11 @@ impl FencingGate {
         token: FencingToken,
         overlap: Overlap,
     ) -> Result<Permit, GateError> {
-        let count = |state: &mut GateState| {
+        let try_add_permit = |state: &mut GateState| {
             let may_enter = overlap == Overlap::Allowed || state.is_drained();
-            may_enter.then(|| state.count(token))
+            may_enter.then(|| state.add_permit(token))
         };
-        self.shared.wait(token, count).await?;
+        self.shared.wait(token, try_add_permit).await?;
         Ok(Permit::new(Arc::clone(&self.shared), token))
     }
 
@@ -217,7 +217,7 @@ impl Permit {
 impl Clone for Permit {
     #[inline]
     fn clone(&self) -> Self {
-        self.shared.state.lock().share(self.token);
+        self.shared.state.lock().clone_permit(self.token);
         Self::new(Arc::clone(&self.shared), self.token)
     }
 }
@@ -225,7 +225,7 @@ impl Clone for Permit {
 impl Drop for Permit {
     #[inline]
     fn drop(&mut self) {
-        let is_drained = self.shared.state.lock().leave(self.token);
+        let is_drained = self.shared.state.lock().remove_permit(self.token);
         if is_drained {
             self.shared.wake_all();
         }

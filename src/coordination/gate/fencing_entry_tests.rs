@@ -15,7 +15,7 @@ fn enter(gate: &FencingGate, number: u64) -> Permit {
     gate.try_enter(token(number)).unwrap()
 }
 
-fn alone(gate: &FencingGate, number: u64) -> Result<Permit, GateError> {
+fn enter_without_overlap(gate: &FencingGate, number: u64) -> Result<Permit, GateError> {
     gate.try_enter_with(token(number), Overlap::Forbidden)
 }
 
@@ -27,7 +27,10 @@ fn poll(entry: &mut PendingEntry) -> Poll<Result<Permit, GateError>> {
 fn new_term_waits_for_older_permits_and_blocks_new_ones() {
     let gate = FencingGate::in_memory(None);
     let old = enter(&gate, 1);
-    assert!(matches!(alone(&gate, 2), Err(GateError::Unrecorded)));
+    assert!(matches!(
+        enter_without_overlap(&gate, 2),
+        Err(GateError::Unrecorded)
+    ));
     assert_eq!(
         gate.snapshot().high(),
         Some(token(1)),
@@ -43,7 +46,8 @@ fn new_term_waits_for_older_permits_and_blocks_new_ones() {
     let Poll::Ready(Ok(first)) = poll(&mut entry) else {
         panic!("no older permit is held");
     };
-    let second = alone(&gate, 2).expect("permits of the same term do not block each other");
+    let second =
+        enter_without_overlap(&gate, 2).expect("permits of the same term do not block each other");
     drop(entry);
     let snapshot = gate.snapshot();
     assert_eq!((snapshot.in_flight(), snapshot.older()), (2, 0));
@@ -74,7 +78,7 @@ fn waiting_entry_is_rejected_when_later_term_begins() {
         matches!(rejected, Poll::Ready(Err(error)) if error.high() == Some(token(3))),
         "rejected although older permits are held"
     );
-    let rejected = alone(&gate, 2);
+    let rejected = enter_without_overlap(&gate, 2);
     assert!(rejected.is_err_and(|error| error.high() == Some(token(3))));
 }
 
@@ -90,19 +94,22 @@ fn dropped_entry_leaves_no_waiter() {
     }
     assert_eq!(gate.snapshot().waiting(), 0);
     drop(old);
-    assert!(alone(&gate, 2).is_ok());
+    assert!(enter_without_overlap(&gate, 2).is_ok());
     assert_eq!(gate.snapshot().in_flight(), 0);
 }
 
 #[tokio::test]
 async fn entry_without_overlap_waits_for_record() {
     let gate = FencingGate::durable(EphemeralTokenStore::new("ledger"));
-    assert!(matches!(alone(&gate, 1), Err(GateError::Unrecorded)));
+    assert!(matches!(
+        enter_without_overlap(&gate, 1),
+        Err(GateError::Unrecorded)
+    ));
     let mut entry = gate.pending_entry(token(1), Overlap::Forbidden);
     let permit = entry.as_mut().await.unwrap();
     assert_eq!(gate.snapshot().recorded(), Some(token(1)));
     drop((permit, entry));
-    assert!(alone(&gate, 1).is_ok());
+    assert!(enter_without_overlap(&gate, 1).is_ok());
 }
 
 #[test]
@@ -125,9 +132,9 @@ fn seal_waits_for_permit_clones_made_during_it() {
 
 #[test]
 fn entry_and_permit_are_send_and_sync() {
-    fn anywhere<T: Send + Sync + 'static>() {}
-    anywhere::<PendingEntry>();
-    anywhere::<Permit>();
+    fn assert_send_and_sync<T: Send + Sync + 'static>() {}
+    assert_send_and_sync::<PendingEntry>();
+    assert_send_and_sync::<Permit>();
 }
 
 proptest! {
@@ -138,9 +145,9 @@ proptest! {
         let gate = FencingGate::in_memory(None);
         let mut permits: Vec<Permit> = Vec::new();
         let mut high = 0;
-        for (step, number, which) in steps {
-            let which = which.checked_rem(permits.len()).unwrap_or(0);
-            let is_alone = permits.iter().all(|permit| permit.token().number() >= number);
+        for (step, number, index) in steps {
+            let index = index.checked_rem(permits.len()).unwrap_or(0);
+            let has_no_older_permits = permits.iter().all(|permit| permit.token().number() >= number);
             match step {
                 0 => {
                     let entered = gate.try_enter(token(number));
@@ -149,10 +156,10 @@ proptest! {
                     high = high.max(number);
                 }
                 1 => {
-                    let entered = alone(&gate, number);
-                    let stays_out = matches!(entered, Err(GateError::Unrecorded));
-                    prop_assert_eq!(stays_out, number >= high && !is_alone);
-                    prop_assert_eq!(entered.is_ok(), number >= high && is_alone);
+                    let entered = enter_without_overlap(&gate, number);
+                    let must_wait = matches!(entered, Err(GateError::Unrecorded));
+                    prop_assert_eq!(must_wait, number >= high && !has_no_older_permits);
+                    prop_assert_eq!(entered.is_ok(), number >= high && has_no_older_permits);
                     if entered.is_ok() {
                         high = high.max(number);
                     }
@@ -161,14 +168,14 @@ proptest! {
                 2 => {
                     let mut entry = gate.pending_entry(token(number), Overlap::Forbidden);
                     let entered = poll(&mut entry);
-                    prop_assert_eq!(entered.is_pending(), number >= high && !is_alone);
+                    prop_assert_eq!(entered.is_pending(), number >= high && !has_no_older_permits);
                     high = high.max(number);
                     if let Poll::Ready(entered) = entered {
                         permits.extend(entered);
                     }
                 }
-                3 if !permits.is_empty() => permits.push(permits[which].clone()),
-                4 if !permits.is_empty() => drop(permits.swap_remove(which)),
+                3 if !permits.is_empty() => permits.push(permits[index].clone()),
+                4 if !permits.is_empty() => drop(permits.swap_remove(index)),
                 _ => {}
             }
             let older = permits.iter().filter(|permit| permit.token().number() < high).count();

@@ -11,7 +11,7 @@ use crate::coordination::{StoreError, TokenRecord};
 
 const OLD: FencingToken = FencingToken::FIRST;
 
-fn new() -> FencingToken {
+fn new_token() -> FencingToken {
     OLD.next().unwrap()
 }
 
@@ -26,15 +26,15 @@ impl Wake for Flag {
 }
 
 impl Flag {
-    fn is_up(&self) -> bool {
+    fn is_set(&self) -> bool {
         self.0.load(loom::sync::atomic::Ordering::SeqCst)
     }
 }
 
 #[derive(Debug, Default)]
-struct Memory(Mutex<Option<TokenRecord>>);
+struct MemoryStore(Mutex<Option<TokenRecord>>);
 
-impl TokenStore for Memory {
+impl TokenStore for MemoryStore {
     fn load(&self) -> Option<TokenRecord> {
         *self.0.lock().unwrap()
     }
@@ -67,7 +67,7 @@ fn loom_seal_waits_for_older_permits_and_is_woken() {
             })
         };
         let flag = Arc::new(Flag::default());
-        let mut seal = std::pin::pin!(gate.seal(new()));
+        let mut seal = std::pin::pin!(gate.seal(new_token()));
         let sealed = poll(&flag, seal.as_mut());
         if sealed.is_ready() {
             let count = holders.load(loom::sync::atomic::Ordering::SeqCst);
@@ -76,7 +76,7 @@ fn loom_seal_waits_for_older_permits_and_is_woken() {
         }
         entering.join().unwrap();
         if sealed.is_pending() {
-            assert!(flag.is_up(), "the seal was not woken");
+            assert!(flag.is_set(), "the seal was not woken");
             assert!(matches!(poll(&flag, seal.as_mut()), Poll::Ready(Ok(()))));
         }
         assert_eq!(
@@ -93,14 +93,14 @@ fn loom_seal_is_woken_and_rejected_when_later_term_begins() {
         let permit = gate.try_enter(OLD).unwrap();
         let overtaking = {
             let gate = gate.clone();
-            thread::spawn(move || drop(gate.try_enter(new().next().unwrap()).unwrap()))
+            thread::spawn(move || drop(gate.try_enter(new_token().next().unwrap()).unwrap()))
         };
         let flag = Arc::new(Flag::default());
-        let mut seal = std::pin::pin!(gate.seal(new()));
+        let mut seal = std::pin::pin!(gate.seal(new_token()));
         let first = poll(&flag, seal.as_mut());
         overtaking.join().unwrap();
         if first.is_pending() {
-            assert!(flag.is_up(), "the seal was not woken");
+            assert!(flag.is_set(), "the seal was not woken");
             let second = poll(&flag, seal.as_mut());
             assert!(matches!(second, Poll::Ready(Err(GateError::Stale(_)))));
         }
@@ -111,7 +111,7 @@ fn loom_seal_is_woken_and_rejected_when_later_term_begins() {
 #[test]
 fn loom_all_callers_enter_after_term_is_recorded() {
     loom::model(|| {
-        let gate = FencingGate::durable(Memory::default());
+        let gate = FencingGate::durable(MemoryStore::default());
         let entering = || {
             let gate = gate.clone();
             move || {
@@ -120,7 +120,7 @@ fn loom_all_callers_enter_after_term_is_recorded() {
                 loop {
                     match poll(&flag, enter.as_mut()) {
                         Poll::Ready(permit) => return drop(permit.unwrap()),
-                        Poll::Pending if flag.is_up() => {}
+                        Poll::Pending if flag.is_set() => {}
                         Poll::Pending => thread::yield_now(),
                     }
                 }
@@ -147,7 +147,7 @@ fn loom_entry_waits_for_permit_clones_and_is_woken() {
             drop(clone);
         });
         let flag = Arc::new(Flag::default());
-        let mut entry = gate.pending_entry(new(), Overlap::Forbidden);
+        let mut entry = gate.pending_entry(new_token(), Overlap::Forbidden);
         let first = poll(&flag, entry.as_mut());
         if first.is_ready() {
             assert_eq!(
@@ -158,7 +158,7 @@ fn loom_entry_waits_for_permit_clones_and_is_woken() {
         }
         leaving.join().unwrap();
         if first.is_pending() {
-            assert!(flag.is_up(), "the waiting entry was not woken");
+            assert!(flag.is_set(), "the waiting entry was not woken");
             let second = poll(&flag, entry.as_mut());
             assert!(matches!(second, Poll::Ready(Ok(_))));
         }

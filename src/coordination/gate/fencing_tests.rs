@@ -29,49 +29,49 @@ fn poll_once<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
 }
 
 #[derive(Debug)]
-enum Order {
-    Keep,
+enum WriteOutcome {
+    Succeed,
     Fail,
     Panic,
 }
 
 /// A store that waits for an order before it responds to each write.
 #[derive(Debug)]
-struct Ordered {
+struct ScriptedStore {
     inner: EphemeralTokenStore,
-    orders: Mutex<mpsc::Receiver<Order>>,
+    outcomes: Mutex<mpsc::Receiver<WriteOutcome>>,
     writes: Arc<AtomicUsize>,
 }
 
-impl TokenStore for Ordered {
+impl TokenStore for ScriptedStore {
     fn load(&self) -> Option<TokenRecord> {
         self.inner.load()
     }
 
     fn record(&self, record: TokenRecord) -> Result<(), StoreError> {
         self.writes.fetch_add(1, Ordering::SeqCst);
-        let order = self
-            .orders
+        let outcome = self
+            .outcomes
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)
             .recv();
-        match order {
-            Ok(Order::Keep) => self.inner.record(record),
-            Ok(Order::Panic) => panic!("ordered by the test"),
-            Ok(Order::Fail) | Err(_) => Err(StoreError::Failed),
+        match outcome {
+            Ok(WriteOutcome::Succeed) => self.inner.record(record),
+            Ok(WriteOutcome::Panic) => panic!("ordered by the test"),
+            Ok(WriteOutcome::Fail) | Err(_) => Err(StoreError::Failed),
         }
     }
 }
 
-fn ordered() -> (FencingGate, mpsc::Sender<Order>, Arc<AtomicUsize>) {
-    let (orders, receiver) = mpsc::channel();
+fn scripted_gate() -> (FencingGate, mpsc::Sender<WriteOutcome>, Arc<AtomicUsize>) {
+    let (outcomes, receiver) = mpsc::channel();
     let writes = Arc::new(AtomicUsize::new(0));
-    let store = Ordered {
+    let store = ScriptedStore {
         inner: EphemeralTokenStore::new("ledger"),
-        orders: Mutex::new(receiver),
+        outcomes: Mutex::new(receiver),
         writes: Arc::clone(&writes),
     };
-    (FencingGate::durable(store), orders, writes)
+    (FencingGate::durable(store), outcomes, writes)
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn dropped_seal_keeps_floor_and_leaves_no_waiter() {
 
 #[tokio::test]
 async fn f2_f4_callers_wait_for_one_write_of_their_term() {
-    let (gate, orders, writes) = ordered();
+    let (gate, outcomes, writes) = scripted_gate();
     assert!(matches!(
         gate.try_enter(token(4)),
         Err(GateError::Unrecorded)
@@ -206,7 +206,7 @@ async fn f2_f4_callers_wait_for_one_write_of_their_term() {
         is_stale(gate.try_enter(token(3)), 4),
         "the floor is already raised in memory"
     );
-    orders.send(Order::Keep).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
     for enter in enters {
         enter.await.unwrap().unwrap();
     }
@@ -217,7 +217,7 @@ async fn f2_f4_callers_wait_for_one_write_of_their_term() {
 
 #[tokio::test]
 async fn later_term_wins_while_earlier_one_is_recorded() {
-    let (gate, orders, writes) = ordered();
+    let (gate, outcomes, writes) = scripted_gate();
     let first = tokio::spawn({
         let gate = gate.clone();
         async move { gate.enter(token(1)).await }
@@ -231,8 +231,8 @@ async fn later_term_wins_while_earlier_one_is_recorded() {
         is_stale(first.await.unwrap(), 2),
         "rejected before its write has ended"
     );
-    orders.send(Order::Keep).unwrap();
-    orders.send(Order::Keep).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
     second.await.unwrap().unwrap();
     assert_eq!(writes.load(Ordering::SeqCst), 2);
     assert_eq!(gate.snapshot().recorded(), Some(token(2)));
@@ -240,8 +240,8 @@ async fn later_term_wins_while_earlier_one_is_recorded() {
 
 #[tokio::test]
 async fn failed_write_reaches_all_waiters_and_can_be_retried() {
-    let (gate, orders, writes) = ordered();
-    for order in [Order::Fail, Order::Panic] {
+    let (gate, outcomes, writes) = scripted_gate();
+    for outcome in [WriteOutcome::Fail, WriteOutcome::Panic] {
         let enters: Vec<_> = (0..3)
             .map(|_| {
                 let gate = gate.clone();
@@ -251,7 +251,7 @@ async fn failed_write_reaches_all_waiters_and_can_be_retried() {
         while gate.snapshot().waiting() < 3 {
             tokio::task::yield_now().await;
         }
-        orders.send(order).unwrap();
+        outcomes.send(outcome).unwrap();
         for enter in enters {
             assert!(matches!(
                 enter.await.unwrap(),
@@ -264,19 +264,19 @@ async fn failed_write_reaches_all_waiters_and_can_be_retried() {
         (gate.snapshot().in_flight(), gate.snapshot().waiting()),
         (0, 0)
     );
-    orders.send(Order::Keep).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
     assert!(gate.enter(token(1)).await.is_ok());
 }
 
 #[tokio::test]
 async fn cancelled_callers_start_no_further_write() {
-    let (gate, orders, writes) = ordered();
+    let (gate, outcomes, writes) = scripted_gate();
     for _ in 0..50 {
         let mut enter = Box::pin(gate.enter(token(1)));
         assert!(poll_once(enter.as_mut()).is_pending());
     }
     assert_eq!(gate.snapshot().waiting(), 0);
-    orders.send(Order::Keep).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
     gate.seal(token(1)).await.unwrap();
     assert_eq!(writes.load(Ordering::SeqCst), 1);
     assert!(gate.try_enter(token(1)).is_ok());
@@ -284,7 +284,7 @@ async fn cancelled_callers_start_no_further_write() {
 
 #[test]
 fn runtime_shutdown_before_write_fails_waiter() {
-    let (gate, orders, _) = ordered();
+    let (gate, outcomes, _) = scripted_gate();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
@@ -295,7 +295,7 @@ fn runtime_shutdown_before_write_fails_waiter() {
         futures::executor::block_on(gate.enter(token(1)))
     };
     assert!(matches!(result, Err(GateError::Store(StoreError::Failed))));
-    orders.send(Order::Keep).unwrap();
+    outcomes.send(WriteOutcome::Succeed).unwrap();
     let permit = futures::executor::block_on(gate.enter(token(1)));
     assert_eq!(
         permit.unwrap().token(),
@@ -353,10 +353,10 @@ fn f5_waker_may_use_gate_and_panic() {
 
 #[test]
 fn futures_and_permits_are_send() {
-    fn anywhere<T: Send + 'static>(_: T) {}
+    fn assert_send<T: Send + 'static>(_: T) {}
     let gate = FencingGate::in_memory(None);
     let permit = enter(&gate, 1).unwrap();
-    anywhere(async move {
+    assert_send(async move {
         drop(permit);
         gate.seal(token(2)).await.ok();
         gate.enter(token(2)).await.ok();
@@ -369,7 +369,7 @@ proptest! {
         let gate = FencingGate::in_memory(None);
         let mut permits: Vec<Permit> = Vec::new();
         let mut high = 0;
-        for (step, number, which) in steps {
+        for (step, number, index) in steps {
             match step {
                 0 | 1 => {
                     let entered = enter(&gate, number);
@@ -377,7 +377,7 @@ proptest! {
                     permits.extend(entered);
                     high = high.max(number);
                 }
-                2 if !permits.is_empty() => drop(permits.swap_remove(which % permits.len())),
+                2 if !permits.is_empty() => drop(permits.swap_remove(index % permits.len())),
                 2 => {}
                 _ => {
                     let sealed = gate.seal(token(number)).now_or_never();

@@ -56,7 +56,7 @@ impl Shared {
             let mut changed = pin!(self.changed.notified());
             let step = {
                 let mut state = self.state.lock();
-                let step = state.record(token, failures)?;
+                let step = state.next_record_step(token, failures)?;
                 if step == RecordStep::Done {
                     if let Some(taken) = take(&mut state) {
                         return Ok(taken);
@@ -137,7 +137,7 @@ impl TermWrite {
 impl Drop for TermWrite {
     fn drop(&mut self) {
         let result = std::mem::replace(&mut self.result, Ok(()));
-        self.shared.state.lock().written(self.token, result);
+        self.shared.state.lock().finish_write(self.token, result);
         self.shared.wake_all();
     }
 }

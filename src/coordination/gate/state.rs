@@ -8,7 +8,7 @@
 //! - F4: At most one write runs at a time. The first caller that finds none running starts it.
 //! - F5: Every change that affects waiting callers wakes all of them.
 //!
-//! `admit`, `raise` and `leave` return true after such a change. The callers are woken when the
+//! `admit`, `raise` and `remove_permit` return true after such a change. The callers are woken when the
 //! lock is free, because a waker can run user code that uses the gate again.
 
 use std::collections::VecDeque;
@@ -64,7 +64,7 @@ impl GateState {
             return Err(GateError::Unrecorded);
         }
         let is_raised = self.raise(token)?;
-        self.count(token);
+        self.add_permit(token);
         Ok(is_raised)
     }
 
@@ -84,7 +84,7 @@ impl GateState {
 
     /// Returns the next step to record the term of `token`. The floor must have been raised to it.
     /// `failures` is the number of failed writes when the caller began to wait.
-    pub(super) fn record(
+    pub(super) fn next_record_step(
         &mut self,
         token: FencingToken,
         failures: u64,
@@ -106,7 +106,7 @@ impl GateState {
     }
 
     /// Stores the result of writing `token`. This is always a change.
-    pub(super) fn written(&mut self, token: FencingToken, result: Result<(), StoreError>) {
+    pub(super) fn finish_write(&mut self, token: FencingToken, result: Result<(), StoreError>) {
         self.is_writing = false;
         match result {
             Ok(()) => self.recorded = self.recorded.max(Some(token)),
@@ -119,7 +119,7 @@ impl GateState {
 
     /// Counts a new permit of the highest term.
     #[inline]
-    pub(super) fn count(&mut self, token: FencingToken) {
+    pub(super) fn add_permit(&mut self, token: FencingToken) {
         debug_assert!(self.high == Some(token), "F1");
         match self.in_use.back_mut() {
             Some((newest, permits)) if *newest == token => *permits = permits.saturating_add(1),
@@ -129,7 +129,7 @@ impl GateState {
 
     /// Adds a permit to a term that already has one, even if that term has ended.
     #[inline]
-    pub(super) fn share(&mut self, token: FencingToken) {
+    pub(super) fn clone_permit(&mut self, token: FencingToken) {
         let position = self
             .in_use
             .binary_search_by_key(&token, |(token, _)| *token);
@@ -141,7 +141,7 @@ impl GateState {
 
     /// Removes one permit of the term of `token`.
     #[inline]
-    pub(super) fn leave(&mut self, token: FencingToken) -> bool {
+    pub(super) fn remove_permit(&mut self, token: FencingToken) -> bool {
         let Ok(index) = self
             .in_use
             .binary_search_by_key(&token, |(token, _)| *token)
@@ -170,7 +170,7 @@ impl GateState {
 
     /// Returns true if no permit older than `token` is held.
     #[inline]
-    pub(super) fn has_none_older(&self, token: FencingToken) -> bool {
+    pub(super) fn has_no_older_permits(&self, token: FencingToken) -> bool {
         self.in_use
             .front()
             .is_none_or(|(oldest, _)| *oldest >= token)

@@ -41,17 +41,17 @@ enum State<S: Service<Req>, Req> {
 struct Running<S: Service<Req>, Req> {
     #[pin]
     work: Guarded<Call<S, Req>>,
-    tally: Tally<Shared>,
+    call_guard: Tally<Shared>,
 }
 
 impl<S: Service<Req>, Req> ResponseFuture<S, Req> {
-    pub(super) const fn running(work: Guarded<Call<S, Req>>, tally: Tally<Shared>) -> Self {
-        let state = State::Running(Running { work, tally });
+    pub(super) const fn running(work: Guarded<Call<S, Req>>, call_guard: Tally<Shared>) -> Self {
+        let state = State::Running(Running { work, call_guard });
         Self { state }
     }
 
-    pub(super) const fn unbound(call: Call<S, Req>, tally: Tally<Shared>) -> Self {
-        let state = State::Unbound(call, tally);
+    pub(super) const fn unbound(call: Call<S, Req>, call_guard: Tally<Shared>) -> Self {
+        let state = State::Unbound(call, call_guard);
         Self { state }
     }
 
@@ -76,9 +76,9 @@ where
         let mut state = self.project().state;
         let response = match state.as_mut().project() {
             StateProjection::Running(running) => ready!(running.poll_response(cx)),
-            StateProjection::Unbound(call, tally) => {
+            StateProjection::Unbound(call, call_guard) => {
                 let result = ready!(call.poll(cx));
-                tally.answered(&result);
+                call_guard.answered(&result);
                 result
             }
             StateProjection::Ended(error) => Err(error.take().expect("polled after ready")),
@@ -101,21 +101,21 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Result<S::Response, S::Error>> {
         let mut this = self.project();
-        let tally = this.tally;
-        let rejection = match ready!(this.work.as_mut().poll_keeping(cx)) {
+        let call_guard = this.call_guard;
+        let rejection = match ready!(this.work.as_mut().poll_and_keep_inner(cx)) {
             // The process may have been suspended since the term was checked, so the response may
             // be stale.
             Ok(Ok(_)) if !this.work.term().is_valid() => {
-                reject(tally, Kind::LeadershipLost, Executed::Yes)
+                reject(call_guard, Kind::LeadershipLost, Executed::Yes)
             }
             Ok(result) => {
-                tally.answered(&result);
+                call_guard.answered(&result);
                 return Poll::Ready(result);
             }
             Err(_) if this.work.inner().is_some_and(Call::has_started) => {
-                reject(tally, Kind::LeadershipLost, Executed::Unknown)
+                reject(call_guard, Kind::LeadershipLost, Executed::Unknown)
             }
-            Err(_) => reject(tally, Kind::NotLeader, Executed::No),
+            Err(_) => reject(call_guard, Kind::NotLeader, Executed::No),
         };
         Poll::Ready(Err(rejection.into()))
     }

@@ -131,7 +131,7 @@ pub struct LeaderLayer {
 #[derive(Debug)]
 pub(super) struct Shared {
     calls: Calls,
-    pub(super) seat: Box<dyn Seat>,
+    pub(super) leadership: Box<dyn Seat>,
     /// Separate from the settings, so that a rejected call costs no locked operation more.
     pub(super) switch: Toggle,
     settings: Settings<LeaderConfig>,
@@ -151,9 +151,11 @@ impl Shared {
 }
 
 /// Counts a rejection and creates it, with the current leader in its source.
-pub(super) fn reject(tally: &mut Tally<Shared>, kind: Kind, executed: Executed) -> Rejection {
-    let hint = NotLeader::new(tally.seat.leader());
-    tally.reject(kind, executed).with_source(Arc::new(hint))
+pub(super) fn reject(call_guard: &mut Tally<Shared>, kind: Kind, executed: Executed) -> Rejection {
+    let hint = NotLeader::new(call_guard.leadership.leader());
+    call_guard
+        .reject(kind, executed)
+        .with_source(Arc::new(hint))
 }
 
 impl LeaderLayer {
@@ -170,10 +172,10 @@ impl LeaderLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate(&seat.timing())?;
-        let scope = Scope::new("leader", name.into());
+        let labels = Scope::new("leader", name.into());
         let shared = Shared {
-            calls: Calls::new(scope, &[Kind::NotLeader, Kind::LeadershipLost]),
-            seat: Box::new(seat),
+            calls: Calls::new(labels, &[Kind::NotLeader, Kind::LeadershipLost]),
+            leadership: Box::new(seat),
             switch: Toggle::new(config.enabled),
             settings: Settings::new(config),
         };
@@ -242,22 +244,22 @@ impl Steer for LeaderHandle {
     }
 
     fn figures(&self, _: Instant) -> Option<Figures> {
-        let term = self.shared.seat.term().filter(Term::is_valid);
+        let term = self.shared.leadership.term().filter(Term::is_valid);
         let term = term.map(|term| term.token().number());
-        let leader = self.shared.seat.leader().map(|node| node.0);
+        let leader = self.shared.leadership.leader().map(|node| node.0);
         let text = match (term, leader) {
             (Some(term), _) => format!("this node, term {term}"),
             (None, Some(leader)) => format!("node {leader}"),
             (None, None) => "not known".to_owned(),
         };
-        let figures = Figures::new("leader", text)
+        let stats = Figures::new("leader", text)
             .note(!self.config().enabled, "; off: every node runs requests")
             .value("leads", term.is_some());
-        Some(figures.value("term", term).value("leader", leader))
+        Some(stats.value("term", term).value("leader", leader))
     }
 
     fn check(&self, config: &LeaderConfig) -> Result<(), ConfigError> {
-        config.validate(&self.shared.seat.timing())
+        config.validate(&self.shared.leadership.timing())
     }
 }
 
@@ -280,11 +282,11 @@ pub trait Seat: Debug + Send + Sync + 'static {
 /// does not keep the election running. After the election has ended, the node counts as a follower.
 impl Seat for LeadershipWatch {
     fn term(&self) -> Option<Term> {
-        self.now().term().cloned()
+        self.peek().term().cloned()
     }
 
     fn leader(&self) -> Option<NodeId> {
-        match &*self.now() {
+        match &*self.peek() {
             Leadership::Follower { leader } => *leader,
             _ => None,
         }

@@ -50,57 +50,57 @@ where
     }
 
     fn call(&mut self, mut request: Req) -> Self::Future {
-        let mut tally = Tally::new(&self.shared);
+        let mut call_guard = Tally::new(&self.shared);
         if !self.shared.switch.is_on() {
             // A handler may forward the field to the resource, which trusts it.
             request.remove(FencingToken::FIELD);
-            return match self.begin(request) {
-                Ok(call) => LeaderFuture::unbound(call, tally),
-                Err(error) => Self::failed(error, &mut tally),
+            return match self.call_inner(request) {
+                Ok(call) => LeaderFuture::unbound(call, call_guard),
+                Err(error) => Self::failed(error, &mut call_guard),
             };
         }
-        let Some(term) = self.shared.seat.term() else {
-            return Self::rejected(&mut tally);
+        let Some(term) = self.shared.leadership.term() else {
+            return Self::rejected(&mut call_guard);
         };
         // Register the call before checking the term. From here on, a resigning leader waits for
         // it.
-        let work = term.begin();
+        let work = term.begin_work();
         if !self.shared.may_start(term.remaining()) {
-            return Self::rejected(&mut tally);
+            return Self::rejected(&mut call_guard);
         }
         // Replaces any value that the client sent.
         term.token().write(&mut request);
         request.attach(term.token());
         request.attach(term);
-        match self.begin(request) {
-            Ok(call) => LeaderFuture::running(work.run(call), tally),
-            Err(error) => Self::failed(error, &mut tally),
+        match self.call_inner(request) {
+            Ok(call) => LeaderFuture::running(work.run(call), call_guard),
+            Err(error) => Self::failed(error, &mut call_guard),
         }
     }
 }
 
 impl<S: Clone> LeaderOnly<S> {
-    fn rejected<Req>(tally: &mut Tally<Shared>) -> LeaderFuture<S, Req>
+    fn rejected<Req>(call_guard: &mut Tally<Shared>) -> LeaderFuture<S, Req>
     where
         S: Service<Req>,
         S::Error: StackError,
     {
-        let rejection = reject(tally, Kind::NotLeader, Executed::No);
+        let rejection = reject(call_guard, Kind::NotLeader, Executed::No);
         LeaderFuture::ended(rejection.into())
     }
 
     /// Returns the error of an inner service that could not become ready.
-    fn failed<Req>(error: S::Error, tally: &mut Tally<Shared>) -> LeaderFuture<S, Req>
+    fn failed<Req>(error: S::Error, call_guard: &mut Tally<Shared>) -> LeaderFuture<S, Req>
     where
         S: Service<Req>,
     {
-        tally.end(End::Error);
+        call_guard.end(End::Error);
         LeaderFuture::ended(error)
     }
 
     /// Calls the inner service if it is ready now. Otherwise the returned future waits until it is
     /// ready.
-    fn begin<Req>(&mut self, request: Req) -> Result<Call<S, Req>, S::Error>
+    fn call_inner<Req>(&mut self, request: Req) -> Result<Call<S, Req>, S::Error>
     where
         S: Service<Req>,
     {

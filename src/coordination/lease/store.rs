@@ -150,14 +150,16 @@ impl fmt::Display for RenewError {
     }
 }
 
-fn below(source: Option<&Arc<dyn StdError + Send + Sync>>) -> Option<&(dyn StdError + 'static)> {
+fn as_source(
+    source: Option<&Arc<dyn StdError + Send + Sync>>,
+) -> Option<&(dyn StdError + 'static)> {
     source.map(|source| &**source as &(dyn StdError + 'static))
 }
 
 impl StdError for AcquireError {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
-            Self::Unavailable { source, .. } => below(source.as_ref()),
+            Self::Unavailable { source, .. } => as_source(source.as_ref()),
             Self::Taken { .. } | Self::Exhausted => None,
         }
     }
@@ -166,7 +168,7 @@ impl StdError for AcquireError {
 impl StdError for RenewError {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
-            Self::Unknown { source } => below(source.as_ref()),
+            Self::Unknown { source } => as_source(source.as_ref()),
             Self::Lost => None,
         }
     }

@@ -24,7 +24,7 @@ pub(super) struct Attempt {
     /// At least one acceptor will never agree to this attempt.
     pub(super) has_permanent_nack: bool,
     /// The other lease with the longest remaining time, as reported by acceptors.
-    pub(super) taken: Option<Live>,
+    pub(super) blocking_lease: Option<Live>,
     pub(super) jitter: u64,
     pub(super) phase: Phase,
 }
@@ -55,16 +55,16 @@ impl Attempt {
             || nack.high.is_some_and(is_taken)
     }
 
-    pub(super) fn record_taken(&mut self, live: Live) {
-        self.taken = self
-            .taken
-            .filter(|taken| taken.remaining >= live.remaining)
+    pub(super) fn record_blocking_lease(&mut self, live: Live) {
+        self.blocking_lease = self
+            .blocking_lease
+            .filter(|blocking_lease| blocking_lease.remaining >= live.remaining)
             .or(Some(live));
     }
 
     /// The reason to report when too many acceptors have rejected the attempt.
     pub(super) fn failure(&self) -> Abandoned {
-        match self.taken {
+        match self.blocking_lease {
             Some(live) => Abandoned::Taken {
                 by: live.ballot.owner(),
             },

@@ -50,7 +50,7 @@ pub struct Proposer {
     pub(super) attempt: Option<Attempt>,
     pub(super) held: Option<HeldLease>,
     /// When the attempt sends its message again.
-    next: Moment,
+    resend_at: Moment,
 }
 
 impl Proposer {
@@ -66,7 +66,7 @@ impl Proposer {
             failures: 0,
             attempt: None,
             held: None,
-            next: Moment::ORIGIN,
+            resend_at: Moment::ORIGIN,
         }
     }
 
@@ -104,7 +104,7 @@ impl Proposer {
     /// attempts.
     pub fn wakes(&self) -> Option<Moment> {
         self.attempt
-            .map(|attempt| self.deadline(&attempt).min(self.next))
+            .map(|attempt| self.deadline(&attempt).min(self.resend_at))
     }
 
     /// Starts an attempt, and replaces a running one. It renews the lease if one is held, and
@@ -148,7 +148,7 @@ impl Proposer {
             return Err(self.abandon(Abandoned::Exhausted, jitter));
         };
         self.counter = counter;
-        self.next = now.after(self.timing.again(jitter));
+        self.resend_at = now.after(self.timing.retry_interval(jitter));
         let attempt = Attempt {
             ballot: Ballot {
                 counter,
@@ -160,7 +160,7 @@ impl Proposer {
             votes: Votes::default(),
             rejections: Votes::default(),
             has_permanent_nack: false,
-            taken: None,
+            blocking_lease: None,
             jitter,
             phase: Phase::Prepare { high: None },
         };
@@ -171,7 +171,7 @@ impl Proposer {
     /// Handles a reply that arrived at `now`.
     pub fn handle(&mut self, reply: Reply, now: Moment) -> Step {
         if let Reply::Nack(nack) = reply {
-            self.learn(nack);
+            self.apply_nack_hints(nack);
         }
         self.drop_expired_lease(now);
         let ballot = match reply {
@@ -209,14 +209,14 @@ impl Proposer {
         if let Some(why) = self.expired(&attempt, now) {
             return self.abandon(why, jitter);
         }
-        if now < self.next {
+        if now < self.resend_at {
             return Step::NONE;
         }
         // I7.
         if attempt.has_permanent_nack && attempt.base.is_none() {
             return self.abandon(attempt.failure(), jitter);
         }
-        self.next = now.after(self.timing.again(jitter));
+        self.resend_at = now.after(self.timing.retry_interval(jitter));
         Step::send(attempt.message(self.timing.ttl()))
     }
 
@@ -251,7 +251,7 @@ impl Proposer {
         match live {
             Some(live) if !self.may_replace(&attempt, live) => {
                 attempt.rejections.add(&self.members, from);
-                attempt.record_taken(live);
+                attempt.record_blocking_lease(live);
             }
             _ => {
                 attempt.votes.add(&self.members, from);
@@ -323,7 +323,7 @@ impl Proposer {
         attempt.rejections.add(&self.members, nack.from);
         attempt.has_permanent_nack |= attempt.is_permanent(nack);
         if let Some(live) = nack.live.filter(|live| live.ballot.owner() != self.me) {
-            attempt.record_taken(live);
+            attempt.record_blocking_lease(live);
         }
         self.attempt = Some(attempt);
         if attempt.rejections.blocks_quorum(&self.members) {
@@ -333,7 +333,7 @@ impl Proposer {
     }
 
     /// I6.
-    fn learn(&mut self, nack: Nack) {
+    fn apply_nack_hints(&mut self, nack: Nack) {
         if nack.ballot.owner() != self.me || !self.members.ids().contains(&nack.from) {
             return;
         }
@@ -397,11 +397,11 @@ impl Proposer {
         };
         // The remaining time is a hint from an acceptor. It is limited to the longest time that a
         // lease can last.
-        let taken = attempt.and_then(|attempt| attempt.taken);
-        let taken = taken.map_or(Duration::ZERO, |live| {
+        let blocking_lease = attempt.and_then(|attempt| attempt.blocking_lease);
+        let blocking_lease = blocking_lease.map_or(Duration::ZERO, |live| {
             live.remaining.min(self.timing.held())
         });
-        let retry = taken.saturating_add(random_part(self.backoff(), jitter));
+        let retry = blocking_lease.saturating_add(random_part(self.backoff(), jitter));
         // I5: a lease that only some acceptors granted is useless, so it is released. While this
         //     proposer holds the lease, their grants may protect it and must stay.
         let granted = attempt

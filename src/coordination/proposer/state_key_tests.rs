@@ -46,7 +46,7 @@ impl Proposer {
             failures: _,
             attempt,
             held,
-            next: _,
+            resend_at: _,
         } = *self;
         let attempt = attempt.map(|attempt| {
             let (phase, token) = match attempt.phase {
@@ -57,8 +57,8 @@ impl Proposer {
                 ballot: attempt.ballot,
                 left: attempt.ends.since(now),
                 base: attempt.base,
-                votes: self.places(attempt.votes),
-                rejections: self.places(attempt.rejections),
+                votes: self.vote_bits(attempt.votes),
+                rejections: self.vote_bits(attempt.rejections),
                 has_permanent_nack: attempt.has_permanent_nack,
                 phase,
                 token,
@@ -74,17 +74,17 @@ impl Proposer {
     }
 
     /// The lease, even if it has ended.
-    pub(in crate::coordination) fn holding(&self) -> Option<(Ballot, FencingToken)> {
+    pub(in crate::coordination) fn held_lease(&self) -> Option<(Ballot, FencingToken)> {
         self.held.map(|held| (held.ballot, held.token))
     }
 
     /// The highest counter and token, which rejections can raise.
-    pub(in crate::coordination) const fn knows(&self) -> (u64, Option<FencingToken>) {
+    pub(in crate::coordination) const fn highest_seen(&self) -> (u64, Option<FencingToken>) {
         (self.counter, self.floor)
     }
 
     /// The running attempt, and the replies that it waits for.
-    pub(in crate::coordination) fn waits(&self) -> Option<(Ballot, ReplyKind)> {
+    pub(in crate::coordination) fn awaited_replies(&self) -> Option<(Ballot, ReplyKind)> {
         self.attempt.map(|attempt| match attempt.phase {
             Phase::Prepare { .. } => (attempt.ballot, ReplyKind::Promises),
             Phase::Accept { .. } => (attempt.ballot, ReplyKind::Grants),
@@ -95,29 +95,32 @@ impl Proposer {
     pub(in crate::coordination) fn voters(&self) -> (u64, u64) {
         let attempt = self.attempt;
         attempt.map_or((0, 0), |attempt| {
-            (self.places(attempt.votes), self.places(attempt.rejections))
+            (
+                self.vote_bits(attempt.votes),
+                self.vote_bits(attempt.rejections),
+            )
         })
     }
 
     /// Returns the same proposer with reordered acceptors: the one at index `i` moves to `to[i]`.
-    pub(in crate::coordination) fn renamed(&self, to: &[usize]) -> Self {
-        let mut renamed = self.clone();
-        let rename = |votes: Votes| {
-            let mut renamed = Votes::default();
-            let places = self.places(votes);
-            for (_, &to) in to.iter().enumerate().filter(|(i, _)| places >> i & 1 == 1) {
-                renamed.add(&self.members, self.members.ids()[to]);
+    pub(in crate::coordination) fn with_reordered_acceptors(&self, to: &[usize]) -> Self {
+        let mut reordered = self.clone();
+        let reorder = |votes: Votes| {
+            let mut reordered = Votes::default();
+            let bits = self.vote_bits(votes);
+            for (_, &to) in to.iter().enumerate().filter(|(i, _)| bits >> i & 1 == 1) {
+                reordered.add(&self.members, self.members.ids()[to]);
             }
-            renamed
+            reordered
         };
-        if let Some(attempt) = &mut renamed.attempt {
-            attempt.votes = rename(attempt.votes);
-            attempt.rejections = rename(attempt.rejections);
+        if let Some(attempt) = &mut reordered.attempt {
+            attempt.votes = reorder(attempt.votes);
+            attempt.rejections = reorder(attempt.rejections);
         }
-        renamed
+        reordered
     }
 
-    fn places(&self, votes: Votes) -> u64 {
+    fn vote_bits(&self, votes: Votes) -> u64 {
         let has = |id: &AcceptorId| {
             let mut others = votes;
             others.remove(&self.members, *id);
@@ -125,6 +128,6 @@ impl Proposer {
         };
         let ids = self.members.ids().iter().enumerate();
         ids.filter(|(_, id)| has(id))
-            .fold(0, |places, (at, _)| places | 1 << at)
+            .fold(0, |bits, (at, _)| bits | 1 << at)
     }
 }

@@ -14,14 +14,14 @@ use crate::coordination::{
 
 impl Proposer {
     /// The ballot of the attempt that got the lease.
-    pub(in crate::coordination) fn held_by(&self) -> Option<Ballot> {
+    pub(in crate::coordination) fn held_ballot(&self) -> Option<Ballot> {
         self.held.map(|held| held.ballot)
     }
 }
 
 const MS: Duration = Duration::from_millis(1);
 /// The middle of the range, for which jitter changes nothing.
-const EVEN: u64 = 1 << 63;
+const NO_JITTER: u64 = 1 << 63;
 
 fn at(ms: u32) -> Moment {
     Moment::from_origin(MS * ms)
@@ -85,7 +85,7 @@ fn nack(ballot: Ballot, from: u32, promised: u64, high: u64) -> Reply {
 }
 
 /// Delivers promises of acceptors 0 and 1, and returns the token that is requested.
-fn promised(
+fn deliver_promises(
     proposer: &mut Proposer,
     ballot: Ballot,
     live: Option<Live>,
@@ -106,16 +106,16 @@ fn promised(
 }
 
 /// Elects the proposer with an attempt that starts at the origin and succeeds at `now`.
-fn elected(proposer: &mut Proposer, now: Moment) -> Ballot {
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(proposer, ballot, None, 0, now);
+fn elect(proposer: &mut Proposer, now: Moment) -> Ballot {
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(proposer, ballot, None, 0, now);
     assert_eq!(proposer.handle(accepted(ballot, 0), now), Step::NONE);
     let step = proposer.handle(accepted(ballot, 1), now);
     assert!(matches!(step.event, Some(Event::Elected(_))), "{step:?}");
     ballot
 }
 
-fn why(step: Step) -> Abandoned {
+fn abandon_reason(step: Step) -> Abandoned {
     match step.event {
         Some(Event::Abandoned { why, .. }) => why,
         other => panic!("expected a failed attempt, got {other:?}"),
@@ -125,7 +125,7 @@ fn why(step: Step) -> Abandoned {
 #[test]
 fn i1_lease_time_counts_from_before_the_request() {
     let mut proposer = proposer();
-    elected(&mut proposer, at(300));
+    elect(&mut proposer, at(300));
     let grant = proposer.grant(at(300)).unwrap();
     assert_eq!(
         (grant.token, grant.usable_until, grant.ends),
@@ -144,34 +144,38 @@ fn i1_late_majority_is_ignored() {
     for late in [900, 999, 1000, u32::MAX] {
         let mut proposer = proposer();
         let ballot = ballot_of(proposer.start(Moment::ORIGIN, 0));
-        promised(&mut proposer, ballot, None, 0, at(899));
+        deliver_promises(&mut proposer, ballot, None, 0, at(899));
         let _ = proposer.handle(accepted(ballot, 0), at(899));
         let step = proposer.handle(accepted(ballot, 1), at(late));
-        assert_eq!(why(step), Abandoned::TimedOut, "{late}");
+        assert_eq!(abandon_reason(step), Abandoned::TimedOut, "{late}");
         assert!(proposer.held_until().is_none());
     }
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, 0));
     let step = proposer.handle(promise(ballot, 0, None, 0), at(1000));
-    assert_eq!(why(step), Abandoned::TimedOut);
+    assert_eq!(abandon_reason(step), Abandoned::TimedOut);
 }
 
 #[test]
 fn i2_new_term_uses_a_token_above_all_known_ones() {
-    let ask = |proposer: &mut Proposer, high| {
+    let request_token = |proposer: &mut Proposer, high| {
         let ballot = ballot_of(proposer.start(Moment::ORIGIN, 0));
-        promised(proposer, ballot, None, high, Moment::ORIGIN)
+        deliver_promises(proposer, ballot, None, high, Moment::ORIGIN)
     };
     let mut one = proposer();
-    assert_eq!(ask(&mut one, 0), 1);
-    assert_eq!(ask(&mut one, 0), 2, "the first token was already requested");
-    assert_eq!(ask(&mut one, 7), 8);
+    assert_eq!(request_token(&mut one, 0), 1);
+    assert_eq!(
+        request_token(&mut one, 0),
+        2,
+        "the first token was already requested"
+    );
+    assert_eq!(request_token(&mut one, 7), 8);
     one.raise_floor(token(40));
     one.raise_floor(token(30));
-    assert_eq!(ask(&mut one, 7), 41);
+    assert_eq!(request_token(&mut one, 7), 41);
     let ballot = ballot_of(one.start(Moment::ORIGIN, 0));
     let _ = one.handle(nack(ballot, 2, 0, 50), Moment::ORIGIN);
-    assert_eq!(ask(&mut one, 7), 51);
+    assert_eq!(request_token(&mut one, 7), 51);
 }
 
 #[test]
@@ -180,24 +184,30 @@ fn attempt_fails_after_the_last_token_or_ballot() {
     let ballot = ballot_of(one.start(Moment::ORIGIN, 0));
     let _ = one.handle(promise(ballot, 0, None, u64::MAX - 1), Moment::ORIGIN);
     let step = one.handle(promise(ballot, 1, None, u64::MAX), Moment::ORIGIN);
-    assert_eq!((step.send, why(step)), (None, Abandoned::Exhausted));
+    assert_eq!(
+        (step.send, abandon_reason(step)),
+        (None, Abandoned::Exhausted)
+    );
 
     let mut two = proposer();
-    elected(&mut two, at(0));
+    elect(&mut two, at(0));
     two.counter = u64::MAX;
     let step = two.start(at(1), 0);
-    assert_eq!((step.send, why(step)), (None, Abandoned::Exhausted));
+    assert_eq!(
+        (step.send, abandon_reason(step)),
+        (None, Abandoned::Exhausted)
+    );
     assert!(two.grant(at(1)).is_some());
 }
 
 #[test]
 fn impossibly_high_ballot_is_ignored() {
-    for wrong in [MAX_COUNTER + 1, u64::MAX] {
+    for invalid in [MAX_COUNTER + 1, u64::MAX] {
         let mut proposer = proposer();
-        let ballot = elected(&mut proposer, at(0));
-        let _ = proposer.handle(nack(ballot, 0, wrong, 0), at(0));
+        let ballot = elect(&mut proposer, at(0));
+        let _ = proposer.handle(nack(ballot, 0, invalid, 0), at(0));
         proposer.outrank(Ballot {
-            counter: wrong,
+            counter: invalid,
             owner: OTHER,
         });
         let next = ballot_of(proposer.start(at(1), 0));
@@ -210,14 +220,17 @@ fn impossibly_high_ballot_is_ignored() {
 #[test]
 fn i3_renewal_keeps_the_token_despite_its_own_lease() {
     let mut proposer = proposer();
-    let held = elected(&mut proposer, at(0));
-    let renewal = ballot_of(proposer.start(at(334), EVEN));
+    let held = elect(&mut proposer, at(0));
+    let renewal = ballot_of(proposer.start(at(334), NO_JITTER));
     assert!(renewal > held);
     let live = Some(Live {
         ballot: held,
         remaining: 600 * MS,
     });
-    assert_eq!(promised(&mut proposer, renewal, live, 9, at(340)), 1);
+    assert_eq!(
+        deliver_promises(&mut proposer, renewal, live, 9, at(340)),
+        1
+    );
     let _ = proposer.handle(accepted(renewal, 0), at(340));
     assert_eq!(proposer.grant(at(340)).unwrap().ends, at(1000), "not yet");
     let step = proposer.handle(accepted(renewal, 2), at(350));
@@ -231,16 +244,19 @@ fn i3_renewal_keeps_the_token_despite_its_own_lease() {
 fn i3_renewal_after_the_lease_ended_fails() {
     for late in [900, 999, 1000, 1333, 1334, u32::MAX] {
         let mut proposer = proposer();
-        elected(&mut proposer, at(0));
-        let renewal = ballot_of(proposer.start(at(334), EVEN));
-        promised(&mut proposer, renewal, None, 0, at(340));
+        elect(&mut proposer, at(0));
+        let renewal = ballot_of(proposer.start(at(334), NO_JITTER));
+        deliver_promises(&mut proposer, renewal, None, 0, at(340));
         let _ = proposer.handle(accepted(renewal, 0), at(340));
         let mut by_time = proposer.clone();
         let step = proposer.handle(accepted(renewal, 1), at(late));
-        assert_eq!(why(step), Abandoned::Expiring, "{late}");
+        assert_eq!(abandon_reason(step), Abandoned::Expiring, "{late}");
         assert_eq!(proposer.handle(accepted(renewal, 1), at(late)), Step::NONE);
         assert!(proposer.grant(at(late)).is_none());
-        assert_eq!(why(by_time.tick(at(late), 0)), Abandoned::Expiring);
+        assert_eq!(
+            abandon_reason(by_time.tick(at(late), 0)),
+            Abandoned::Expiring
+        );
     }
 }
 
@@ -272,9 +288,9 @@ fn own_lease_of_a_lost_attempt_blocks_a_new_one() {
 #[test]
 fn own_leases_do_not_block_a_renewal() {
     let mut proposer = proposer();
-    let held = elected(&mut proposer, at(0));
-    let failed = ballot_of(proposer.start(at(334), EVEN));
-    let renewal = ballot_of(proposer.start(at(434), EVEN));
+    let held = elect(&mut proposer, at(0));
+    let failed = ballot_of(proposer.start(at(334), NO_JITTER));
+    let renewal = ballot_of(proposer.start(at(434), NO_JITTER));
     let live = |ballot| {
         Some(Live {
             ballot,
@@ -327,24 +343,27 @@ fn replies_to_other_attempts_are_ignored() {
         owner: OTHER,
         ..ballot
     };
-    for wrong in [old, other] {
+    for invalid in [old, other] {
         for from in 0..3 {
             assert_eq!(
-                proposer.handle(promise(wrong, from, None, 0), at(1)),
+                proposer.handle(promise(invalid, from, None, 0), at(1)),
                 Step::NONE
             );
-            assert_eq!(proposer.handle(accepted(wrong, from), at(1)), Step::NONE);
-            assert_eq!(proposer.handle(nack(wrong, from, 0, 0), at(1)), Step::NONE);
+            assert_eq!(proposer.handle(accepted(invalid, from), at(1)), Step::NONE);
+            assert_eq!(
+                proposer.handle(nack(invalid, from, 0, 0), at(1)),
+                Step::NONE
+            );
         }
     }
-    promised(&mut proposer, ballot, None, 0, at(1));
+    deliver_promises(&mut proposer, ballot, None, 0, at(1));
 }
 
 #[test]
 fn i6_rejection_raises_the_next_ballot_and_keeps_the_lease() {
     let mut proposer = proposer();
-    elected(&mut proposer, at(0));
-    let renewal = ballot_of(proposer.start(at(334), EVEN));
+    elect(&mut proposer, at(0));
+    let renewal = ballot_of(proposer.start(at(334), NO_JITTER));
     assert_eq!(proposer.handle(nack(renewal, 0, 9, 0), at(340)), Step::NONE);
     assert_eq!(
         proposer.handle(nack(renewal, 0, 9, 0), at(340)),
@@ -352,18 +371,18 @@ fn i6_rejection_raises_the_next_ballot_and_keeps_the_lease() {
         "twice"
     );
     assert_eq!(
-        why(proposer.handle(nack(renewal, 1, 20, 0), at(340))),
+        abandon_reason(proposer.handle(nack(renewal, 1, 20, 0), at(340))),
         Abandoned::Refused
     );
     assert!(proposer.grant(at(340)).is_some());
-    assert_eq!(ballot_of(proposer.start(at(434), EVEN)).counter, 21);
+    assert_eq!(ballot_of(proposer.start(at(434), NO_JITTER)).counter, 21);
 
     let _ = proposer.handle(nack(renewal, 9, 99, 99), at(440));
     assert_eq!(proposer.counter, 21, "hints of non-members are ignored");
 }
 
 #[test]
-fn promise_after_rejection_counts_and_phases_start_clean() {
+fn promise_replaces_rejection_and_new_phase_resets_votes() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, 0));
     let other = Ballot {
@@ -387,5 +406,5 @@ fn promise_after_rejection_counts_and_phases_start_clean() {
     assert!(step.send.is_some(), "two of three acceptors agreed");
     assert_eq!(proposer.handle(nack(ballot, 0, 0, 0), at(3)), Step::NONE);
     let step = proposer.handle(nack(ballot, 1, 0, 0), at(3));
-    assert_eq!(why(step), Abandoned::Taken { by: OTHER });
+    assert_eq!(abandon_reason(step), Abandoned::Taken { by: OTHER });
 }

@@ -80,7 +80,7 @@ impl AcceptorService {
         store: Arc<dyn TokenStore>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let scope = Scope::new("acceptor", resource.clone());
+        let labels = Scope::new("acceptor", resource.clone());
         let id = acceptor.id();
         let state = AcceptorState {
             acceptor,
@@ -91,8 +91,8 @@ impl AcceptorService {
             state: Arc::new(Mutex::new(state)),
             store,
             clock,
-            waiters: Waiters::new(&scope),
-            scope,
+            waiters: Waiters::new(&labels),
+            labels,
         };
         Self {
             id,
@@ -166,7 +166,7 @@ impl Future for AcceptorFuture {
                 }
                 match request.ask {
                     Ask::Message(message) => match shared.try_handle(message) {
-                        Some(answer) => return Poll::Ready(answer),
+                        Some(response) => return Poll::Ready(response),
                         None => Box::pin(shared.handle_in_order(message)),
                     },
                     Ask::Wait { within } => Box::pin(wait(shared, within)),
@@ -175,8 +175,8 @@ impl Future for AcceptorFuture {
             State::Waiting(future) => future,
             State::Done => panic!("`AcceptorFuture` was polled after it completed"),
         };
-        if let Poll::Ready(answer) = future.as_mut().poll(cx) {
-            return Poll::Ready(answer);
+        if let Poll::Ready(response) = future.as_mut().poll(cx) {
+            return Poll::Ready(response);
         }
         self.state = State::Waiting(future);
         Poll::Pending

@@ -49,24 +49,24 @@ where
     }
 
     /// Sends a request to every acceptor, and drops the running calls.
-    pub(super) fn ask_all(&mut self, ask: Ask) {
-        self.ask_where(ask, |_| true);
+    pub(super) fn send_to_all(&mut self, ask: Ask) {
+        self.send_where(ask, |_| true);
     }
 
     /// Sends a request to every acceptor without a running call.
-    pub(super) fn ask_idle(&mut self, ask: Ask) {
-        self.ask_where(ask, |client| !client.is_busy());
+    pub(super) fn send_to_idle(&mut self, ask: Ask) {
+        self.send_where(ask, |client| !client.is_busy());
     }
 
     /// Sends a request to one acceptor, unless a call to it is running.
-    pub(super) fn ask_one(&mut self, id: AcceptorId, ask: Ask) {
-        self.ask_where(ask, |client| client.id == id && !client.is_busy());
+    pub(super) fn send_to_one(&mut self, id: AcceptorId, ask: Ask) {
+        self.send_where(ask, |client| client.id == id && !client.is_busy());
     }
 
-    fn ask_where(&mut self, ask: Ask, which: impl Fn(&AcceptorClient<S>) -> bool) {
-        for client in self.all.iter_mut().filter(|client| which(client)) {
+    fn send_where(&mut self, ask: Ask, is_selected: impl Fn(&AcceptorClient<S>) -> bool) {
+        for client in self.all.iter_mut().filter(|client| is_selected(client)) {
             let resource = self.resource.clone();
-            client.as_mut().ask(LeaseRequest { resource, ask });
+            client.as_mut().start_call(LeaseRequest { resource, ask });
         }
     }
 
@@ -75,34 +75,34 @@ where
     }
 
     /// Returns the next response from any acceptor. Pending while there is no call.
-    pub(super) fn poll_answer(
+    pub(super) fn poll_response(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<(AcceptorId, Result<LeaseResponse, Cause>)> {
         for client in &mut self.all {
-            if let Poll::Ready(answer) = client.as_mut().poll_answer(cx) {
+            if let Poll::Ready(response) = client.as_mut().poll_response(cx) {
                 let id = client.id;
                 // The response has the id of another acceptor, so the configured ids are wrong.
                 // Ignore its content.
-                let answer = answer.and_then(|answer| {
-                    if answer.is_from(id) {
-                        Ok(answer)
+                let response = response.and_then(|response| {
+                    if response.is_from(id) {
+                        Ok(response)
                     } else {
                         Err(Arc::new(WrongAcceptor(id)) as Cause)
                     }
                 });
-                if answer.is_err() {
+                if response.is_err() {
                     self.errors.increment(1);
                 }
-                return Poll::Ready((id, answer));
+                return Poll::Ready((id, response));
             }
         }
         Poll::Pending
     }
 
-    /// See [`poll_answer`](Self::poll_answer).
-    pub(super) async fn answer(&mut self) -> (AcceptorId, Result<LeaseResponse, Cause>) {
-        poll_fn(|cx| self.poll_answer(cx)).await
+    /// See [`poll_response`](Self::poll_answer).
+    pub(super) async fn next_response(&mut self) -> (AcceptorId, Result<LeaseResponse, Cause>) {
+        poll_fn(|cx| self.poll_response(cx)).await
     }
 }
 
@@ -120,30 +120,30 @@ where
         limit: Duration,
     ) -> Option<BackgroundCalls> {
         poll_fn(|cx| {
-            while self.poll_answer(cx).is_ready() {}
+            while self.poll_response(cx).is_ready() {}
             Poll::Ready(())
         })
         .await;
         if !self.is_busy() {
             return None;
         }
-        let mut rest = Self {
+        let mut background = Self {
             resource: self.resource.clone(),
             errors: self.errors.clone(),
             all: Vec::new(),
         };
         for client in self.all.iter_mut().filter(|client| client.is_busy()) {
             let idle = Box::pin(client.idle_clone());
-            rest.all.push(std::mem::replace(client, idle));
+            background.all.push(std::mem::replace(client, idle));
         }
-        let end = async move {
-            while rest.is_busy() {
-                drop(rest.answer().await);
+        let finish = async move {
+            while background.is_busy() {
+                drop(background.next_response().await);
             }
         };
-        let end = async move { _ = timeout(limit, end).await };
+        let finish = async move { _ = timeout(limit, finish).await };
         let runtime = Handle::try_current().ok()?;
-        Some(runtime.spawn(end))
+        Some(runtime.spawn(finish))
     }
 }
 
@@ -243,19 +243,19 @@ where
     }
 
     /// Starts a call, and drops the running one.
-    fn ask(self: Pin<&mut Self>, request: LeaseRequest) {
+    fn start_call(self: Pin<&mut Self>, request: LeaseRequest) {
         let mut this = self.project();
         let service = this.service.clone();
         this.call.set(Call::Readying(service, Some(request)));
     }
 
     /// Returns the response once. Pending while there is no call.
-    fn poll_answer(
+    fn poll_response(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<LeaseResponse, Cause>> {
         let mut this = self.project();
-        let answer = loop {
+        let response = loop {
             match this.call.as_mut().project() {
                 CallProjection::None => return Poll::Pending,
                 CallProjection::Readying(service, request) => {
@@ -273,6 +273,6 @@ where
             }
         };
         this.call.set(Call::None);
-        Poll::Ready(answer.map_err(|error| Arc::from(error.into())))
+        Poll::Ready(response.map_err(|error| Arc::from(error.into())))
     }
 }

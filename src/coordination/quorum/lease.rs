@@ -15,8 +15,8 @@ use crate::value::{Name, Rng};
 
 use super::attempt::{BackgroundTasks, FailedAttempt};
 use super::clients::AcceptorClients;
-use super::freed::Hints;
 use super::metrics::QuorumMetrics;
+use super::release_hints::ReleaseHints;
 use super::{LeaseRequest, LeaseResponse, QuorumConfig};
 
 /// The lease of one resource, granted by a majority of acceptors.
@@ -81,7 +81,7 @@ pub struct QuorumLease<S: Service<LeaseRequest>> {
     pub(super) members: Members,
     pub(super) proposer: Proposer,
     pub(super) clients: AcceptorClients<S>,
-    pub(super) hints: Hints,
+    pub(super) hints: ReleaseHints,
     pub(super) metrics: QuorumMetrics,
     pub(super) background: BackgroundTasks,
     /// True if the last attempt found that a majority has granted the lease to another node.
@@ -131,7 +131,7 @@ where
             proposer: Proposer::new(owner, members.clone(), timing),
             members,
             clients: AcceptorClients::new(resource, metrics.errors.clone(), acceptors),
-            hints: Hints::new(wait),
+            hints: ReleaseHints::new(wait),
             metrics,
             background: BackgroundTasks::default(),
             found_leader: false,
@@ -239,7 +239,7 @@ where
     }
 
     async fn freed(&mut self) {
-        self.await_freed().await;
+        self.wait_for_release_hint().await;
     }
 }
 

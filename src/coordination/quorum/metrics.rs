@@ -23,21 +23,21 @@ pub(super) enum AttemptOutcome {
 }
 
 impl QuorumMetrics {
-    pub(super) fn new(scope: &Scope) -> Self {
-        let by = |outcome| {
-            scope.counter_by(
+    pub(super) fn new(labels: &Scope) -> Self {
+        let counter_for = |outcome| {
+            labels.counter_by(
                 "mainstay_lease_attempts_total",
                 "Attempts to get or renew a lease, by outcome.",
                 &[("outcome", outcome)],
             )
         };
         Self {
-            elected: by("elected"),
-            renewed: by("renewed"),
-            taken: by("taken"),
-            failed: by("failed"),
-            cancelled: by("cancelled"),
-            errors: scope.counter(
+            elected: counter_for("elected"),
+            renewed: counter_for("renewed"),
+            taken: counter_for("taken"),
+            failed: counter_for("failed"),
+            cancelled: counter_for("cancelled"),
+            errors: labels.counter(
                 "mainstay_lease_transport_errors_total",
                 "Calls to acceptors that failed.",
             ),

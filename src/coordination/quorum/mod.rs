@@ -4,10 +4,10 @@ mod acceptor;
 mod attempt;
 mod clients;
 mod config;
-mod freed;
 mod lease;
 mod metrics;
 mod peer;
+mod release_hints;
 mod request;
 mod shared;
 

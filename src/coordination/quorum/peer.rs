@@ -36,9 +36,9 @@ impl Nodes {
         if let Some((node, _)) = pairs.find(|(one, next)| one == next) {
             return Err(ConfigError::new("nodes", node, "listed only once"));
         }
-        let place = addresses.iter().position(|node| node == me);
-        let not_there = || ConfigError::new("me", format_args!("{me:?}"), "one of the nodes");
-        let me = place.ok_or_else(not_there)?;
+        let index = addresses.iter().position(|node| node == me);
+        let not_listed = || ConfigError::new("me", format_args!("{me:?}"), "one of the nodes");
+        let me = index.ok_or_else(not_listed)?;
         Ok(Self { addresses, me })
     }
 
@@ -56,11 +56,11 @@ impl Nodes {
         R: Future<Output = Result<LeaseResponse, E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        let number = |place: usize| u32::try_from(place.saturating_add(1)).unwrap_or(u32::MAX);
+        let number = |index: usize| u32::try_from(index.saturating_add(1)).unwrap_or(u32::MAX);
         let id = AcceptorId(number(self.me));
         let acceptor = AcceptorService::new(name.clone(), id, timing, tokens, clock.clone());
-        let way = |(place, address): (usize, String)| {
-            let peer = if place == self.me {
+        let to_peer = |(index, address): (usize, String)| {
+            let peer = if index == self.me {
                 Peer::This(acceptor.clone())
             } else {
                 Peer::Other {
@@ -69,9 +69,9 @@ impl Nodes {
                     limit: nth(timing.ttl(), 4),
                 }
             };
-            (AcceptorId(number(place)), peer)
+            (AcceptorId(number(index)), peer)
         };
-        let peers = self.addresses.into_iter().enumerate().map(way);
+        let peers = self.addresses.into_iter().enumerate().map(to_peer);
         let config = QuorumConfig::new(timing).clock(clock);
         let lease = QuorumLease::new(name.clone(), NodeId(number(self.me)), peers, config)?;
         Ok((lease, acceptor))
@@ -108,8 +108,8 @@ where
     fn call(&mut self, request: LeaseRequest) -> Self::Future {
         match self {
             Self::This(acceptor) => {
-                let answer = acceptor.call(request);
-                Box::pin(async { Ok(answer.await?) })
+                let response = acceptor.call(request);
+                Box::pin(async { Ok(response.await?) })
             }
             Self::Other {
                 address,
@@ -121,10 +121,10 @@ where
                     Ask::Message(_) => *limit,
                 };
                 let address = Arc::clone(address);
-                let answer = timeout(limit, send(address.to_string(), request));
+                let response = timeout(limit, send(address.to_string(), request));
                 Box::pin(async move {
-                    match answer.await {
-                        Ok(answer) => answer.map_err(Into::into),
+                    match response.await {
+                        Ok(response) => response.map_err(Into::into),
                         Err(_) => {
                             Err(format!("no response from {address} within {limit:?}").into())
                         }

@@ -22,10 +22,10 @@ fn timing() -> Timing {
 }
 
 fn join(net: &Net, nodes: [&str; 3], me: &str) -> LeaderElection {
-    let (way, own) = (Arc::clone(net), me.to_owned());
+    let (network, own_address) = (Arc::clone(net), me.to_owned());
     let send = move |address: String, request| {
-        let net = way.lock();
-        let acceptor = net.get(&address).filter(|_| net.contains_key(&own));
+        let net = network.lock();
+        let acceptor = net.get(&address).filter(|_| net.contains_key(&own_address));
         let acceptor = acceptor.cloned();
         async move {
             match acceptor {
@@ -37,8 +37,8 @@ fn join(net: &Net, nodes: [&str; 3], me: &str) -> LeaderElection {
     let name = Name::from("invoices");
     let tokens = EphemeralTokenStore::new("invoices");
     let nodes = Nodes::new(nodes, me).unwrap();
-    let made = nodes.connect(&name, timing(), tokens, TokioClock::new(), send);
-    let (lease, acceptor) = made.unwrap();
+    let connected = nodes.connect(&name, timing(), tokens, TokioClock::new(), send);
+    let (lease, acceptor) = connected.unwrap();
     net.lock().insert(me.to_owned(), acceptor);
     LeaderElection::new(name, lease, ElectionConfig::default()).unwrap()
 }
@@ -60,11 +60,15 @@ async fn one_of_three_nodes_leads_with_lists_in_any_order() {
 
     // The leader is disconnected. The other two nodes are a majority.
     net.lock().remove(a);
-    let cut = Instant::now();
+    let disconnected_at = Instant::now();
     let second = three.campaign().await.unwrap();
     assert!(!guard.is_valid());
     assert_eq!(second.token().number(), 2);
-    assert!(cut.elapsed() < 3 * SECOND, "{:?}", cut.elapsed());
+    assert!(
+        disconnected_at.elapsed() < 3 * SECOND,
+        "{:?}",
+        disconnected_at.elapsed()
+    );
     drop(guard);
     assert_eq!(second.resign(SECOND).await, Resigned::Free);
     let last = two.campaign().await.unwrap().token();
@@ -110,13 +114,13 @@ fn invalid_node_lists_are_rejected() {
     let even = Nodes::new(["a", "b"], "a").unwrap();
     let tokens = EphemeralTokenStore::new("invoices");
     let send = |_: String, _| pending::<Result<_, BoxError>>();
-    let made = even.connect(
+    let connected = even.connect(
         &"invoices".into(),
         timing(),
         tokens,
         TokioClock::new(),
         send,
     );
-    let text = made.unwrap_err().to_string();
+    let text = connected.unwrap_err().to_string();
     assert!(text.contains("either one that fails stops"), "{text}");
 }

@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) store: Arc<dyn TokenStore>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) waiters: Waiters,
-    pub(super) scope: Scope,
+    pub(super) labels: Scope,
 }
 
 #[derive(Debug)]
@@ -55,13 +55,13 @@ impl Shared {
     /// `None` and changes nothing.
     pub(super) fn try_handle(&self, message: Message) -> Option<ResponseResult> {
         let mut state = self.state.try_lock().ok()?;
-        let answer = self.handle_without_write(&mut state, message);
+        let response = self.handle_without_write(&mut state, message);
         let frees_lease = self.frees_lease(&state, message);
         drop(state);
         if frees_lease {
             self.waiters.wake_all();
         }
-        answer
+        response
     }
 
     /// Handles the message, and waits for the lock and the disk if necessary. If the future is
@@ -69,13 +69,13 @@ impl Shared {
     /// the write.
     pub(super) async fn handle_in_order(self: Arc<Self>, message: Message) -> ResponseResult {
         let mut state = Arc::clone(&self.state).lock_owned().await;
-        if let Some(answer) = self.handle_without_write(&mut state, message) {
+        if let Some(response) = self.handle_without_write(&mut state, message) {
             let frees_lease = self.frees_lease(&state, message);
             drop(state);
             if frees_lease {
                 self.waiters.wake_all();
             }
-            return answer;
+            return response;
         }
         match Handle::try_current() {
             Ok(runtime) => {
@@ -97,8 +97,8 @@ impl Shared {
             return Some(Err(error));
         }
         let now = self.clock.now();
-        let answer = state.acceptor.handle_without_write(message, now)?;
-        Some(Ok(answer.into()))
+        let response = state.acceptor.handle_without_write(message, now)?;
+        Some(Ok(response.into()))
     }
 
     /// Blocks the thread while the disk writes. Cannot be cancelled once it has begun.
@@ -127,7 +127,7 @@ impl Shared {
         drop(state);
         self.waiters.wake_all();
         event(
-            &self.scope,
+            &self.labels,
             "the acceptor has failed",
             format_args!("token {} could not be stored", record.token),
         );
@@ -157,11 +157,11 @@ pub(super) struct Waiters {
 }
 
 impl Waiters {
-    pub(super) fn new(scope: &Scope) -> Self {
+    pub(super) fn new(labels: &Scope) -> Self {
         Self {
             permits: Semaphore::new(MAX_WAITING),
             changed: watch::Sender::new(()),
-            waiting: scope.gauge(
+            waiting: labels.gauge(
                 "mainstay_acceptor_waits",
                 "Lease requests that wait at an acceptor.",
             ),
@@ -201,8 +201,8 @@ pub(super) async fn wait(shared: Arc<Shared>, within: Duration) -> ResponseResul
         return Ok(LeaseResponse::Silence);
     };
     let _waiting = WaitingGauge::new(&shared.waiters.waiting);
-    let answer = timeout(within, until_free(&shared)).await;
-    answer.unwrap_or(Ok(LeaseResponse::Silence))
+    let response = timeout(within, until_free(&shared)).await;
+    response.unwrap_or(Ok(LeaseResponse::Silence))
 }
 
 async fn until_free(shared: &Shared) -> ResponseResult {

@@ -10,7 +10,7 @@ use super::settings::{Broken, Settings};
 
 pub(super) struct AcceptorNode {
     acceptor: Acceptor,
-    quiet_until: Moment,
+    quarantine_ends: Moment,
     is_volatile: bool,
     /// The nodes that wait for the release of the lease.
     waiting: Vec<(usize, Prepare)>,
@@ -18,16 +18,16 @@ pub(super) struct AcceptorNode {
 }
 
 impl AcceptorNode {
-    pub(super) fn born(settings: &Settings, birth: &Birth<TokenRecord>) -> Self {
+    pub(super) fn new(settings: &Settings, birth: &Birth<TokenRecord>) -> Self {
         let timing = settings.acceptor_timing(birth.node());
         let id = AcceptorId(u32::try_from(birth.node()).unwrap());
         let (is_first, now) = (birth.life() == 0, Moment::from_origin(birth.now()));
-        let must_be_quiet = !is_first && settings.broken != Broken::NoQuarantine;
+        let needs_quarantine = !is_first && settings.broken != Broken::NoQuarantine;
         let record = match *birth.store() {
             Store::Kept(record) => record,
             Store::Lost => None,
         };
-        let acceptor = if must_be_quiet {
+        let acceptor = if needs_quarantine {
             Acceptor::new(id, &timing, record, now)
         } else {
             Acceptor::embedded(id, &timing, record)
@@ -35,8 +35,12 @@ impl AcceptorNode {
         let ends = now.after(timing.quarantine());
         Self {
             acceptor,
-            quiet_until: if must_be_quiet { ends } else { Moment::ORIGIN },
-            is_volatile: settings.broken == Broken::VolatileHigh,
+            quarantine_ends: if needs_quarantine {
+                ends
+            } else {
+                Moment::ORIGIN
+            },
+            is_volatile: settings.broken == Broken::VolatileToken,
             waiting: Vec::new(),
             reports: Vec::new(),
         }
@@ -49,7 +53,7 @@ impl AcceptorNode {
             return;
         };
         let message = match message {
-            NodeMessage::Ask(message) => message,
+            NodeMessage::Request(message) => message,
             NodeMessage::Wait(prepare) => {
                 self.waiting.retain(|waiting| waiting.0 != from);
                 self.waiting.push((from, prepare));
@@ -69,13 +73,13 @@ impl AcceptorNode {
                 write.written()
             }
         };
-        if now < self.quiet_until {
-            self.reports.push(Report::AnsweredInQuarantine);
+        if now < self.quarantine_ends {
+            self.reports.push(Report::RepliedInQuarantine);
         }
         if let Reply::Accepted(accepted) = reply {
             self.reports.push(Report::Granted(accepted));
         }
-        cx.send(from, NodeMessage::Answer(reply));
+        cx.send(from, NodeMessage::Reply(reply));
     }
 
     /// Sends a hint to all waiting nodes if the lease is free.

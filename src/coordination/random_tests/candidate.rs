@@ -8,8 +8,8 @@ use crate::coordination::{
 };
 use crate::test_util::simulator::{Birth, Context, Input};
 
-use super::member::{Member, NodeMessage, Report, below, hits};
-use super::settings::{Broken, Departs, Settings, TTL};
+use super::member::{Member, NodeMessage, Report, percent_chance, random_duration};
+use super::settings::{Broken, PlannedEnd, Settings, TTL};
 
 pub(super) struct Candidate {
     pub(super) proposer: Proposer,
@@ -20,12 +20,12 @@ pub(super) struct Candidate {
     retries_eagerly: bool,
     /// Sends a shorter ttl than it uses.
     understates_ttl: bool,
-    departs: Departs,
+    planned_end: PlannedEnd,
     /// The attempts that may still get the lease, with their start times.
-    begun: [Option<(Ballot, Moment)>; 2],
-    waits: Option<Waiting>,
+    attempts: [Option<(Ballot, Moment)>; 2],
+    waiting: Option<Waiting>,
     /// Requests the lease without the prepare phase after a release hint.
-    seizes: bool,
+    skips_prepare: bool,
     starts_at: Option<Moment>,
     resigns_at: Option<Moment>,
     crashes_at: Option<Moment>,
@@ -43,7 +43,7 @@ struct Waiting {
 }
 
 impl Candidate {
-    pub(super) fn born(settings: &Settings, members: &Members, birth: &Birth<TokenRecord>) -> Self {
+    pub(super) fn new(settings: &Settings, members: &Members, birth: &Birth<TokenRecord>) -> Self {
         let number = birth.node() - settings.acceptors;
         let me = Owner {
             node: NodeId(u32::try_from(number).unwrap()),
@@ -60,11 +60,11 @@ impl Candidate {
                 .has_gate
                 .then_some(settings.acceptors + settings.proposers),
             retries_eagerly: settings.retries_eagerly,
-            understates_ttl: settings.broken == Broken::AnyTtl,
-            departs: settings.departs,
-            begun: [None; 2],
-            waits: None,
-            seizes: settings.seizes,
+            understates_ttl: settings.broken == Broken::UnderstatedTtl,
+            planned_end: settings.planned_end,
+            attempts: [None; 2],
+            waiting: None,
+            skips_prepare: settings.skips_prepare,
             starts_at: Some(Moment::from_origin(birth.now()).after(wait)),
             resigns_at: None,
             crashes_at: None,
@@ -88,67 +88,75 @@ impl Candidate {
     pub(super) fn handle(&mut self, input: Input<NodeMessage>, cx: &mut Context<'_, Member>) {
         self.reports.clear();
         let now = Moment::from_origin(cx.now());
-        let before = self.proposer.grant(now).map(|grant| grant.token);
+        let token_before = self.proposer.grant(now).map(|grant| grant.token);
         match input {
             Input::Message { message, .. } => match message {
-                NodeMessage::Answer(reply) => {
+                NodeMessage::Reply(reply) => {
                     let step = self.proposer.handle(reply, now);
-                    self.follow(step, before, now, cx);
+                    self.apply_step(step, token_before, now, cx);
                 }
-                NodeMessage::Freed(reply) => self.freed(reply, before, now, cx),
-                NodeMessage::Sealed(token) if before == Some(token) => self.writes_at = Some(now),
+                NodeMessage::Freed(reply) => self.handle_release_hint(reply, token_before, now, cx),
+                NodeMessage::Sealed(token) if token_before == Some(token) => {
+                    self.writes_at = Some(now);
+                }
                 _ => {}
             },
-            Input::Wake => self.wake(before, now, cx),
+            Input::Wake => self.wake(token_before, now, cx),
         }
         // I8: checked against the times recorded here, and not against the proposer's own state.
         if let Some(grant) = self.proposer.grant(now) {
-            let ballot = self.proposer.held_by();
-            let begun = self
-                .begun
+            let ballot = self.proposer.held_ballot();
+            let attempt = self
+                .attempts
                 .iter()
                 .flatten()
-                .find(|begun| Some(begun.0) == ballot);
-            let ends = begun.map(|begun| begun.1.after(self.timing.ttl()));
-            let is_right = ends.is_some_and(|ends| now < ends.before(self.timing.margin()));
-            if !is_right || ends != Some(grant.ends) {
-                self.reports.push(Report::Overdue(grant.token));
+                .find(|attempt| Some(attempt.0) == ballot);
+            let ends = attempt.map(|attempt| attempt.1.after(self.timing.ttl()));
+            let is_usable = ends.is_some_and(|ends| now < ends.before(self.timing.margin()));
+            if !is_usable || ends != Some(grant.ends) {
+                self.reports.push(Report::UsedOutsideLease(grant.token));
             }
         }
     }
 
     /// Returns true if its wait requests have arrived, and its next attempt is not due soon.
     pub(super) fn is_waiting(&self, now: Moment) -> bool {
-        let since = self.waits.as_ref().map(|waiting| waiting.since);
-        let asks_at = self.starts_at.unwrap_or(now);
-        since.is_some_and(|since| since.after(TTL / 50) <= now) && asks_at > now.after(TTL / 50)
+        let since = self.waiting.as_ref().map(|waiting| waiting.since);
+        let next_attempt = self.starts_at.unwrap_or(now);
+        since.is_some_and(|since| since.after(TTL / 50) <= now)
+            && next_attempt > now.after(TTL / 50)
     }
 
-    fn wake(&mut self, before: Option<FencingToken>, now: Moment, cx: &mut Context<'_, Member>) {
+    fn wake(
+        &mut self,
+        token_before: Option<FencingToken>,
+        now: Moment,
+        cx: &mut Context<'_, Member>,
+    ) {
         let is_due = |at: Option<Moment>| at.is_some_and(|at| at <= now);
         let jitter = cx.random();
         if is_due(self.crashes_at) {
             return cx.crash();
         }
         if is_due(self.resigns_at) {
-            self.leave();
+            self.end_term();
             let step = self.proposer.resign();
             // Also if the lease had ended before and there was nothing to release.
-            let wait = match self.departs {
-                Departs::Leaving => TTL,
-                _ => below(cx, TTL / 4),
+            let wait = match self.planned_end {
+                PlannedEnd::ResigningLate => TTL,
+                _ => random_duration(cx, TTL / 4),
             };
             self.starts_at = Some(now.after(wait));
-            return self.follow(step, before, now, cx);
+            return self.apply_step(step, token_before, now, cx);
         }
         if is_due(self.writes_at) {
-            self.write(before, now, cx);
+            self.write(token_before, now, cx);
         }
         if is_due(self.starts_at) {
             self.starts_at = None;
             if self.proposer.wakes().is_none() && self.tenure.is_none() {
-                let seizes = self.retries_eagerly && hits(cx, 30);
-                return self.start(seizes, before, now, cx);
+                let skips_prepare = self.retries_eagerly && percent_chance(cx, 30);
+                return self.start(skips_prepare, token_before, now, cx);
             }
         }
         match self
@@ -156,29 +164,29 @@ impl Candidate {
             .as_mut()
             .and_then(|tenure| tenure.due(now, jitter))
         {
-            Some(Due::Renew) => self.start(false, before, now, cx),
+            Some(Due::Renew) => self.start(false, token_before, now, cx),
             Some(Due::Expiring) => {
                 self.writes_at = None;
-                if hits(cx, 50) {
-                    self.resigns_at = Some(now.after(below(cx, TTL / 20)));
+                if percent_chance(cx, 50) {
+                    self.resigns_at = Some(now.after(random_duration(cx, TTL / 20)));
                 }
             }
             Some(Due::Ended) => {
-                self.leave();
-                self.starts_at = Some(now.after(below(cx, TTL / 4)));
+                self.end_term();
+                self.starts_at = Some(now.after(random_duration(cx, TTL / 4)));
             }
             Some(Due::AtRisk) | None => {
                 let step = self.proposer.tick(now, jitter);
-                self.follow(step, before, now, cx);
+                self.apply_step(step, token_before, now, cx);
             }
         }
     }
 
     /// Handles a release hint. With hints from a majority, it starts an attempt.
-    fn freed(
+    fn handle_release_hint(
         &mut self,
         reply: Reply,
-        before: Option<FencingToken>,
+        token_before: Option<FencingToken>,
         now: Moment,
         cx: &mut Context<'_, Member>,
     ) {
@@ -188,8 +196,8 @@ impl Candidate {
             Reply::Accepted(_) => return,
         };
         let step = self.proposer.handle(reply, now);
-        self.follow(step, before, now, cx);
-        let waiting = self.waits.as_mut();
+        self.apply_step(step, token_before, now, cx);
+        let waiting = self.waiting.as_mut();
         let Some(waiting) = waiting.filter(|waiting| waiting.ballot == ballot) else {
             return;
         };
@@ -197,14 +205,14 @@ impl Candidate {
         if usize::try_from(waiting.free_votes.count_ones()).unwrap() <= self.acceptors / 2 {
             return;
         }
-        self.waits = None;
+        self.waiting = None;
         if self.proposer.wakes().is_none() && self.tenure.is_none() {
             self.starts_at = None;
-            self.start(self.seizes, before, now, cx);
+            self.start(self.skips_prepare, token_before, now, cx);
         }
     }
 
-    fn leave(&mut self) {
+    fn end_term(&mut self) {
         self.tenure = None;
         self.resigns_at = None;
         self.writes_at = None;
@@ -212,13 +220,13 @@ impl Candidate {
 
     fn start(
         &mut self,
-        seizes: bool,
-        before: Option<FencingToken>,
+        skips_prepare: bool,
+        token_before: Option<FencingToken>,
         now: Moment,
         cx: &mut Context<'_, Member>,
     ) {
-        self.waits = None;
-        let step = if seizes {
+        self.waiting = None;
+        let step = if skips_prepare {
             self.proposer.seize(now, cx.random())
         } else {
             self.proposer.start(now, cx.random())
@@ -229,21 +237,21 @@ impl Candidate {
             Some(Message::Release(_)) | None => None,
         };
         if let Some(ballot) = ballot {
-            let held = self.proposer.held_by();
+            let held = self.proposer.held_ballot();
             let kept = self
-                .begun
+                .attempts
                 .iter()
                 .flatten()
-                .find(|begun| Some(begun.0) == held);
-            self.begun = [kept.copied(), Some((ballot, now))];
+                .find(|attempt| Some(attempt.0) == held);
+            self.attempts = [kept.copied(), Some((ballot, now))];
         }
-        self.follow(step, before, now, cx);
+        self.apply_step(step, token_before, now, cx);
     }
 
-    fn follow(
+    fn apply_step(
         &mut self,
         step: Step,
-        before: Option<FencingToken>,
+        token_before: Option<FencingToken>,
         now: Moment,
         cx: &mut Context<'_, Member>,
     ) {
@@ -252,30 +260,36 @@ impl Candidate {
                 accept.ttl = accept.ttl.min(TTL);
             }
             for to in 0..self.acceptors {
-                cx.send(to, NodeMessage::Ask(message));
+                cx.send(to, NodeMessage::Request(message));
             }
         }
         let Some(event) = step.event else {
             return;
         };
-        let held = self.proposer.held_by();
-        let by = self
-            .begun
+        let held = self.proposer.held_ballot();
+        let attempt = self
+            .attempts
             .iter()
             .flatten()
-            .find(|begun| Some(begun.0) == held);
-        let by = by.copied();
-        self.reports.push(Report::Changed { event, before, by });
+            .find(|attempt| Some(attempt.0) == held);
+        let attempt = attempt.copied();
+        self.reports.push(Report::Changed {
+            event,
+            token_before,
+            attempt,
+        });
         match event {
             Event::Elected(grant) => {
                 self.tenure = Some(Tenure::new(self.timing, grant, cx.random()));
                 self.starts_at = None;
-                let soon = now.after(TTL + below(cx, 2 * TTL));
-                match self.departs {
-                    Departs::Never => {}
-                    Departs::Resigning(most) => self.resigns_at = Some(now.after(below(cx, most))),
-                    Departs::Leaving => self.resigns_at = Some(soon),
-                    Departs::Crashing => self.crashes_at = Some(soon),
+                let soon = now.after(TTL + random_duration(cx, 2 * TTL));
+                match self.planned_end {
+                    PlannedEnd::Never => {}
+                    PlannedEnd::ResigningWithin(limit) => {
+                        self.resigns_at = Some(now.after(random_duration(cx, limit)));
+                    }
+                    PlannedEnd::ResigningLate => self.resigns_at = Some(soon),
+                    PlannedEnd::Crashing => self.crashes_at = Some(soon),
                 }
                 if let Some(resource) = self.resource {
                     cx.send(resource, NodeMessage::Seal(grant.token));
@@ -286,8 +300,8 @@ impl Candidate {
                 assert!(tenure.renew(grant, now, cx.random()), "{grant:?}");
             }
             Event::Abandoned { retry, why } if self.tenure.is_none() => {
-                if let (Abandoned::Taken { .. }, Some((ballot, _))) = (why, self.begun[1]) {
-                    self.waits = Some(Waiting {
+                if let (Abandoned::Taken { .. }, Some((ballot, _))) = (why, self.attempts[1]) {
+                    self.waiting = Some(Waiting {
                         ballot,
                         since: now,
                         free_votes: 0,
@@ -296,9 +310,9 @@ impl Candidate {
                         cx.send(to, NodeMessage::Wait(Prepare { ballot }));
                     }
                 }
-                let is_eager = self.retries_eagerly && hits(cx, 80);
+                let is_eager = self.retries_eagerly && percent_chance(cx, 80);
                 let wait = if is_eager {
-                    below(cx, TTL / 100)
+                    random_duration(cx, TTL / 100)
                 } else {
                     retry
                 };
@@ -309,11 +323,16 @@ impl Candidate {
     }
 
     /// Sends a write only while the lease is usable. The network may delay the write for any time.
-    fn write(&mut self, before: Option<FencingToken>, now: Moment, cx: &mut Context<'_, Member>) {
+    fn write(
+        &mut self,
+        token_before: Option<FencingToken>,
+        now: Moment,
+        cx: &mut Context<'_, Member>,
+    ) {
         self.writes_at = None;
-        if let (Some(token), Some(resource)) = (before, self.resource) {
+        if let (Some(token), Some(resource)) = (token_before, self.resource) {
             cx.send(resource, NodeMessage::Write(token));
-            self.writes_at = Some(now.after(below(cx, TTL / 5)));
+            self.writes_at = Some(now.after(random_duration(cx, TTL / 5)));
         }
     }
 }

@@ -18,17 +18,17 @@ use super::settings::{Broken, Settings, TTL};
 /// The nodes are in this order: acceptors, proposers, and the resource if there is one.
 pub(super) struct Election {
     settings: Settings,
-    calm_from: Duration,
+    faults_end: Duration,
     members: Members,
     leader: Option<usize>,
-    left: Option<Duration>,
+    leader_left_at: Option<Duration>,
     /// The acceptors that granted each ballot, as bits.
     grants: BTreeMap<Ballot, u64>,
     records: Vec<Option<TokenRecord>>,
     /// The acceptors that lost their disk.
-    are_gone: Vec<bool>,
+    has_lost_disk: Vec<bool>,
     sealed: Option<FencingToken>,
-    has_led_in_calm: bool,
+    has_led_after_faults: bool,
     pub(super) stats: Stats,
 }
 
@@ -43,12 +43,12 @@ pub(super) struct Stats {
     pub(super) rejected: u64,
     pub(super) seals: u64,
     /// Runs that had to have a leader at the end of their calm part.
-    pub(super) settled: u64,
+    pub(super) liveness_checks: u64,
     pub(super) last: Option<FencingToken>,
     /// The time without a leader after the first one had left.
-    pub(super) vacant: Option<Duration>,
+    pub(super) time_without_leader: Option<Duration>,
     /// True if another node was waiting for the release.
-    pub(super) awaited: bool,
+    pub(super) had_waiting_node: bool,
 }
 
 impl AddAssign for Stats {
@@ -60,7 +60,7 @@ impl AddAssign for Stats {
         self.late += other.late;
         self.rejected += other.rejected;
         self.seals += other.seals;
-        self.settled += other.settled;
+        self.liveness_checks += other.liveness_checks;
         self.last = self.last.max(other.last);
     }
 }
@@ -70,15 +70,15 @@ impl Election {
         let ids = (0..settings.acceptors).map(|id| AcceptorId(u32::try_from(id).unwrap()));
         Self {
             settings,
-            calm_from: options.faults_end(),
+            faults_end: options.faults_end(),
             members: Members::new(MembersConfig::new(ids)).unwrap(),
             leader: None,
-            left: None,
+            leader_left_at: None,
             grants: BTreeMap::new(),
             records: vec![None; settings.acceptors + settings.proposers + 1],
-            are_gone: vec![false; settings.acceptors],
+            has_lost_disk: vec![false; settings.acceptors],
             sealed: None,
-            has_led_in_calm: false,
+            has_led_after_faults: false,
             stats: Stats::default(),
         }
     }
@@ -91,26 +91,37 @@ impl Election {
         nodes.filter_map(|node| Some((node, view.machine(node)?.candidate()?)))
     }
 
-    fn report(&mut self, report: Report, of: usize, view: &View<'_, Member>) -> Result<(), String> {
+    fn report(
+        &mut self,
+        report: Report,
+        actor: usize,
+        view: &View<'_, Member>,
+    ) -> Result<(), String> {
         match report {
-            Report::AnsweredInQuarantine => Err("I5: a reply in quarantine".to_owned()),
-            Report::Overdue(token) => Err(format!("I8: {of} uses {token} outside its lease")),
+            Report::RepliedInQuarantine => Err("I5: a reply in quarantine".to_owned()),
+            Report::UsedOutsideLease(token) => {
+                Err(format!("I8: {actor} uses {token} outside its lease"))
+            }
             Report::Granted(accepted) => {
                 *self.grants.entry(accepted.ballot).or_default() |= 1 << accepted.from.0;
                 Ok(())
             }
-            Report::Changed { event, before, by } => match event {
-                Event::Elected(grant) => self.elected(grant, of, by, view),
-                Event::Renewed(grant) if before != Some(grant.token) => {
-                    Err(format!("I3: {} renews {before:?}", grant.token))
+            Report::Changed {
+                event,
+                token_before,
+                attempt,
+            } => match event {
+                Event::Elected(grant) => self.elected(grant, actor, attempt, view),
+                Event::Renewed(grant) if token_before != Some(grant.token) => {
+                    Err(format!("I3: {} renews {token_before:?}", grant.token))
                 }
                 Event::Renewed(grant) => {
                     self.stats.renewals += 1;
-                    self.granted(grant, of, by, view)
+                    self.granted(grant, actor, attempt, view)
                 }
                 Event::Resigned(_) => {
                     self.stats.resigned += 1;
-                    self.left(of, view);
+                    self.record_leader_exit(actor, view);
                     Ok(())
                 }
                 Event::Abandoned { .. } => Ok(()),
@@ -135,22 +146,22 @@ impl Election {
         }
     }
 
-    fn left(&mut self, of: usize, view: &View<'_, Member>) {
-        if self.leader == Some(of) && self.left.is_none() {
-            self.left = Some(view.now());
+    fn record_leader_exit(&mut self, actor: usize, view: &View<'_, Member>) {
+        if self.leader == Some(actor) && self.leader_left_at.is_none() {
+            self.leader_left_at = Some(view.now());
             let is_waiting = |(node, candidate): (usize, &Candidate)| {
                 candidate.is_waiting(Moment::from_origin(view.clock(node)))
             };
             let is_awaited = self.candidates(view).any(is_waiting);
-            self.stats.awaited = is_awaited;
+            self.stats.had_waiting_node = is_awaited;
         }
     }
 
     fn elected(
         &mut self,
         grant: Grant,
-        of: usize,
-        by: Option<(Ballot, Moment)>,
+        actor: usize,
+        attempt: Option<(Ballot, Moment)>,
         view: &View<'_, Member>,
     ) -> Result<(), String> {
         if self.stats.last >= Some(grant.token) {
@@ -158,40 +169,43 @@ impl Election {
         }
         self.stats.last = Some(grant.token);
         self.stats.terms += 1;
-        self.leader = Some(of);
-        let wait = self.left.map(|left| view.now().saturating_sub(left));
-        self.stats.vacant = self.stats.vacant.or(wait);
-        self.granted(grant, of, by, view)
+        self.leader = Some(actor);
+        let wait = self
+            .leader_left_at
+            .map(|leader_left_at| view.now().saturating_sub(leader_left_at));
+        self.stats.time_without_leader = self.stats.time_without_leader.or(wait);
+        self.granted(grant, actor, attempt, view)
     }
 
     fn granted(
         &mut self,
         grant: Grant,
-        of: usize,
-        by: Option<(Ballot, Moment)>,
+        actor: usize,
+        attempt: Option<(Ballot, Moment)>,
         view: &View<'_, Member>,
     ) -> Result<(), String> {
-        self.has_led_in_calm |= view.now() >= self.calm_from;
-        let (ballot, _) = by.ok_or("I8: a lease without a request")?;
+        self.has_led_after_faults |= view.now() >= self.faults_end;
+        let (ballot, _) = attempt.ok_or("I8: a lease without a request")?;
         let votes = self.grants.get(&ballot).copied().unwrap_or_default();
         if usize::try_from(votes.count_ones()).unwrap() < self.members.quorum() {
             return Err(format!("I4: {votes:#b} grant {}", grant.token));
         }
-        let ttl = self.settings.proposer_ttl(of - self.settings.acceptors);
+        let ttl = self.settings.proposer_ttl(actor - self.settings.acceptors);
         let granted_by = (0..self.settings.acceptors).filter(|node| votes >> node & 1 == 1);
         for acceptor in granted_by {
-            if self.settings.acceptor_ttl(acceptor) < ttl && self.settings.broken != Broken::AnyTtl
+            if self.settings.acceptor_ttl(acceptor) < ttl
+                && self.settings.broken != Broken::UnderstatedTtl
             {
-                return Err(format!("I1: {acceptor} grants {of} a ttl above its own"));
+                return Err(format!("I1: {acceptor} grants {actor} a ttl above its own"));
             }
         }
         let other = self.candidates(view).find(|(other, candidate)| {
             let now = Moment::from_origin(view.clock(*other));
             let until = candidate.proposer.held_until();
-            *other != of && until.is_some_and(|until| now < until)
+            *other != actor && until.is_some_and(|until| now < until)
         });
         match other {
-            Some((other, _)) => Err(format!("I1: {of} and {other} hold the lease")),
+            Some((other, _)) => Err(format!("I1: {actor} and {other} hold the lease")),
             None => Ok(()),
         }
     }
@@ -215,35 +229,35 @@ impl Cluster for Election {
         if node < settings.acceptors {
             if *birth.store() == Store::Lost {
                 self.records[node] = None;
-                self.are_gone[node] = settings.broken != Broken::Rejoins;
+                self.has_lost_disk[node] = settings.broken != Broken::RejoinsWithoutDisk;
             }
-            if self.are_gone[node] {
+            if self.has_lost_disk[node] {
                 return Member::Gone;
             }
-            return Member::AcceptorNode(AcceptorNode::born(settings, &birth));
+            return Member::AcceptorNode(AcceptorNode::new(settings, &birth));
         }
         if node < settings.acceptors + settings.proposers {
-            return Member::Candidate(Candidate::born(settings, &self.members, &birth));
+            return Member::Candidate(Candidate::new(settings, &self.members, &birth));
         }
-        Member::Resource(Resource::born(settings.broken, &birth, self.records[node]))
+        Member::Resource(Resource::new(settings.broken, &birth, self.records[node]))
     }
 
     fn check(&mut self, view: &View<'_, Member>) -> Result<(), String> {
-        let Some(of) = view.acted() else {
+        let Some(actor) = view.acted() else {
             return Ok(());
         };
-        if let Some(record) = view.record(of) {
-            let before = self.records[of].replace(*record);
+        if let Some(record) = view.record(actor) {
+            let before = self.records[actor].replace(*record);
             if before.is_some_and(|before| before.token > record.token) {
                 return Err("I6: the durable token decreases".to_owned());
             }
         }
-        let Some(member) = view.machine(of) else {
-            self.left(of, view);
+        let Some(member) = view.machine(actor) else {
+            self.record_leader_exit(actor, view);
             return Ok(());
         };
         for &report in member.reports() {
-            self.report(report, of, view)?;
+            self.report(report, actor, view)?;
         }
         Ok(())
     }
@@ -251,14 +265,14 @@ impl Cluster for Election {
     fn settled(&mut self, _: &View<'_, Member>) -> Result<(), String> {
         // An acceptor with the longer ttl does not count here. A proposer whose ttl the other
         // acceptors reject can keep its lease.
-        let is_of_use =
-            |node: &usize| !self.are_gone[*node] && self.settings.acceptor_ttl(*node) == TTL;
-        let there = (0..self.settings.acceptors).filter(is_of_use);
-        if there.count() < self.members.quorum() || self.settings.retries_eagerly {
+        let is_usable =
+            |node: &usize| !self.has_lost_disk[*node] && self.settings.acceptor_ttl(*node) == TTL;
+        let usable = (0..self.settings.acceptors).filter(is_usable);
+        if usable.count() < self.members.quorum() || self.settings.retries_eagerly {
             return Ok(());
         }
-        self.stats.settled += 1;
-        if self.has_led_in_calm {
+        self.stats.liveness_checks += 1;
+        if self.has_led_after_faults {
             Ok(())
         } else {
             Err("I9: no leader although the faults have ended".to_owned())

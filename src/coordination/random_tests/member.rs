@@ -22,8 +22,8 @@ pub(super) enum Member {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NodeMessage {
-    Ask(Message),
-    Answer(Reply),
+    Request(Message),
+    Reply(Reply),
     /// Asks for a hint when the lease that blocked this attempt is released.
     Wait(Prepare),
     /// The hint that the lease is free, with the current reply of the acceptor.
@@ -37,16 +37,16 @@ pub(super) enum NodeMessage {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Report {
     Granted(Accepted),
-    AnsweredInQuarantine,
+    RepliedInQuarantine,
     /// An event of a proposer, the token that was usable before it, and the attempt that got the
     /// lease.
     Changed {
         event: Event,
-        before: Option<FencingToken>,
-        by: Option<(Ballot, Moment)>,
+        token_before: Option<FencingToken>,
+        attempt: Option<(Ballot, Moment)>,
     },
     /// A holder considers its lease usable when it is not.
-    Overdue(FencingToken),
+    UsedOutsideLease(FencingToken),
     Sealed(FencingToken),
     Wrote(FencingToken),
     Rejected,
@@ -93,11 +93,11 @@ impl Member {
     }
 }
 
-pub(super) fn below(cx: &Context<'_, Member>, most: Duration) -> Duration {
-    let nanos = u64::try_from(most.as_nanos()).unwrap();
+pub(super) fn random_duration(cx: &Context<'_, Member>, limit: Duration) -> Duration {
+    let nanos = u64::try_from(limit.as_nanos()).unwrap();
     Duration::from_nanos(cx.random() % nanos.max(1))
 }
 
-pub(super) fn hits(cx: &Context<'_, Member>, percent: u64) -> bool {
+pub(super) fn percent_chance(cx: &Context<'_, Member>, percent: u64) -> bool {
     cx.random() % 100 < percent
 }

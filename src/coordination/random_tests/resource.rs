@@ -11,7 +11,7 @@ use crate::coordination::{
 use crate::sync::Lock;
 use crate::test_util::simulator::{Birth, Context, Input, Store};
 
-use super::member::{Member, NodeMessage, Report, below};
+use super::member::{Member, NodeMessage, Report, random_duration};
 use super::settings::{Broken, TTL};
 
 pub(super) struct Resource {
@@ -19,7 +19,7 @@ pub(super) struct Resource {
     disk: Disk,
     broken: Broken,
     /// Running writes, with their end times.
-    inside: Vec<(Moment, FencingToken, Option<Permit>)>,
+    running_writes: Vec<(Moment, FencingToken, Option<Permit>)>,
     /// Nodes that wait for their seal to complete.
     sealing: Vec<(usize, FencingToken)>,
     pub(super) reports: Vec<Report>,
@@ -42,7 +42,7 @@ impl TokenStore for Disk {
 
 /// Polls a future without a runtime. It completes within a few polls, unless it waits for writes
 /// that are inside the gate.
-fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
+fn poll_briefly<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     let mut cx = Cx::from_waker(Waker::noop());
     (0..3).find_map(|_| match future.as_mut().poll(&mut cx) {
@@ -54,7 +54,7 @@ fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
 impl Resource {
     /// A resource that lost its disk would have no data to protect. So here the record is never
     /// lost: the resource starts with the record `before`, from any earlier start.
-    pub(super) fn born(
+    pub(super) fn new(
         broken: Broken,
         birth: &Birth<TokenRecord>,
         before: Option<TokenRecord>,
@@ -68,14 +68,14 @@ impl Resource {
             gate: FencingGate::durable(disk.clone()),
             disk,
             broken,
-            inside: Vec::new(),
+            running_writes: Vec::new(),
             sealing: Vec::new(),
             reports: Vec::new(),
         }
     }
 
     pub(super) fn wakes(&self) -> Option<Moment> {
-        self.inside.iter().map(|(until, ..)| *until).min()
+        self.running_writes.iter().map(|(until, ..)| *until).min()
     }
 
     pub(super) fn handle(&mut self, input: Input<NodeMessage>, cx: &mut Context<'_, Member>) {
@@ -88,7 +88,7 @@ impl Resource {
                 NodeMessage::Write(token) => self.enter(token, now, cx),
                 _ => {}
             },
-            Input::Wake => self.leave(now),
+            Input::Wake => self.finish_due_writes(now),
         }
         let sealed = self.seal();
         if let Some(record) = self.disk.load().filter(|record| Some(*record) != before) {
@@ -101,7 +101,7 @@ impl Resource {
     }
 
     fn enter(&mut self, token: FencingToken, now: Moment, cx: &Context<'_, Member>) {
-        let permit = match at_once(self.gate.enter(token))
+        let permit = match poll_briefly(self.gate.enter(token))
             .expect("`enter` does not wait for running writes")
         {
             Ok(permit) => Some(permit),
@@ -109,18 +109,18 @@ impl Resource {
             Err(_) => return self.reports.push(Report::Rejected),
         };
         let permit = permit.filter(|_| self.broken != Broken::NoDrain);
-        let until = now.after(below(cx, TTL / 20));
-        self.inside.push((until, token, permit));
+        let until = now.after(random_duration(cx, TTL / 20));
+        self.running_writes.push((until, token, permit));
     }
 
-    fn leave(&mut self, now: Moment) {
+    fn finish_due_writes(&mut self, now: Moment) {
         let reports = &mut self.reports;
-        self.inside.retain(|(until, token, _)| {
-            let stays = now < *until;
-            if !stays {
+        self.running_writes.retain(|(until, token, _)| {
+            let is_running = now < *until;
+            if !is_running {
                 reports.push(Report::Wrote(*token));
             }
-            stays
+            is_running
         });
     }
 
@@ -128,11 +128,11 @@ impl Resource {
     fn seal(&mut self) -> Vec<(usize, FencingToken)> {
         let mut sealed = Vec::new();
         self.sealing.retain(|&(from, token)| {
-            let answer = at_once(self.gate.seal(token));
-            if matches!(answer, Some(Ok(()))) {
+            let result = poll_briefly(self.gate.seal(token));
+            if matches!(result, Some(Ok(()))) {
                 sealed.push((from, token));
             }
-            answer.is_none()
+            result.is_none()
         });
         sealed
     }

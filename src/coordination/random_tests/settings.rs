@@ -13,14 +13,14 @@ pub(super) const TTL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Broken {
     Nothing,
-    VolatileHigh,
+    VolatileToken,
     NoQuarantine,
     /// An acceptor that lost its disk comes back as if it were new.
-    Rejoins,
+    RejoinsWithoutDisk,
     NoDriftMargin,
     ClockStops,
     /// A proposer sends a shorter ttl than it uses, so acceptors cannot reject it.
-    AnyTtl,
+    UnderstatedTtl,
     /// The gate does not compare tokens.
     NoGate,
     /// The gate compares tokens, but a seal does not wait for running writes.
@@ -39,34 +39,34 @@ pub(super) struct Settings {
     pub(super) proposers: usize,
     pub(super) drift: Ratio,
     /// Nodes have different ttls.
-    pub(super) mixed: bool,
+    pub(super) has_mixed_ttls: bool,
     /// A rejected candidate usually tries again at once.
     pub(super) retries_eagerly: bool,
-    pub(super) departs: Departs,
+    pub(super) planned_end: PlannedEnd,
     /// A node requests the lease without the prepare phase after a release hint.
-    pub(super) seizes: bool,
+    pub(super) skips_prepare: bool,
     /// Leaders write to a resource behind a gate.
     pub(super) has_gate: bool,
 }
 
 /// How a leader ends its term on purpose.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Departs {
+pub(super) enum PlannedEnd {
     Never,
     /// Resigns after a random time below this limit.
-    Resigning(Duration),
+    ResigningWithin(Duration),
     /// Resigns after one to three ttls.
-    Leaving,
+    ResigningLate,
     /// Crashes after one to three ttls.
     Crashing,
 }
 
-struct Draw(Rng);
+struct Picker(Rng);
 
-impl Draw {
-    fn one<T: Copy>(&self, all: &[T]) -> T {
-        let index = self.0.bits() % u64::try_from(all.len()).unwrap();
-        all[usize::try_from(index).unwrap()]
+impl Picker {
+    fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        let index = self.0.bits() % u64::try_from(choices.len()).unwrap();
+        choices[usize::try_from(index).unwrap()]
     }
 }
 
@@ -75,46 +75,47 @@ pub(super) const fn percent(percent: u8) -> Ratio {
 }
 
 impl Settings {
-    pub(super) fn drawn(seed: u64, broken: Broken) -> Self {
-        let draw = Draw(Rng::seeded(seed ^ 0x5e77_1965));
+    pub(super) fn from_seed(seed: u64, broken: Broken) -> Self {
+        let picker = Picker(Rng::seeded(seed ^ 0x5e77_1965));
         Self {
             broken,
-            acceptors: draw.one(&[1, 3, 3, 5]),
-            proposers: draw.one(&[2, 3]),
+            acceptors: picker.pick(&[1, 3, 3, 5]),
+            proposers: picker.pick(&[2, 3]),
             drift: match broken {
                 Broken::NoDriftMargin => percent(20),
-                _ => percent(draw.one(&[0, 1, 5, 20])),
+                _ => percent(picker.pick(&[0, 1, 5, 20])),
             },
-            mixed: draw.one(&[true, false, false, false]) || broken == Broken::AnyTtl,
-            retries_eagerly: draw.one(&[true, false, false, false, false]),
-            departs: draw.one(&[
-                Departs::Never,
-                Departs::Resigning(10 * TTL),
-                Departs::Resigning(2 * TTL),
-                Departs::Resigning(TTL / 4),
+            has_mixed_ttls: picker.pick(&[true, false, false, false])
+                || broken == Broken::UnderstatedTtl,
+            retries_eagerly: picker.pick(&[true, false, false, false, false]),
+            planned_end: picker.pick(&[
+                PlannedEnd::Never,
+                PlannedEnd::ResigningWithin(10 * TTL),
+                PlannedEnd::ResigningWithin(2 * TTL),
+                PlannedEnd::ResigningWithin(TTL / 4),
             ]),
-            seizes: draw.one(&[true, false]),
-            has_gate: draw.one(&[true, false, false])
+            skips_prepare: picker.pick(&[true, false]),
+            has_gate: picker.pick(&[true, false, false])
                 || matches!(broken, Broken::NoGate | Broken::NoDrain),
         }
     }
 
     /// Returns the faults that match these settings.
     pub(super) fn options(seed: u64, broken: Broken) -> Options {
-        let settings = Self::drawn(seed, broken);
-        let draw = Draw(Rng::seeded(seed ^ 0x0b57_ac1e));
+        let settings = Self::from_seed(seed, broken);
+        let picker = Picker(Rng::seeded(seed ^ 0x0b57_ac1e));
         let suspended = if broken == Broken::ClockStops { 50 } else { 0 };
         Options::drawn(seed)
             .length(10 * TTL)
-            .calm(settings.patience())
-            .lost(percent(draw.one(&[0, 0, 0, 2])))
+            .calm(settings.recovery_time())
+            .lost(percent(picker.pick(&[0, 0, 0, 2])))
             .suspended(percent(suspended))
             .drift(settings.drift)
     }
 
     /// The calm time, in true time, after which there must be a leader. It covers leases,
     /// quarantines, and some attempts that collide.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn recovery_time(&self) -> Duration {
         let longest = self.timing(self.ttl_max());
         let wait = longest.held() + longest.quarantine() + 2 * TTL;
         wait.div_f64(1.0 - self.drift.as_f64())
@@ -140,15 +141,15 @@ impl Settings {
     }
 
     pub(super) fn acceptor_ttl(&self, acceptor: usize) -> Duration {
-        let is_longer = self.mixed && acceptor == 0 && self.acceptors > 1;
+        let is_longer = self.has_mixed_ttls && acceptor == 0 && self.acceptors > 1;
         TTL * (1 + u32::from(is_longer))
     }
 
     /// The first proposer uses a ttl that all acceptors accept.
     pub(super) fn proposer_ttl(&self, proposer: usize) -> Duration {
         match proposer {
-            1 if self.mixed => 2 * TTL,
-            2 if self.mixed => TTL / 2,
+            1 if self.has_mixed_ttls => 2 * TTL,
+            2 if self.has_mixed_ttls => TTL / 2,
             _ => TTL,
         }
     }

@@ -14,7 +14,7 @@ pub(super) const NODES: usize = 2;
 
 /// More than the incarnations of any node. Later incarnations get lower numbers, so messages of
 /// earlier ones have higher ballots. This is the worse case.
-pub(super) const LIVES: u8 = 8;
+pub(super) const INCARNATION_LIMIT: u8 = 8;
 
 /// One step of time. All events happen at whole steps.
 pub(super) const STEP: Duration = Duration::from_nanos(100);
@@ -36,20 +36,20 @@ pub(super) struct Bounds {
     /// The number of failed attempts of the first incarnation before the search starts.
     pub(super) skipped: [u64; NODES],
     /// The number of incarnations of each node.
-    pub(super) lives: [u8; NODES],
+    pub(super) incarnations: [u8; NODES],
     /// The number of crashes of all acceptors together.
     pub(super) crashes: u8,
     /// The number of resignations of all proposers together.
     pub(super) resigns: u8,
     /// False if an acceptor responds at once after a crash. Two proposers can then hold the lease.
     pub(super) quarantine: bool,
-    /// The number of steps of time, or [`ANY`] for no limit. The search still ends, because a lease
+    /// The number of steps of time, or [`UNLIMITED`] for no limit. The search still ends, because a lease
     /// that has ended stays ended.
     pub(super) steps: u8,
     /// True if proposers receive rejections.
     pub(super) rejections: bool,
     /// True if attempts can skip the prepare phase.
-    pub(super) seizes: bool,
+    pub(super) skips_prepare: bool,
     /// True if states that differ only in the order of the acceptors are merged.
     pub(super) symmetric: bool,
     /// True if replies that matter only together are delivered together.
@@ -59,7 +59,7 @@ pub(super) struct Bounds {
 }
 
 /// No limit.
-pub(super) const ANY: u8 = u8::MAX;
+pub(super) const UNLIMITED: u8 = u8::MAX;
 
 impl Bounds {
     pub(super) fn timing(&self) -> Timing {
@@ -80,14 +80,16 @@ impl Bounds {
     }
 
     /// Creates a proposer for one incarnation of a node.
-    pub(super) fn born(&self, node: usize, life: u8) -> Proposer {
-        let place = u32::try_from(node).unwrap();
+    pub(super) fn new_proposer(&self, node: usize, restarts: u8) -> Proposer {
+        let index = u32::try_from(node).unwrap();
         let me = Owner {
-            node: NodeId(if self.is_one_node { 0 } else { place }),
-            incarnation: Incarnation(u128::from(LIVES - life) << 8 | u128::from(place)),
+            node: NodeId(if self.is_one_node { 0 } else { index }),
+            incarnation: Incarnation(
+                u128::from(INCARNATION_LIMIT - restarts) << 8 | u128::from(index),
+            ),
         };
         let mut proposer = Proposer::new(me, Self::members(), self.timing());
-        if life == 0 {
+        if restarts == 0 {
             for _ in 0..self.skipped[node] {
                 assert!(proposer.start(EPOCH, 0).send.is_some());
             }

@@ -1,6 +1,6 @@
 //! Events that lead from one state to the next.
 
-use super::parts::{Invariant, Parts, Term};
+use super::transitions::{Invariant, TermEvent, Transitions};
 use super::world::World;
 
 /// The most replies in one burst: two different promises from each acceptor, and one more reply.
@@ -8,19 +8,19 @@ const MAX_BURST: usize = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    Pass,
+    AdvanceTime,
     Start(u8),
     Seize(u8),
     Wake(u8),
     Resign(u8),
     /// The node crashes, and its next incarnation starts.
-    Die(u8),
+    Restart(u8),
     Crash(u8),
-    Ask {
+    Request {
         request: u8,
-        of: u8,
+        acceptor_index: u8,
     },
-    Hear {
+    Receive {
         node: u8,
         replies: [Option<(u8, u16)>; MAX_BURST],
     },
@@ -30,15 +30,18 @@ pub(super) enum Action {
 pub(super) struct Branch {
     pub(super) action: Action,
     pub(super) world: World,
-    pub(super) event: Option<Term>,
-    pub(super) fault: Option<Invariant>,
+    pub(super) event: Option<TermEvent>,
+    pub(super) violation: Option<Invariant>,
 }
 
 impl Branch {
-    pub(super) fn faults(&self, parts: &Parts) -> impl Iterator<Item = Invariant> + use<> {
-        let is_double = self.world.holders(parts) > 1;
-        let double = is_double.then_some(Invariant::I1);
-        double.into_iter().chain(self.fault)
+    pub(super) fn violations(
+        &self,
+        transitions: &Transitions,
+    ) -> impl Iterator<Item = Invariant> + use<> {
+        let has_two_holders = self.world.holders(transitions) > 1;
+        let two_holders = has_two_holders.then_some(Invariant::I1);
+        two_holders.into_iter().chain(self.violation)
     }
 }
 

@@ -5,9 +5,9 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// A fast hasher that gives the same result in every run.
 #[derive(Default)]
-pub(super) struct Mix(u64);
+pub(super) struct FastHasher(u64);
 
-impl Hasher for Mix {
+impl Hasher for FastHasher {
     fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
@@ -46,7 +46,7 @@ impl Hasher for Mix {
     }
 }
 
-pub(super) type Map<K, V> = HashMap<K, V, BuildHasherDefault<Mix>>;
+pub(super) type Map<K, V> = HashMap<K, V, BuildHasherDefault<FastHasher>>;
 
 /// Stores each distinct value once, identified by its key.
 pub(super) struct Interner<K, V> {
@@ -110,19 +110,19 @@ impl<T: Hash + Eq> VisitedSet<T> {
     }
 
     fn slot(&self, item: &T) -> usize {
-        let mut mix = Mix::default();
-        item.hash(&mut mix);
-        usize::try_from(mix.finish()).unwrap() & (self.table.len() - 1)
+        let mut hasher = FastHasher::default();
+        item.hash(&mut hasher);
+        usize::try_from(hasher.finish()).unwrap() & (self.table.len() - 1)
     }
 
     fn grow(&mut self) {
         self.table = vec![0; self.table.len() * 4];
-        for place in 0..self.all.len() {
-            let mut at = self.slot(&self.all[place]);
+        for index in 0..self.all.len() {
+            let mut at = self.slot(&self.all[index]);
             while self.table[at] != 0 {
                 at = (at + 1) & (self.table.len() - 1);
             }
-            self.table[at] = u32::try_from(place + 1).unwrap();
+            self.table[at] = u32::try_from(index + 1).unwrap();
         }
     }
 }

@@ -4,15 +4,15 @@
 use super::bounds::Bounds;
 use super::branch::{Action, Branch};
 use super::interner::VisitedSet;
-use super::parts::{Invariant, Parts, Term};
 use super::trace::{self, Trace};
+use super::transitions::{Invariant, TermEvent, Transitions};
 use super::world::World;
 
 pub(super) struct Search {
-    parts: Parts,
+    transitions: Transitions,
     found: VisitedSet<World>,
     /// For each state, the index of the state that led to it.
-    from: Vec<u32>,
+    parents: Vec<u32>,
     pub(super) stats: Stats,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Stats {
     pub(super) elections: u64,
     pub(super) renewals: u64,
     pub(super) crashes: u64,
-    pub(super) deaths: u64,
+    pub(super) restarts: u64,
     pub(super) releases: u64,
     /// The highest token of any term.
     pub(super) token: u64,
@@ -33,20 +33,20 @@ pub(super) struct Stats {
 
 impl Search {
     pub(super) fn new(bounds: Bounds) -> Self {
-        let mut parts = Parts::new(bounds);
+        let mut transitions = Transitions::new(bounds);
         let mut found = VisitedSet::new();
-        let first = World::first(&mut parts).sorted(&mut parts);
+        let first = World::first(&mut transitions).sorted(&mut transitions);
         found.add(first);
         Self {
-            parts,
+            transitions,
             found,
-            from: vec![0],
+            parents: vec![0],
             stats: Stats::default(),
         }
     }
 
-    /// Runs the search until a violation matches `is_sought`.
-    pub(super) fn run(&mut self, is_sought: impl Fn(Invariant) -> bool) -> Option<Trace> {
+    /// Runs the search until a violation matches `is_wanted`.
+    pub(super) fn run(&mut self, is_wanted: impl Fn(Invariant) -> bool) -> Option<Trace> {
         let (mut at, mut level) = (0, 1);
         let mut next = Vec::new();
         while at < self.found.all.len() {
@@ -55,18 +55,18 @@ impl Search {
                 self.stats.depth += 1;
             }
             let world = self.found.all[at];
-            world.next(&mut self.parts, &mut next);
+            world.next(&mut self.transitions, &mut next);
             for branch in &next {
                 self.stats.count(branch);
-                let sorted = branch.world.sorted(&mut self.parts);
-                let mut faults = branch.faults(&self.parts);
-                if let Some(invariant) = faults.find(|fault| is_sought(*fault)) {
-                    drop(faults);
+                let sorted = branch.world.sorted(&mut self.transitions);
+                let mut violations = branch.violations(&self.transitions);
+                if let Some(invariant) = violations.find(|violation| is_wanted(*violation)) {
+                    drop(violations);
                     self.stats.worlds = self.found.all.len();
                     return Some(self.trace(at, invariant));
                 }
                 if self.found.add(sorted) {
-                    self.from.push(u32::try_from(at).unwrap());
+                    self.parents.push(u32::try_from(at).unwrap());
                 }
             }
             at += 1;
@@ -79,18 +79,18 @@ impl Search {
     /// order of their acceptors, or have the same future behaviour. States in the middle of a burst
     /// are not counted.
     pub(super) fn classes(&mut self) -> usize {
-        self.parts.bounds.symmetric = true;
-        let [acceptors, proposers] = self.parts.merged();
+        self.transitions.bounds.symmetric = true;
+        let [acceptors, proposers] = self.transitions.merged();
         let mut classes = VisitedSet::new();
         for world in &self.found.all {
-            if !world.is_between(&self.parts) {
+            if !world.has_partial_votes(&self.transitions) {
                 let mut world = *world;
-                for column in &mut world.columns {
-                    column.acceptor = acceptors[usize::from(column.acceptor)];
+                for entry in &mut world.acceptors {
+                    entry.acceptor = acceptors[usize::from(entry.acceptor)];
                 }
                 let merged = |proposer| proposers[usize::from(proposer)];
                 world.proposers = world.proposers.map(merged);
-                classes.add(world.sorted(&mut self.parts));
+                classes.add(world.sorted(&mut self.transitions));
             }
         }
         classes.all.len()
@@ -99,32 +99,33 @@ impl Search {
     /// Repeats the steps to the violation without reordering the acceptors, so that each one keeps
     /// its name.
     fn trace(&mut self, last: usize, invariant: Invariant) -> Trace {
-        let mut way = vec![last];
-        while let Some(&at) = way.last().filter(|at| **at != 0) {
-            way.push(self.from[at] as usize);
+        let mut path = vec![last];
+        while let Some(&at) = path.last().filter(|at| **at != 0) {
+            path.push(self.parents[at] as usize);
         }
-        way.reverse();
-        let parts = &mut self.parts;
-        let mut world = World::first(parts);
+        path.reverse();
+        let transitions = &mut self.transitions;
+        let mut world = World::first(transitions);
         let mut steps = Vec::new();
         let mut next: Vec<Branch> = Vec::new();
-        for place in &way[1..] {
-            world.next(parts, &mut next);
-            let is_next = |branch: &&Branch| branch.world.sorted(parts) == self.found.all[*place];
+        for index in &path[1..] {
+            world.next(transitions, &mut next);
+            let is_next =
+                |branch: &&Branch| branch.world.sorted(transitions) == self.found.all[*index];
             let branch = next
                 .iter()
                 .find(is_next)
                 .expect("this step was found before");
-            steps.push(trace::describe(branch.action, parts));
+            steps.push(trace::describe(branch.action, transitions));
             world = branch.world;
         }
-        world.next(parts, &mut next);
+        world.next(transitions, &mut next);
         let ends = next.iter().find(|branch| {
-            let mut faults = branch.faults(parts);
-            faults.any(|fault| fault == invariant)
+            let mut violations = branch.violations(transitions);
+            violations.any(|violation| violation == invariant)
         });
         let ends = ends.expect("this step was found before");
-        steps.push(trace::describe(ends.action, parts));
+        steps.push(trace::describe(ends.action, transitions));
         Trace { invariant, steps }
     }
 }
@@ -133,16 +134,16 @@ impl Stats {
     fn count(&mut self, branch: &Branch) {
         self.branches += 1;
         match branch.event {
-            Some(Term::Begun(token)) => {
+            Some(TermEvent::Begun(token)) => {
                 self.elections += 1;
                 self.token = self.token.max(token.number());
             }
-            Some(Term::Renewed(_)) => self.renewals += 1,
+            Some(TermEvent::Renewed(_)) => self.renewals += 1,
             None => {}
         }
         match branch.action {
             Action::Crash(_) => self.crashes += 1,
-            Action::Die(_) => self.deaths += 1,
+            Action::Restart(_) => self.restarts += 1,
             Action::Resign(_) => self.releases += 1,
             _ => {}
         }

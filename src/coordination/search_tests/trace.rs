@@ -5,9 +5,9 @@ use std::fmt;
 
 use crate::coordination::{Ballot, Message, Reply};
 
-use super::bounds::LIVES;
+use super::bounds::INCARNATION_LIMIT;
 use super::branch::Action;
-use super::parts::{Invariant, Parts};
+use super::transitions::{Invariant, Transitions};
 
 /// The shortest schedule that violates an invariant.
 pub(super) struct Trace {
@@ -23,32 +23,41 @@ impl fmt::Display for Trace {
     }
 }
 
-pub(super) fn describe(action: Action, parts: &Parts) -> String {
+pub(super) fn describe(action: Action, transitions: &Transitions) -> String {
     let name = |node: u8| ["p", "q"][usize::from(node)];
-    let acceptor = |of: u8| ["x", "y", "z"][usize::from(of)];
+    let acceptor = |acceptor_index: u8| ["x", "y", "z"][usize::from(acceptor_index)];
     match action {
-        Action::Pass => "time advances by one step".to_owned(),
+        Action::AdvanceTime => "time advances by one step".to_owned(),
         Action::Start(node) => format!("{} starts an attempt", name(node)),
         Action::Seize(node) => format!("{} starts an attempt without a prepare phase", name(node)),
         Action::Wake(node) => format!("{} wakes and gives up", name(node)),
         Action::Resign(node) => format!("{} resigns", name(node)),
-        Action::Die(node) => format!("{} crashes and restarts", name(node)),
-        Action::Crash(of) => format!("{} crashes and restarts", acceptor(of)),
-        Action::Ask { request, of } => {
-            let request = match parts.requests.get(u16::from(request)) {
-                Message::Prepare(prepare) => format!("prepare {}", named(prepare.ballot)),
-                Message::Accept(accept) => {
-                    format!("accept {} token {}", named(accept.ballot), accept.token)
-                }
-                Message::Release(release) => format!("release {}", named(release.ballot)),
-            };
-            format!("{} receives {request}", acceptor(of))
+        Action::Restart(node) => format!("{} crashes and restarts", name(node)),
+        Action::Crash(acceptor_index) => {
+            format!("{} crashes and restarts", acceptor(acceptor_index))
         }
-        Action::Hear { node, replies } => {
+        Action::Request {
+            request,
+            acceptor_index,
+        } => {
+            let request = match transitions.requests.get(u16::from(request)) {
+                Message::Prepare(prepare) => format!("prepare {}", ballot_name(prepare.ballot)),
+                Message::Accept(accept) => {
+                    format!(
+                        "accept {} token {}",
+                        ballot_name(accept.ballot),
+                        accept.token
+                    )
+                }
+                Message::Release(release) => format!("release {}", ballot_name(release.ballot)),
+            };
+            format!("{} receives {request}", acceptor(acceptor_index))
+        }
+        Action::Receive { node, replies } => {
             let replies = replies.iter().flatten().map(|&(from, reply)| {
-                let reply = match parts.replies.get(reply) {
+                let reply = match transitions.replies.get(reply) {
                     Reply::Promise(promise) => match promise.live {
-                        Some(live) => format!("promise, lease {}", named(live.ballot)),
+                        Some(live) => format!("promise, lease {}", ballot_name(live.ballot)),
                         None => "promise".to_owned(),
                     },
                     Reply::Accepted(_) => "grant".to_owned(),
@@ -62,10 +71,10 @@ pub(super) fn describe(action: Action, parts: &Parts) -> String {
     }
 }
 
-fn named(ballot: Ballot) -> String {
+fn ballot_name(ballot: Ballot) -> String {
     let incarnation = ballot.owner.incarnation.0;
     let name = ["p", "q"][usize::try_from(incarnation & 1).unwrap()];
-    let life = usize::from(LIVES) - usize::try_from(incarnation >> 8).unwrap();
-    let life = "'".repeat(life);
-    format!("{name}{life}{}", ballot.counter)
+    let restarts = usize::from(INCARNATION_LIMIT) - usize::try_from(incarnation >> 8).unwrap();
+    let restarts = "'".repeat(restarts);
+    format!("{name}{restarts}{}", ballot.counter)
 }

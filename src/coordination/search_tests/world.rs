@@ -5,9 +5,9 @@ use std::hash::{Hash, Hasher};
 use crate::coordination::Reply;
 use crate::coordination::proposer::ReplyKind;
 
-use super::bounds::{ACCEPTORS, ANY, NODES};
+use super::bounds::{ACCEPTORS, NODES, UNLIMITED};
 use super::branch::{Action, Branch, Burst};
-use super::parts::{Invariant, Parts, Prompt, Stepped, Term};
+use super::transitions::{Invariant, ProposerInput, ProposerStep, TermEvent, Transitions};
 
 /// Equal worlds have the same futures.
 ///
@@ -17,7 +17,7 @@ use super::parts::{Invariant, Parts, Prompt, Stepped, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct World {
     pub(super) proposers: [u16; NODES],
-    pub(super) columns: [Column; ACCEPTORS],
+    pub(super) acceptors: [AcceptorEntry; ACCEPTORS],
     requests: u128,
     /// The token of the last term.
     last: u16,
@@ -28,24 +28,24 @@ pub(super) struct World {
 
 /// An acceptor and its replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Column {
+pub(super) struct AcceptorEntry {
     pub(super) acceptor: u16,
     /// The set of its replies to each proposer.
     replies: [u16; NODES],
     /// The number of steps until the quarantine ends.
-    quiet: u8,
+    quarantine_left: u8,
 }
 
 impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u128(self.requests);
-        for column in &self.columns {
-            let [one, other] = column.replies;
+        for entry in &self.acceptors {
+            let [one, other] = entry.replies;
             state.write_u64(packed([
-                column.acceptor,
+                entry.acceptor,
                 one,
                 other,
-                u16::from(column.quiet),
+                u16::from(entry.quarantine_left),
             ]));
         }
         let [one, other] = self.proposers;
@@ -60,15 +60,15 @@ const fn packed([a, b, c, d]: [u16; 4]) -> u64 {
 }
 
 impl World {
-    pub(super) fn first(parts: &mut Parts) -> Self {
-        let column = Column {
-            acceptor: parts.fresh(),
+    pub(super) fn first(transitions: &mut Transitions) -> Self {
+        let entry = AcceptorEntry {
+            acceptor: transitions.new_acceptor(),
             replies: [0; NODES],
-            quiet: 0,
+            quarantine_left: 0,
         };
         Self {
-            proposers: std::array::from_fn(|node| parts.born(node, 0)),
-            columns: [column; ACCEPTORS],
+            proposers: std::array::from_fn(|node| transitions.new_proposer(node, 0)),
+            acceptors: [entry; ACCEPTORS],
             requests: 0,
             last: 0,
             steps: 0,
@@ -78,296 +78,330 @@ impl World {
     }
 
     /// The number of proposers that hold the lease.
-    pub(super) fn holders(&self, parts: &Parts) -> usize {
-        let holds = |&&proposer: &&u16| parts.view(proposer).holds.is_some();
+    pub(super) fn holders(&self, transitions: &Transitions) -> usize {
+        let holds = |&&proposer: &&u16| transitions.view(proposer).holds.is_some();
         self.proposers.iter().filter(holds).count()
     }
 
     /// Returns true if a proposer has counted votes but has no majority yet.
-    pub(super) fn is_between(&self, parts: &Parts) -> bool {
-        let hears = |&proposer: &u16| parts.view(proposer).hears;
-        self.proposers.iter().any(hears)
+    pub(super) fn has_partial_votes(&self, transitions: &Transitions) -> bool {
+        let has_votes = |&proposer: &u16| transitions.view(proposer).has_votes;
+        self.proposers.iter().any(has_votes)
     }
 
     /// Returns the same world with its acceptors in a fixed order.
-    pub(super) fn sorted(&self, parts: &mut Parts) -> Self {
-        if !parts.bounds.symmetric {
+    pub(super) fn sorted(&self, transitions: &mut Transitions) -> Self {
+        if !transitions.bounds.symmetric {
             return *self;
         }
-        let votes = self.proposers.map(|proposer| parts.view(proposer).votes);
-        let [x, y, z] = &self.columns;
+        let votes = self
+            .proposers
+            .map(|proposer| transitions.view(proposer).votes);
+        let [x, y, z] = &self.acceptors;
         if x <= y && y <= z && votes == [(0, 0); NODES] {
             return *self;
         }
         let rank = |at: usize| {
             let own = votes.map(|(yes, no)| (yes >> at & 1, no >> at & 1));
-            (self.columns[at], own)
+            (self.acceptors[at], own)
         };
         let mut order: [usize; ACCEPTORS] = std::array::from_fn(|at| at);
         order.sort_by_key(|&at| rank(at));
         let mut to = [0; ACCEPTORS];
-        for (place, &at) in order.iter().enumerate() {
-            to[at] = place;
+        for (index, &at) in order.iter().enumerate() {
+            to[at] = index;
         }
         Self {
-            columns: order.map(|at| self.columns[at]),
-            proposers: self.proposers.map(|proposer| parts.rename(proposer, to)),
+            acceptors: order.map(|at| self.acceptors[at]),
+            proposers: self
+                .proposers
+                .map(|proposer| transitions.reorder_acceptors(proposer, to)),
             ..*self
         }
     }
 
     /// Collects all events that can follow and change the state.
-    pub(super) fn next(&self, parts: &mut Parts, next: &mut Vec<Branch>) {
+    pub(super) fn next(&self, transitions: &mut Transitions, next: &mut Vec<Branch>) {
         next.clear();
-        self.pass(parts, next);
+        self.advance_time(transitions, next);
         for node in 0..NODES {
-            self.act(node, parts, next);
+            self.add_proposer_actions(node, transitions, next);
             let burst = Burst::empty(self.proposers[node]);
-            self.deliver(node, burst, &mut Vec::new(), parts, next);
+            self.deliver_replies(node, burst, &mut Vec::new(), transitions, next);
         }
-        for of in 0..ACCEPTORS {
+        for acceptor_index in 0..ACCEPTORS {
             // If two acceptors are equal, only one of them is tried.
-            let is_twin = parts.bounds.symmetric
-                && of > 0
-                && self.columns[of - 1] == self.columns[of]
-                && !self.is_between(parts);
-            if !is_twin {
-                self.ask(of, parts, next);
-                self.crash(of, parts, next);
+            let is_duplicate = transitions.bounds.symmetric
+                && acceptor_index > 0
+                && self.acceptors[acceptor_index - 1] == self.acceptors[acceptor_index]
+                && !self.has_partial_votes(transitions);
+            if !is_duplicate {
+                self.deliver_requests(acceptor_index, transitions, next);
+                self.crash(acceptor_index, transitions, next);
             }
         }
     }
 
-    fn pass(&self, parts: &mut Parts, next: &mut Vec<Branch>) {
-        let most = parts.bounds.steps;
-        if self.steps == most && most != ANY {
+    fn advance_time(&self, transitions: &mut Transitions, next: &mut Vec<Branch>) {
+        let limit = transitions.bounds.steps;
+        if self.steps == limit && limit != UNLIMITED {
             return;
         }
-        let columns = self.columns.map(|column| Column {
-            acceptor: parts.pass_acceptor(column.acceptor),
-            quiet: column.quiet.saturating_sub(1),
-            ..column
+        let acceptors = self.acceptors.map(|entry| AcceptorEntry {
+            acceptor: transitions.advance_acceptor(entry.acceptor),
+            quarantine_left: entry.quarantine_left.saturating_sub(1),
+            ..entry
         });
         let mut world = Self {
-            proposers: self.proposers.map(|proposer| parts.pass_proposer(proposer)),
-            columns,
-            steps: spent(self.steps, most),
+            proposers: self
+                .proposers
+                .map(|proposer| transitions.advance_proposer(proposer)),
+            acceptors,
+            steps: count_use(self.steps, limit),
             ..*self
         };
         for node in 0..NODES {
-            if parts.view(world.proposers[node]).waits.is_none() {
-                world.silence(node);
+            if transitions
+                .view(world.proposers[node])
+                .awaited_replies
+                .is_none()
+            {
+                world.drop_replies(node);
             }
         }
         next.push(Branch {
-            action: Action::Pass,
+            action: Action::AdvanceTime,
             world,
             event: None,
-            fault: None,
+            violation: None,
         });
     }
 
     /// Events that a proposer starts itself.
-    fn act(&self, node: usize, parts: &mut Parts, next: &mut Vec<Branch>) {
+    fn add_proposer_actions(
+        &self,
+        node: usize,
+        transitions: &mut Transitions,
+        next: &mut Vec<Branch>,
+    ) {
         let (proposer, name) = (self.proposers[node], u8::try_from(node).unwrap());
-        let view = *parts.view(proposer);
-        if view.knows.0 < parts.bounds.ballots[node] {
-            let stepped = parts.prompt(proposer, Prompt::Start);
-            next.push(self.after(node, stepped, Action::Start(name), parts));
-            if parts.bounds.seizes {
-                let stepped = parts.prompt(proposer, Prompt::Seize);
-                next.push(self.after(node, stepped, Action::Seize(name), parts));
+        let view = *transitions.view(proposer);
+        if view.highest_seen.0 < transitions.bounds.ballots[node] {
+            let stepped = transitions.step_proposer(proposer, ProposerInput::Start);
+            next.push(self.after(node, stepped, Action::Start(name), transitions));
+            if transitions.bounds.skips_prepare {
+                let stepped = transitions.step_proposer(proposer, ProposerInput::Seize);
+                next.push(self.after(node, stepped, Action::Seize(name), transitions));
             }
         }
         // If it gives up without sending a new message, this makes no new state possible.
-        let stepped = parts.prompt(proposer, Prompt::Wake);
-        if self.is_said(stepped.sends) {
-            next.push(self.after(node, stepped, Action::Wake(name), parts));
+        let stepped = transitions.step_proposer(proposer, ProposerInput::Wake);
+        if self.is_unsent(stepped.sends) {
+            next.push(self.after(node, stepped, Action::Wake(name), transitions));
         }
-        let stepped = parts.prompt(proposer, Prompt::Resign);
-        let most = parts.bounds.resigns;
-        if stepped.sends.is_some() && (self.resigns < most || most == ANY) {
-            let mut branch = self.after(node, stepped, Action::Resign(name), parts);
-            branch.world.resigns = spent(self.resigns, most);
+        let stepped = transitions.step_proposer(proposer, ProposerInput::Resign);
+        let limit = transitions.bounds.resigns;
+        if stepped.sends.is_some() && (self.resigns < limit || limit == UNLIMITED) {
+            let mut branch = self.after(node, stepped, Action::Resign(name), transitions);
+            branch.world.resigns = count_use(self.resigns, limit);
             next.push(branch);
         }
-        let life = view.life + 1;
-        if life < parts.bounds.lives[node] && view.knows.0 > 0 {
+        let restarts = view.restarts + 1;
+        if restarts < transitions.bounds.incarnations[node] && view.highest_seen.0 > 0 {
             let mut world = *self;
-            world.proposers[node] = parts.born(node, life);
-            world.silence(node);
+            world.proposers[node] = transitions.new_proposer(node, restarts);
+            world.drop_replies(node);
             next.push(Branch {
-                action: Action::Die(name),
+                action: Action::Restart(name),
                 world,
                 event: None,
-                fault: None,
+                violation: None,
             });
         }
     }
 
     /// Returns true if the message was not sent before.
-    fn is_said(&self, sends: Option<u8>) -> bool {
+    fn is_unsent(&self, sends: Option<u8>) -> bool {
         sends.is_some_and(|sends| self.requests >> sends & 1 == 0)
     }
 
     /// Delivers replies to a proposer, one after the other, until they change its behaviour.
-    fn deliver(
+    fn deliver_replies(
         &self,
         node: usize,
         burst: Burst,
-        met: &mut Vec<u16>,
-        parts: &mut Parts,
+        visited: &mut Vec<u16>,
+        transitions: &mut Transitions,
         next: &mut Vec<Branch>,
     ) {
-        met.push(burst.proposer);
-        let bursts = parts.bounds.bursts;
-        let before = *parts.view(burst.proposer);
-        for (at, column) in self.columns.iter().enumerate() {
+        visited.push(burst.proposer);
+        let bursts = transitions.bounds.bursts;
+        let before = *transitions.view(burst.proposer);
+        for (at, entry) in self.acceptors.iter().enumerate() {
             let from = u8::try_from(at).unwrap();
-            for place in 0..parts.sets.get(column.replies[node]).len() {
-                let reply = parts.sets.get(column.replies[node])[place];
-                let stepped = parts.prompt(burst.proposer, Prompt::Hear { reply, from });
-                let after = *parts.view(stepped.next);
-                let waits_on = after.waits == before.waits;
-                let is_learnt = waits_on && after.knows != before.knows;
+            for index in 0..transitions.sets.get(entry.replies[node]).len() {
+                let reply = transitions.sets.get(entry.replies[node])[index];
+                let stepped = transitions
+                    .step_proposer(burst.proposer, ProposerInput::Receive { reply, from });
+                let after = *transitions.view(stepped.next);
+                let still_waits = after.awaited_replies == before.awaited_replies;
+                let has_learned = still_waits && after.highest_seen != before.highest_seen;
                 let is_silent = stepped.sends.is_none() && stepped.event.is_none();
-                if met.contains(&stepped.next)
+                if visited.contains(&stepped.next)
                     // The proposer gives up without a message. This is the same as if the reply was
                     // lost.
-                    || (after.waits.is_none() && is_silent)
+                    || (after.awaited_replies.is_none() && is_silent)
                     // The proposer could have learnt this from the first reply.
-                    || (bursts && is_learnt && burst.count > 0)
+                    || (bursts && has_learned && burst.count > 0)
                 {
                     continue;
                 }
                 let burst = burst.with(stepped.next, (from, reply));
-                if bursts && waits_on && !is_learnt {
-                    self.deliver(node, burst, met, parts, next);
+                if bursts && still_waits && !has_learned {
+                    self.deliver_replies(node, burst, visited, transitions, next);
                 } else {
-                    let action = Action::Hear {
+                    let action = Action::Receive {
                         node: u8::try_from(node).unwrap(),
                         replies: burst.replies,
                     };
-                    next.push(self.after(node, stepped, action, parts));
+                    next.push(self.after(node, stepped, action, transitions));
                 }
             }
         }
     }
 
-    fn ask(&self, of: usize, parts: &mut Parts, next: &mut Vec<Branch>) {
-        let column = self.columns[of];
+    fn deliver_requests(
+        &self,
+        acceptor_index: usize,
+        transitions: &mut Transitions,
+        next: &mut Vec<Branch>,
+    ) {
+        let entry = self.acceptors[acceptor_index];
         let mut left = self.requests;
         while left != 0 {
             let request = u8::try_from(left.trailing_zeros()).unwrap();
             left &= left - 1;
-            let answered = parts.ask(column.acceptor, request);
-            let mut fault = answered.fault;
-            if column.quiet > 0 && answered.reply.is_some() {
-                fault = Some(Invariant::I5);
+            let step = transitions.step_acceptor(entry.acceptor, request);
+            let mut violation = step.violation;
+            if entry.quarantine_left > 0 && step.reply.is_some() {
+                violation = Some(Invariant::I5);
             }
             let mut world = *self;
-            world.columns[of].acceptor = answered.next;
-            if let Some(reply) = answered.reply {
-                self.post(reply, of, &mut world, parts);
+            world.acceptors[acceptor_index].acceptor = step.next;
+            if let Some(reply) = step.reply {
+                self.queue_reply(reply, acceptor_index, &mut world, transitions);
             }
-            if world != *self || fault.is_some() {
+            if world != *self || violation.is_some() {
                 next.push(Branch {
-                    action: Action::Ask {
+                    action: Action::Request {
                         request,
-                        of: u8::try_from(of).unwrap(),
+                        acceptor_index: u8::try_from(acceptor_index).unwrap(),
                     },
                     world,
                     event: None,
-                    fault,
+                    violation,
                 });
             }
         }
     }
 
     /// Puts a reply into the network if a proposer waits for it.
-    fn post(&self, reply: u16, of: usize, world: &mut Self, parts: &mut Parts) {
-        let (ballot, phase) = match parts.replies.get(reply) {
+    fn queue_reply(
+        &self,
+        reply: u16,
+        acceptor_index: usize,
+        world: &mut Self,
+        transitions: &mut Transitions,
+    ) {
+        let (ballot, phase) = match transitions.replies.get(reply) {
             Reply::Promise(promise) => (promise.ballot, Some(ReplyKind::Promises)),
             Reply::Accepted(accepted) => (accepted.ballot, Some(ReplyKind::Grants)),
-            Reply::Nack(nack) if parts.bounds.rejections => (nack.ballot, None),
+            Reply::Nack(nack) if transitions.bounds.rejections => (nack.ballot, None),
             Reply::Nack(_) => return,
         };
         for node in 0..NODES {
-            let waits = parts.view(self.proposers[node]).waits;
-            if waits.is_some_and(|(own, waits)| own == ballot && phase.is_none_or(|of| of == waits))
-            {
-                let replies = &mut world.columns[of].replies[node];
-                *replies = parts.join(*replies, reply);
+            let awaited_replies = transitions.view(self.proposers[node]).awaited_replies;
+            if awaited_replies.is_some_and(|(own, awaited_replies)| {
+                own == ballot && phase.is_none_or(|phase| phase == awaited_replies)
+            }) {
+                let replies = &mut world.acceptors[acceptor_index].replies[node];
+                *replies = transitions.add_reply(*replies, reply);
             }
         }
     }
 
-    fn crash(&self, of: usize, parts: &mut Parts, next: &mut Vec<Branch>) {
-        let most = parts.bounds.crashes;
-        if self.crashes == most && most != ANY {
+    fn crash(&self, acceptor_index: usize, transitions: &mut Transitions, next: &mut Vec<Branch>) {
+        let limit = transitions.bounds.crashes;
+        if self.crashes == limit && limit != UNLIMITED {
             return;
         }
         let mut world = *self;
-        world.crashes = spent(self.crashes, most);
-        let column = &mut world.columns[of];
-        column.acceptor = parts.crash(column.acceptor);
-        column.quiet = u8::try_from(parts.bounds.ttl).unwrap();
-        let action = Action::Crash(u8::try_from(of).unwrap());
+        world.crashes = count_use(self.crashes, limit);
+        let entry = &mut world.acceptors[acceptor_index];
+        entry.acceptor = transitions.crash(entry.acceptor);
+        entry.quarantine_left = u8::try_from(transitions.bounds.ttl).unwrap();
+        let action = Action::Crash(u8::try_from(acceptor_index).unwrap());
         next.push(Branch {
             action,
             world,
             event: None,
-            fault: None,
+            violation: None,
         });
     }
 
     /// Removes all replies to a proposer, because it no longer waits for them.
-    fn silence(&mut self, node: usize) {
-        for column in &mut self.columns {
-            column.replies[node] = 0;
+    fn drop_replies(&mut self, node: usize) {
+        for entry in &mut self.acceptors {
+            entry.replies[node] = 0;
         }
     }
 
     /// Returns the world after a proposer has handled an event.
-    fn after(&self, node: usize, stepped: Stepped, action: Action, parts: &Parts) -> Branch {
+    fn after(
+        &self,
+        node: usize,
+        stepped: ProposerStep,
+        action: Action,
+        transitions: &Transitions,
+    ) -> Branch {
         let mut world = *self;
-        let before = *parts.view(self.proposers[node]);
+        let before = *transitions.view(self.proposers[node]);
         world.proposers[node] = stepped.next;
         if let Some(request) = stepped.sends {
             world.requests |= 1 << request;
         }
-        if parts.view(stepped.next).waits != before.waits {
-            world.silence(node);
+        if transitions.view(stepped.next).awaited_replies != before.awaited_replies {
+            world.drop_replies(node);
         }
-        let mut fault = stepped.fault;
-        if let Some(Term::Begun(token)) = stepped.event {
+        let mut violation = stepped.violation;
+        if let Some(TermEvent::Begun(token)) = stepped.event {
             let token = u16::try_from(token.number()).unwrap();
             if token <= self.last {
-                fault = fault.or(Some(Invariant::I2));
+                violation = violation.or(Some(Invariant::I2));
             }
             world.last = token;
         }
-        if stepped.event.is_some() && self.grants(node, parts) < ACCEPTORS / 2 + 1 {
-            fault = fault.or(Some(Invariant::I4));
+        if stepped.event.is_some() && self.grants(node, transitions) < ACCEPTORS / 2 + 1 {
+            violation = violation.or(Some(Invariant::I4));
         }
         Branch {
             action,
             world,
             event: stepped.event,
-            fault,
+            violation,
         }
     }
 
     /// The number of acceptors that granted the running attempt.
-    fn grants(&self, node: usize, parts: &Parts) -> usize {
-        let is_grant = |&reply: &u16| matches!(parts.replies.get(reply), Reply::Accepted(_));
-        let sets = self.columns.iter().map(|column| column.replies[node]);
-        sets.filter(|&set| parts.sets.get(set).iter().any(is_grant))
+    fn grants(&self, node: usize, transitions: &Transitions) -> usize {
+        let is_grant = |&reply: &u16| matches!(transitions.replies.get(reply), Reply::Accepted(_));
+        let sets = self.acceptors.iter().map(|entry| entry.replies[node]);
+        sets.filter(|&set| transitions.sets.get(set).iter().any(is_grant))
             .count()
     }
 }
 
 /// Counts one use, unless there is no limit.
-fn spent(so_far: u8, most: u8) -> u8 {
-    if most == ANY { 0 } else { so_far + 1 }
+fn count_use(so_far: u8, limit: u8) -> u8 {
+    if limit == UNLIMITED { 0 } else { so_far + 1 }
 }

@@ -73,8 +73,8 @@ mod platform {
     }
 
     pub(super) fn copy_owner_and_mode(old: &Metadata, new: &File) -> io::Result<()> {
-        let made = new.metadata()?;
-        if (made.uid(), made.gid()) != (old.uid(), old.gid()) {
+        let created = new.metadata()?;
+        if (created.uid(), created.gid()) != (old.uid(), old.gid()) {
             // Usually only root may do this. Otherwise the new file belongs to the current user.
             _ = fchown(new, Some(old.uid()), Some(old.gid()));
         }

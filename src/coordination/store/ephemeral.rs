@@ -49,7 +49,7 @@ impl TokenStore for EphemeralTokenStore {
 
     fn record(&self, record: TokenRecord) -> Result<(), StoreError> {
         let mut last = self.last.lock();
-        if TokenRecord::follows(*last, record)? {
+        if TokenRecord::needs_write(*last, record)? {
             *last = Some(record);
         }
         Ok(())

@@ -85,8 +85,9 @@ impl FileTokenStore {
             _ => error.into(),
         })?;
         let mut bytes = Vec::new();
-        let most = u64::try_from(journal::LENGTH).unwrap_or(u64::MAX);
-        file.take(most.saturating_add(1)).read_to_end(&mut bytes)?;
+        let max_length = u64::try_from(journal::LENGTH).unwrap_or(u64::MAX);
+        file.take(max_length.saturating_add(1))
+            .read_to_end(&mut bytes)?;
         let Journal { last, .. } = journal::read(name, &bytes)?;
         Self::with_new_file(path, name, lock, last)
     }
@@ -133,7 +134,7 @@ impl TokenStore for FileTokenStore {
 
     fn record(&self, record: TokenRecord) -> Result<(), StoreError> {
         let mut state = self.state.lock();
-        if !TokenRecord::follows(state.last, record)? {
+        if !TokenRecord::needs_write(state.last, record)? {
             return Ok(());
         }
         let file = state.file.take().ok_or(StoreError::Failed)?;
@@ -149,13 +150,13 @@ impl TokenStore for FileTokenStore {
 
 /// The file to write to. Tests replace it to simulate a power cut.
 trait Disk {
-    fn write(&mut self, place: usize, bytes: &[u8]) -> io::Result<()>;
+    fn write(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()>;
     fn sync(&mut self) -> io::Result<()>;
 }
 
 impl Disk for File {
-    fn write(&mut self, place: usize, bytes: &[u8]) -> io::Result<()> {
-        self.seek(SeekFrom::Start(u64::try_from(place).unwrap_or(u64::MAX)))?;
+    fn write(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()> {
+        self.seek(SeekFrom::Start(u64::try_from(offset).unwrap_or(u64::MAX)))?;
         self.write_all(bytes)
     }
 
@@ -168,8 +169,8 @@ impl Disk for File {
 /// that is being written, with the records before this one. Until then, the other copy must stay
 /// untouched.
 fn write_twice(disk: &mut impl Disk, offsets: [usize; 2], slot: &[u8]) -> io::Result<()> {
-    for place in offsets {
-        disk.write(place, slot)?;
+    for offset in offsets {
+        disk.write(offset, slot)?;
         disk.sync()?;
     }
     Ok(())
@@ -180,7 +181,7 @@ fn lock_file(path: &Path) -> Result<File, StoreError> {
         .create(true)
         .truncate(false)
         .write(true)
-        .open(beside(path, ".lock"))?;
+        .open(with_suffix(path, ".lock"))?;
     access::lock_exclusively(&file)?;
     Ok(file)
 }
@@ -192,7 +193,7 @@ fn replace(
     last: Option<TokenRecord>,
 ) -> Result<(File, usize), StoreError> {
     let image = journal::image(name, last)?;
-    let new = beside(path, ".new");
+    let new = with_suffix(path, ".new");
     let mut file = File::create(&new)?;
     access::copy_owner_and_mode(path, &file)?;
     file.write_all(&image)?;
@@ -209,9 +210,9 @@ fn parent_folder(path: &Path) -> io::Result<File> {
     File::open(folder.unwrap_or(Path::new(".")))
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 

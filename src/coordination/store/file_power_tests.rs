@@ -7,38 +7,38 @@ use crate::coordination::FencingToken;
 const BLOCK: usize = 4096;
 
 /// A disk that fails after a number of steps.
-struct Failing {
+struct FailingDisk {
     /// The data that a restart will find.
-    kept: Vec<u8>,
+    durable: Vec<u8>,
     /// Writes that are not yet synced.
     written: Vec<(usize, Vec<u8>)>,
     steps_left: usize,
 }
 
-impl Failing {
+impl FailingDisk {
     fn step(&mut self) -> io::Result<()> {
         let left = self.steps_left.checked_sub(1);
         self.steps_left = left.ok_or_else(|| io::Error::other("power cut"))?;
         Ok(())
     }
 
-    fn keep(&mut self) {
-        for (place, bytes) in self.written.drain(..) {
-            self.kept[place..place + bytes.len()].copy_from_slice(&bytes);
+    fn flush(&mut self) {
+        for (offset, bytes) in self.written.drain(..) {
+            self.durable[offset..offset + bytes.len()].copy_from_slice(&bytes);
         }
     }
 }
 
-impl Disk for Failing {
-    fn write(&mut self, place: usize, bytes: &[u8]) -> io::Result<()> {
+impl Disk for FailingDisk {
+    fn write(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()> {
         // Recorded first: a write that is interrupted may have begun.
-        self.written.push((place, bytes.to_owned()));
+        self.written.push((offset, bytes.to_owned()));
         self.step()
     }
 
     fn sync(&mut self) -> io::Result<()> {
         self.step()?;
-        self.keep();
+        self.flush();
         Ok(())
     }
 }
@@ -64,8 +64,8 @@ fn power_cut_that_damages_sectors_loses_no_record() {
         let mut image = journal::image("ledger", None).unwrap();
         for number in 1..=records {
             let slot = journal::slot(number, term(u64::try_from(number).unwrap()));
-            for place in journal::offsets(number).unwrap() {
-                image[place..place + slot.len()].copy_from_slice(&slot);
+            for offset in journal::offsets(number).unwrap() {
+                image[offset..offset + slot.len()].copy_from_slice(&slot);
             }
         }
         let before = journal::read("ledger", &image).unwrap();
@@ -73,19 +73,20 @@ fn power_cut_that_damages_sectors_loses_no_record() {
         let offsets = journal::offsets(before.next).unwrap();
         for (steps_left, sector) in (0..=4).flat_map(|steps| [(steps, 512), (steps, BLOCK)]) {
             for damage in DAMAGE {
-                let mut disk = Failing {
-                    kept: image.clone(),
+                let mut disk = FailingDisk {
+                    durable: image.clone(),
                     written: Vec::new(),
                     steps_left,
                 };
                 let written = write_twice(&mut disk, offsets, &journal::slot(before.next, next));
-                let hit: Vec<_> = disk.written.iter().map(|(place, _)| *place).collect();
-                disk.keep();
-                for place in hit {
-                    let start = place / sector * sector;
-                    damage(&mut disk.kept[start..start + sector]);
+                let damaged_offsets: Vec<_> =
+                    disk.written.iter().map(|(offset, _)| *offset).collect();
+                disk.flush();
+                for offset in damaged_offsets {
+                    let start = offset / sector * sector;
+                    damage(&mut disk.durable[start..start + sector]);
                 }
-                let found = journal::read("ledger", &disk.kept).unwrap().last;
+                let found = journal::read("ledger", &disk.durable).unwrap().last;
                 let is_kept = found == Some(next) || (written.is_err() && found == before.last);
                 assert!(is_kept, "{records} records, {steps_left} steps: {found:?}");
             }

@@ -155,9 +155,9 @@ fn foreign_and_damaged_files_are_rejected_and_unchanged() {
     let other = FileTokenStore::open(folder.store(), "stock");
     assert!(matches!(other, Err(StoreError::Foreign)));
     let whole = fs::read(folder.store()).unwrap();
-    let is_rejected = |bytes: &[u8], why: fn(&StoreError) -> bool| {
+    let is_rejected = |bytes: &[u8], is_expected: fn(&StoreError) -> bool| {
         fs::write(folder.store(), bytes).unwrap();
-        assert!(open(&folder).is_err_and(|error| why(&error)));
+        assert!(open(&folder).is_err_and(|error| is_expected(&error)));
         assert_eq!(fs::read(folder.store()).unwrap(), bytes);
     };
     is_rejected(&whole[..8191], |error| {
@@ -174,8 +174,8 @@ fn foreign_and_damaged_files_are_rejected_and_unchanged() {
 #[test]
 fn leftover_files_and_torn_records_are_ignored() {
     let folder = Folder::new();
-    fs::write(beside(&folder.store(), ".new"), b"half a fil").unwrap();
-    fs::write(beside(&folder.store(), ".lock"), b"").unwrap();
+    fs::write(with_suffix(&folder.store(), ".new"), b"half a fil").unwrap();
+    fs::write(with_suffix(&folder.store(), ".lock"), b"").unwrap();
     create(&folder).unwrap().record(term(3)).unwrap();
     // A torn record in the next slot, as after a crash.
     let mut bytes = fs::read(folder.store()).unwrap();
@@ -238,10 +238,10 @@ fn symbolic_link_is_followed_and_kept() {
     // The link points to a second link, which is relative to its own folder.
     std::os::unix::fs::symlink("real", real.store()).unwrap();
     std::os::unix::fs::symlink(real.store(), folder.store()).unwrap();
-    let behind = real.0.join("real");
+    let target = real.0.join("real");
     create(&folder).unwrap().record(term(3)).unwrap();
     let store = open(&folder).unwrap();
-    let second = FileTokenStore::open(&behind, "ledger");
+    let second = FileTokenStore::open(&target, "ledger");
     assert!(matches!(second, Err(StoreError::Locked)));
     // The full file is replaced at the target of the link.
     for number in 4..=70 {
@@ -250,7 +250,7 @@ fn symbolic_link_is_followed_and_kept() {
     drop(store);
     assert!(folder.store().is_symlink() && real.store().is_symlink());
     assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1, "no other file");
-    let last = FileTokenStore::open(&behind, "ledger").unwrap().load();
+    let last = FileTokenStore::open(&target, "ledger").unwrap().load();
     assert_eq!(last, Some(term(70)));
     assert!(matches!(create(&folder), Err(StoreError::Exists)));
 }

@@ -42,13 +42,13 @@ pub(super) struct Journal {
 /// Returns the bytes of a new file that contains only `last`.
 pub(super) fn image(name: &str, last: Option<TokenRecord>) -> Result<Vec<u8>, StoreError> {
     let mut header = [0; SLOT];
-    put(&mut header, 4, MAGIC);
+    write_bytes(&mut header, 4, MAGIC);
     let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
     if !(1..=MAX_NAME).contains(&usize::from(length)) {
         return Err(StoreError::Name);
     }
-    put(&mut header, 12, &[length]);
-    put(&mut header, 13, name.as_bytes());
+    write_bytes(&mut header, 12, &[length]);
+    write_bytes(&mut header, 13, name.as_bytes());
     let mut half = Vec::with_capacity(LENGTH);
     half.extend(with_checksum(0, header));
     half.extend(last.into_iter().flat_map(|record| slot(1, record)));
@@ -69,11 +69,11 @@ pub(super) fn offsets(index: usize) -> Option<[usize; 2]> {
 /// Returns the bytes of slot `index`.
 pub(super) fn slot(index: usize, record: TokenRecord) -> Slot {
     let mut bytes = [0; SLOT];
-    put(&mut bytes, 4, &record.token.number().to_le_bytes());
+    write_bytes(&mut bytes, 4, &record.token.number().to_le_bytes());
     if let Some(owner) = record.owner {
-        put(&mut bytes, 12, &owner.incarnation.0.to_le_bytes());
-        put(&mut bytes, 28, &owner.node.0.to_le_bytes());
-        put(&mut bytes, 32, &[1]);
+        write_bytes(&mut bytes, 12, &owner.incarnation.0.to_le_bytes());
+        write_bytes(&mut bytes, 28, &owner.node.0.to_le_bytes());
+        write_bytes(&mut bytes, 32, &[1]);
     }
     with_checksum(index, bytes)
 }
@@ -97,12 +97,12 @@ pub(super) fn read(name: &str, bytes: &[u8]) -> Result<Journal, StoreError> {
             SlotState::Blank | SlotState::Broken if index == 0 => {
                 return Err(damaged(bytes, "the header is damaged"));
             }
-            SlotState::Whole(_) | SlotState::Broken if is_past_end => {
+            SlotState::Valid(_) | SlotState::Broken if is_past_end => {
                 return Err(StoreError::Corrupt("there is data after the last record"));
             }
             SlotState::Blank | SlotState::Broken => is_past_end = true,
-            SlotState::Whole(bytes) if index == 0 => check_header(name, bytes)?,
-            SlotState::Whole(bytes) => {
+            SlotState::Valid(bytes) if index == 0 => check_header(name, bytes)?,
+            SlotState::Valid(bytes) => {
                 let record = record(bytes)?;
                 if journal.last.is_some_and(|last| last.token >= record.token) {
                     return Err(StoreError::Corrupt("the tokens are not in ascending order"));
@@ -121,14 +121,14 @@ enum SlotState<'a> {
     /// Both copies are incomplete or damaged. In the last slot that was written, this is a torn
     /// write.
     Broken,
-    Whole(&'a [u8]),
+    Valid(&'a [u8]),
 }
 
 fn read_slot<'a>(index: usize, a: &'a [u8], b: &'a [u8]) -> Result<SlotState<'a>, StoreError> {
     match (has_valid_checksum(index, a), has_valid_checksum(index, b)) {
         (true, true) if a != b => Err(StoreError::Corrupt("the two copies of a record differ")),
-        (true, _) => Ok(SlotState::Whole(a)),
-        (_, true) => Ok(SlotState::Whole(b)),
+        (true, _) => Ok(SlotState::Valid(a)),
+        (_, true) => Ok(SlotState::Valid(b)),
         // J5: a stored record has two complete copies. A power cut that damages a whole sector can
         //     also damage blank slots.
         _ if a == BLANK || b == BLANK => Ok(SlotState::Blank),
@@ -139,8 +139,8 @@ fn read_slot<'a>(index: usize, a: &'a [u8], b: &'a [u8]) -> Result<SlotState<'a>
 /// With our magic number in either half, this is a damaged store. Without it, the file is something
 /// else.
 fn damaged(bytes: &[u8], damage: &'static str) -> StoreError {
-    let is_marked = |at: usize| bytes.get(at..).is_some_and(|rest| rest.starts_with(MAGIC));
-    let is_ours = is_marked(4) || is_marked(HALF.saturating_add(4)) || bytes.is_empty();
+    let has_magic_at = |at: usize| bytes.get(at..).is_some_and(|rest| rest.starts_with(MAGIC));
+    let is_ours = has_magic_at(4) || has_magic_at(HALF.saturating_add(4)) || bytes.is_empty();
     if is_ours {
         StoreError::Corrupt(damage)
     } else {
@@ -160,23 +160,23 @@ fn check_header(name: &str, slot: &[u8]) -> Result<(), StoreError> {
 }
 
 fn record(slot: &[u8]) -> Result<TokenRecord, StoreError> {
-    let token = FencingToken::from_number(u64::from_le_bytes(take(slot, 4)))
+    let token = FencingToken::from_number(u64::from_le_bytes(read_bytes(slot, 4)))
         .ok_or(StoreError::Corrupt("a token is zero"))?;
     let owner = (byte(slot, 32) == 1).then(|| Owner {
-        node: NodeId(u32::from_le_bytes(take(slot, 28))),
-        incarnation: Incarnation(u128::from_le_bytes(take(slot, 12))),
+        node: NodeId(u32::from_le_bytes(read_bytes(slot, 28))),
+        incarnation: Incarnation(u128::from_le_bytes(read_bytes(slot, 12))),
     });
     Ok(TokenRecord { token, owner })
 }
 
 fn with_checksum(index: usize, mut slot: Slot) -> Slot {
     let sum = checksum(index, &slot);
-    put(&mut slot, 0, &sum.to_le_bytes());
+    write_bytes(&mut slot, 0, &sum.to_le_bytes());
     slot
 }
 
 fn has_valid_checksum(index: usize, slot: &[u8]) -> bool {
-    u32::from_le_bytes(take(slot, 0)) == checksum(index, slot)
+    u32::from_le_bytes(read_bytes(slot, 0)) == checksum(index, slot)
 }
 
 fn checksum(index: usize, slot: &[u8]) -> u32 {
@@ -185,14 +185,14 @@ fn checksum(index: usize, slot: &[u8]) -> u32 {
 }
 
 /// The caller checks the length. Bytes that do not fit would be dropped.
-fn put(slot: &mut Slot, at: usize, bytes: &[u8]) {
+fn write_bytes(slot: &mut Slot, at: usize, bytes: &[u8]) {
     for (to, from) in slot.iter_mut().skip(at).zip(bytes) {
         *to = *from;
     }
 }
 
 /// Missing bytes are read as zero.
-fn take<const N: usize>(slot: &[u8], at: usize) -> [u8; N] {
+fn read_bytes<const N: usize>(slot: &[u8], at: usize) -> [u8; N] {
     let mut bytes = [0; N];
     for (to, from) in bytes.iter_mut().zip(slot.iter().skip(at)) {
         *to = *from;
@@ -201,7 +201,7 @@ fn take<const N: usize>(slot: &[u8], at: usize) -> [u8; N] {
 }
 
 fn byte(slot: &[u8], at: usize) -> u8 {
-    let [byte] = take(slot, at);
+    let [byte] = read_bytes(slot, at);
     byte
 }
 

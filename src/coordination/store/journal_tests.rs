@@ -108,13 +108,13 @@ fn j2_flipped_byte_is_repaired_or_reported() {
 fn j2_either_half_can_be_lost() {
     let (bytes, last) = filled(3);
     for lost in [0..HALF, HALF..LENGTH] {
-        for with in [0x00, 0xA5] {
+        for filler in [0x00, 0xA5] {
             let mut damaged = bytes.clone();
-            damaged[lost.clone()].fill(with);
+            damaged[lost.clone()].fill(filler);
             // Random data after the last record is not blank, and is reported.
             match read("ledger", &damaged) {
                 Ok(journal) => assert_eq!(journal.last, Some(last)),
-                Err(error) => assert!(with != 0 && matches!(error, StoreError::Corrupt(_))),
+                Err(error) => assert!(filler != 0 && matches!(error, StoreError::Corrupt(_))),
             }
         }
     }
@@ -144,27 +144,27 @@ fn j3_torn_write_leaves_the_old_or_the_new_record() {
 
 #[test]
 fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
-    let spoil = |spoiled: &[usize], with: u8| {
+    let read_with_damage = |damaged_slots: &[usize], filler: u8| {
         let (mut bytes, _) = filled(3);
-        for &index in spoiled {
+        for &index in damaged_slots {
             for at in offsets(index).unwrap() {
-                bytes[at..at + SLOT].fill(with);
+                bytes[at..at + SLOT].fill(filler);
             }
         }
         read("ledger", &bytes)
     };
-    assert!(spoil(&[4], 9).is_ok(), "a torn tail");
-    for (spoiled, with) in [
+    assert!(read_with_damage(&[4], 9).is_ok(), "a torn tail");
+    for (damaged_slots, filler) in [
         (&[2][..], 9),
         (&[2], 0),
         (&[5], 9),
         (&[4, 5], 9),
         (&[1, 2], 0),
     ] {
-        let error = spoil(spoiled, with).unwrap_err();
+        let error = read_with_damage(damaged_slots, filler).unwrap_err();
         assert!(
             matches!(error, StoreError::Corrupt(_)),
-            "{spoiled:?} {with}"
+            "{damaged_slots:?} {filler}"
         );
     }
     let (mut bytes, last) = filled(3);
@@ -210,8 +210,8 @@ fn file_format_is_stable() {
         let texts: Vec<_> = pairs.map(|pair| format!("{:032x}", number(pair))).collect();
         texts.concat()
     };
-    let head = "eb92ccba6d73746f6b656e31066c6564676572";
-    assert_eq!(hex(0).trim_end_matches('0'), head);
+    let header = "eb92ccba6d73746f6b656e31066c6564676572";
+    assert_eq!(hex(0).trim_end_matches('0'), header);
     let record = "b135a6020700000000000000030000000000000000000000000000000200000001";
     assert_eq!(hex(1).trim_end_matches('0'), record);
     assert_eq!(bytes[..HALF], bytes[HALF..]);

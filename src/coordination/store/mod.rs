@@ -1,11 +1,11 @@
 //! Token stores, which keep the highest fencing token through a crash.
 
 pub(super) mod access;
-mod contract;
 mod ephemeral;
 mod file;
 mod journal;
+mod token_store;
 
-pub use contract::{StoreError, TokenRecord, TokenStore};
 pub use ephemeral::EphemeralTokenStore;
 pub use file::FileTokenStore;
+pub use token_store::{StoreError, TokenRecord, TokenStore};

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn no_attempt_starts_in_the_margin() {
     let mut proposer = proposer();
-    elected(&mut proposer, at(0));
+    elect(&mut proposer, at(0));
     let retry = 50 * MS;
     let step = proposer.start(at(950), 0);
     assert_eq!(
@@ -17,23 +17,29 @@ fn no_attempt_starts_in_the_margin() {
     );
     let ballot = ballot_of(proposer.start(at(1000), 0));
     assert_eq!(proposer.held_until(), None);
-    assert_eq!(promised(&mut proposer, ballot, None, 1, at(1000)), 2);
+    assert_eq!(
+        deliver_promises(&mut proposer, ballot, None, 1, at(1000)),
+        2
+    );
 }
 
 #[test]
 fn attempt_wakes_for_resends_and_at_its_end() {
     let mut proposer = proposer();
     assert_eq!(proposer.wakes(), None);
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
     assert_eq!(proposer.wakes(), Some(at(100)));
-    assert_eq!(ballot_of(proposer.tick(at(950), EVEN)), ballot);
+    assert_eq!(ballot_of(proposer.tick(at(950), NO_JITTER)), ballot);
     assert_eq!(proposer.wakes(), Some(at(1000)));
-    assert_eq!(why(proposer.tick(at(1000), 0)), Abandoned::TimedOut);
+    assert_eq!(
+        abandon_reason(proposer.tick(at(1000), 0)),
+        Abandoned::TimedOut
+    );
     assert_eq!(proposer.wakes(), None);
 
-    elected(&mut proposer, at(0));
+    elect(&mut proposer, at(0));
     assert_eq!(proposer.wakes(), None);
-    let _ = proposer.start(at(850), EVEN);
+    let _ = proposer.start(at(850), NO_JITTER);
     assert_eq!(
         proposer.wakes(),
         Some(at(900)),
@@ -106,13 +112,13 @@ fn success_resets_the_backoff() {
     for _ in 0..5 {
         assert!(fail(&mut proposer, at(0)) > first);
     }
-    elected(&mut proposer, at(0));
+    elect(&mut proposer, at(0));
     let _ = proposer.resign();
     assert_eq!(fail(&mut proposer, at(0)), first);
 }
 
 #[test]
-fn seize_requests_the_lease_above_all_known_numbers() {
+fn seize_uses_ballot_and_token_above_all_seen() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, u64::MAX));
     let live = Some(Live {
@@ -136,7 +142,7 @@ fn seize_requests_the_lease_above_all_known_numbers() {
     assert!(matches!(step.event, Some(Event::Elected(grant)) if grant.ends == at(1010)));
     // While the lease is held, `seize` renews it with the same token.
     let renewal = ballot_of(proposer.seize(at(30), 0));
-    assert_eq!(promised(&mut proposer, renewal, None, 0, at(30)), 5);
+    assert_eq!(deliver_promises(&mut proposer, renewal, None, 0, at(30)), 5);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn given_back(step: Step, ballot: Ballot) -> bool {
+fn sends_release(step: Step, ballot: Ballot) -> bool {
     step.send == Some(Message::Release(Release { ballot }))
 }
 
@@ -10,49 +10,52 @@ fn given_back(step: Step, ballot: Ballot) -> bool {
 #[test]
 fn i7_outranked_candidate_without_majority_gives_up() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(&mut proposer, ballot, None, 0, at(1));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(&mut proposer, ballot, None, 0, at(1));
     assert_eq!(proposer.handle(accepted(ballot, 0), at(2)), Step::NONE);
     assert_eq!(proposer.handle(nack(ballot, 1, 9, 0), at(2)), Step::NONE);
 
     assert_eq!(
-        proposer.tick(at(99), EVEN),
+        proposer.tick(at(99), NO_JITTER),
         Step::NONE,
         "an acceptor may still respond"
     );
-    let step = proposer.tick(at(100), EVEN);
-    assert_eq!(why(step), Abandoned::Refused);
-    assert!(given_back(step, ballot), "{step:?}");
+    let step = proposer.tick(at(100), NO_JITTER);
+    assert_eq!(abandon_reason(step), Abandoned::Refused);
+    assert!(sends_release(step, ballot), "{step:?}");
 }
 
 #[test]
 fn i7_outranked_candidate_gives_up_in_the_prepare_phase() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
     assert_eq!(
         proposer.handle(promise(ballot, 0, None, 0), at(2)),
         Step::NONE
     );
     assert_eq!(proposer.handle(nack(ballot, 1, 9, 0), at(2)), Step::NONE);
-    let step = proposer.tick(at(100), EVEN);
-    assert_eq!((why(step), step.send), (Abandoned::Refused, None));
+    let step = proposer.tick(at(100), NO_JITTER);
+    assert_eq!(
+        (abandon_reason(step), step.send),
+        (Abandoned::Refused, None)
+    );
 }
 
 #[test]
 fn i7_nack_of_a_non_member_is_ignored() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(&mut proposer, ballot, None, 0, at(1));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(&mut proposer, ballot, None, 0, at(1));
     let _ = proposer.handle(nack(ballot, 77, 9, 0), at(2));
-    let step = proposer.tick(at(100), EVEN);
+    let step = proposer.tick(at(100), NO_JITTER);
     assert!(matches!(step.send, Some(Message::Accept(_))), "{step:?}");
 }
 
 #[test]
 fn i7_majority_before_the_resend_still_elects() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(&mut proposer, ballot, None, 0, at(1));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(&mut proposer, ballot, None, 0, at(1));
     let _ = proposer.handle(nack(ballot, 1, 9, 0), at(2));
     let _ = proposer.handle(accepted(ballot, 0), at(2));
     let step = proposer.handle(accepted(ballot, 2), at(99));
@@ -64,14 +67,14 @@ fn i7_majority_before_the_resend_still_elects() {
 #[test]
 fn i7_taken_token_ends_the_attempt_and_the_next_is_higher() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(&mut proposer, ballot, None, 6, at(1));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(&mut proposer, ballot, None, 6, at(1));
     let _ = proposer.handle(accepted(ballot, 0), at(2));
     let _ = proposer.handle(nack(ballot, 1, 0, 7), at(2));
-    let step = proposer.tick(at(100), EVEN);
-    assert!(given_back(step, ballot), "{step:?}");
-    let ballot = ballot_of(proposer.start(at(101), EVEN));
-    assert_eq!(promised(&mut proposer, ballot, None, 6, at(102)), 8);
+    let step = proposer.tick(at(100), NO_JITTER);
+    assert!(sends_release(step, ballot), "{step:?}");
+    let ballot = ballot_of(proposer.start(at(101), NO_JITTER));
+    assert_eq!(deliver_promises(&mut proposer, ballot, None, 6, at(102)), 8);
 }
 
 /// The acceptor has promised no higher ballot. Another lease blocks the attempt, and may be
@@ -79,10 +82,10 @@ fn i7_taken_token_ends_the_attempt_and_the_next_is_higher() {
 #[test]
 fn i7_temporary_rejection_is_retried() {
     let mut proposer = proposer();
-    let ballot = ballot_of(proposer.start(Moment::ORIGIN, EVEN));
-    promised(&mut proposer, ballot, None, 0, at(1));
+    let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
+    deliver_promises(&mut proposer, ballot, None, 0, at(1));
     let _ = proposer.handle(nack(ballot, 1, 0, 0), at(2));
-    let step = proposer.tick(at(100), EVEN);
+    let step = proposer.tick(at(100), NO_JITTER);
     assert!(matches!(step.send, Some(Message::Accept(_))), "{step:?}");
     let step = proposer.handle(accepted(ballot, 1), at(101));
     assert_eq!(step, Step::NONE);
@@ -94,9 +97,9 @@ fn i7_temporary_rejection_is_retried() {
 #[test]
 fn i7_outranked_renewal_continues() {
     let mut proposer = proposer();
-    elected(&mut proposer, at(1));
-    let ballot = ballot_of(proposer.start(at(300), EVEN));
+    elect(&mut proposer, at(1));
+    let ballot = ballot_of(proposer.start(at(300), NO_JITTER));
     let _ = proposer.handle(nack(ballot, 1, 9, 0), at(302));
-    let step = proposer.tick(at(400), EVEN);
+    let step = proposer.tick(at(400), NO_JITTER);
     assert_eq!(ballot_of(step), ballot);
 }

@@ -17,34 +17,34 @@ use super::{Ask, LeaseRequest, LeaseResponse, QuorumLease};
 
 /// Tracks whether attempts start because of a release hint.
 #[derive(Debug)]
-pub(super) struct Hints {
+pub(super) struct ReleaseHints {
     wait: Duration,
     /// The next attempt starts because of a hint.
-    given: bool,
+    is_pending: bool,
     /// The last attempt started because of a hint.
-    followed: bool,
+    was_used: bool,
 }
 
-impl Hints {
+impl ReleaseHints {
     pub(super) const fn new(wait: Duration) -> Self {
         Self {
             wait,
-            given: false,
-            followed: false,
+            is_pending: false,
+            was_used: false,
         }
     }
 
     /// Records the start of an attempt. Returns true if it follows a hint.
     pub(super) const fn begin(&mut self) -> bool {
-        self.followed = std::mem::replace(&mut self.given, false);
-        self.followed
+        self.was_used = std::mem::replace(&mut self.is_pending, false);
+        self.was_used
     }
 }
 
 /// When to send a wait request to one acceptor.
 struct WaitSchedule {
     id: AcceptorId,
-    asked: Instant,
+    sent_at: Instant,
     /// `None` while a call is running, and after the acceptor has reported that the lease is free.
     next: Option<Instant>,
 }
@@ -58,20 +58,20 @@ where
     /// If the last hint did not lead to a lease, this adds a random delay of up to a tenth of the
     /// ttl. Without it, two nodes that keep taking the lease from each other would try again as
     /// fast as the network allows.
-    pub(super) async fn await_freed(&mut self) {
+    pub(super) async fn wait_for_release_hint(&mut self) {
         let wait = self.hints.wait;
         if wait.is_zero() {
             pending::<()>().await;
         }
         let start = time::now();
-        let between = wait.max(nth(self.timing.ttl(), 100));
+        let interval = wait.max(nth(self.timing.ttl(), 100));
         let pause = random_part(nth(self.timing.ttl(), 10), self.rng.bits());
-        let earliest = time::after(start, pause).filter(|_| self.hints.followed);
+        let earliest = time::after(start, pause).filter(|_| self.hints.was_used);
         let members = &self.members;
         let mut calls = ActiveCalls(&mut self.clients);
         let schedule = |&id| WaitSchedule {
             id,
-            asked: start,
+            sent_at: start,
             next: Some(start),
         };
         let mut schedules: Vec<_> = members.ids().iter().map(schedule).collect();
@@ -81,18 +81,18 @@ where
             let now = time::now();
             for schedule in &mut schedules {
                 if schedule.next.is_some_and(|next| next <= now) {
-                    calls.ask_one(schedule.id, Ask::Wait { within: wait });
-                    schedule.asked = now;
+                    calls.send_to_one(schedule.id, Ask::Wait { within: wait });
+                    schedule.sent_at = now;
                     schedule.next = None;
                 }
             }
             let next = schedules.iter().filter_map(|schedule| schedule.next).min();
             timer.as_mut().arm("election", next);
-            let answer = poll_fn(|cx| match calls.poll_answer(cx) {
-                Poll::Ready(answer) => Poll::Ready(Some(answer)),
+            let response = poll_fn(|cx| match calls.poll_response(cx) {
+                Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => timer.as_mut().poll_fired(cx).map(|()| None),
             });
-            match answer.await {
+            match response.await {
                 Some((id, Ok(LeaseResponse::Free { promised }))) => {
                     free.add(members, id);
                     // The acceptors have promised this ballot to the renewals of the holder. A
@@ -104,7 +104,7 @@ where
                 // Waits before the next request, also if the acceptor responded early or failed.
                 Some((id, _)) => {
                     for schedule in schedules.iter_mut().filter(|schedule| schedule.id == id) {
-                        schedule.next = time::after(schedule.asked, between);
+                        schedule.next = time::after(schedule.sent_at, interval);
                     }
                 }
                 None => {}
@@ -113,6 +113,6 @@ where
         if let Some(earliest) = earliest {
             tokio::time::sleep_until(earliest).await;
         }
-        self.hints.given = true;
+        self.hints.is_pending = true;
     }
 }

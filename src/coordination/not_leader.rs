@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn rejection_and_cut_off_have_different_kinds_and_same_source() {
+    fn not_leader_and_lost_rejections_have_the_same_source() {
         let hint = NotLeader::new(Some(NodeId(2)));
         let follower = hint.rejection(Name::from("orders"));
         assert_eq!(

@@ -54,12 +54,12 @@ impl World {
         self.proposers.len() - 1
     }
 
-    fn pass(&mut self, wait: Duration) {
+    fn advance(&mut self, wait: Duration) {
         self.now = self.now.after(wait);
     }
 
-    fn pass_quarantine(&mut self) {
-        self.pass(self.timing.quarantine());
+    fn advance_past_quarantine(&mut self) {
+        self.advance(self.timing.quarantine());
     }
 
     fn crash(&mut self, at: u32) {
@@ -106,7 +106,7 @@ impl World {
 
     /// Delivers the message to all of `at`, and their replies to the proposer. Returns its next
     /// message.
-    fn ask(&mut self, p: usize, message: Message, at: &[u32]) -> Option<Message> {
+    fn exchange(&mut self, p: usize, message: Message, at: &[u32]) -> Option<Message> {
         let mut next = None;
         for &at in at {
             let reply = self.deliver(at, message);
@@ -119,8 +119,8 @@ impl World {
     /// far.
     fn acquire(&mut self, p: usize, at: &[u32]) -> Option<Message> {
         let prepare = self.start(p);
-        let accept = self.ask(p, prepare, at)?;
-        self.ask(p, accept, at);
+        let accept = self.exchange(p, prepare, at)?;
+        self.exchange(p, accept, at);
         Some(accept)
     }
 }
@@ -129,42 +129,42 @@ impl World {
 /// beyond the quarantine. Then the accept of the other proposer completes its majority.
 #[test]
 fn candidate_cannot_replace_an_active_lease() {
-    let w = &mut World::new();
-    let (low, high) = (w.proposer(1, 0), w.proposer(2, 5));
-    let high_prepare = w.start(high);
-    w.ask(high, high_prepare, &[Z]);
-    w.pass(TTL / 100);
-    w.crash(Z);
-    w.pass(TTL / 100);
-    let low_prepare = w.start(low);
-    let low_accept = w.ask(low, low_prepare, &[X, Y]).unwrap();
-    w.ask(low, low_accept, &[X]);
-    let Some(high_accept) = w.ask(high, high_prepare, &[Y]) else {
+    let world = &mut World::new();
+    let (low, high) = (world.proposer(1, 0), world.proposer(2, 5));
+    let high_prepare = world.start(high);
+    world.exchange(high, high_prepare, &[Z]);
+    world.advance(TTL / 100);
+    world.crash(Z);
+    world.advance(TTL / 100);
+    let low_prepare = world.start(low);
+    let low_accept = world.exchange(low, low_prepare, &[X, Y]).unwrap();
+    world.exchange(low, low_accept, &[X]);
+    let Some(high_accept) = world.exchange(high, high_prepare, &[Y]) else {
         return;
     };
-    w.ask(high, high_accept, &[X, Y]);
-    w.pass(TTL / 2);
-    w.acquire(high, &[X, Y]);
+    world.exchange(high, high_accept, &[X, Y]);
+    world.advance(TTL / 2);
+    world.acquire(high, &[X, Y]);
     // `Z` leaves its quarantine just before the attempt with the lower ballot ends.
-    w.pass(TTL * 99 / 200);
-    w.ask(low, low_accept, &[Z]);
+    world.advance(TTL * 99 / 200);
+    world.exchange(low, low_accept, &[Z]);
 }
 
 /// Promises are delayed until the acceptors have crashed, forgotten them and left the quarantine.
 #[test]
 fn late_promises_elect_only_one_holder() {
-    let w = &mut World::new();
-    let (one, two) = (w.proposer(1, 0), w.proposer(2, 5));
+    let world = &mut World::new();
+    let (one, two) = (world.proposer(1, 0), world.proposer(2, 5));
     let promises = [one, two].map(|p| {
-        let prepare = w.start(p);
-        [X, Y].map(|at| (p, w.deliver(at, prepare)))
+        let prepare = world.start(p);
+        [X, Y].map(|at| (p, world.deliver(at, prepare)))
     });
-    w.crash(X);
-    w.crash(Y);
-    w.pass_quarantine();
+    world.crash(X);
+    world.crash(Y);
+    world.advance_past_quarantine();
     for (p, promise) in promises.into_iter().flatten() {
-        if let Some(accept) = w.reply(p, promise) {
-            w.ask(p, accept, &[X, Y]);
+        if let Some(accept) = world.reply(p, promise) {
+            world.exchange(p, accept, &[X, Y]);
         }
     }
 }
@@ -173,65 +173,65 @@ fn late_promises_elect_only_one_holder() {
 /// them as its own lease.
 #[test]
 fn stale_accept_does_not_count_as_own_lease() {
-    let w = &mut World::new();
-    let (one, two) = (w.proposer(1, 0), w.proposer(2, 5));
-    let prepare = w.start(two);
-    let stale = w.ask(two, prepare, &[X, Y]).unwrap();
-    w.crash(X);
-    w.crash(Y);
-    w.pass_quarantine();
-    w.acquire(one, &[X, Y]);
-    assert_eq!(w.holders(), [one]);
-    w.deliver(X, stale);
-    w.deliver(Y, stale);
-    w.acquire(two, &[X, Y]);
+    let world = &mut World::new();
+    let (one, two) = (world.proposer(1, 0), world.proposer(2, 5));
+    let prepare = world.start(two);
+    let delayed = world.exchange(two, prepare, &[X, Y]).unwrap();
+    world.crash(X);
+    world.crash(Y);
+    world.advance_past_quarantine();
+    world.acquire(one, &[X, Y]);
+    assert_eq!(world.holders(), [one]);
+    world.deliver(X, delayed);
+    world.deliver(Y, delayed);
+    world.acquire(two, &[X, Y]);
 }
 
 /// The first incarnation of a node resigns. Its accept and its release are delayed on the way to
 /// one acceptor. There they meet the lease of the second incarnation, which has a lower ballot.
 #[test]
 fn stale_accept_of_earlier_incarnation_is_harmless() {
-    let w = &mut World::new();
-    let old = w.proposer(1, 0);
-    w.start(old);
-    let stale = w.acquire(old, &[X, Y]).unwrap();
-    let release = w.proposers[old].resign().send.unwrap();
-    w.deliver(X, release);
-    w.deliver(Y, release);
-    w.crash(Y);
-    w.pass_quarantine();
-    let (new, other) = (w.proposer(1, 0), w.proposer(2, 0));
-    w.acquire(new, &[Y, Z]);
-    assert_eq!(w.holders(), [new]);
-    w.deliver(Z, stale);
-    w.deliver(Z, release);
+    let world = &mut World::new();
+    let old = world.proposer(1, 0);
+    world.start(old);
+    let delayed = world.acquire(old, &[X, Y]).unwrap();
+    let release = world.proposers[old].resign().send.unwrap();
+    world.deliver(X, release);
+    world.deliver(Y, release);
+    world.crash(Y);
+    world.advance_past_quarantine();
+    let (new, other) = (world.proposer(1, 0), world.proposer(2, 0));
+    world.acquire(new, &[Y, Z]);
+    assert_eq!(world.holders(), [new]);
+    world.deliver(Z, delayed);
+    world.deliver(Z, release);
     for _ in 0..3 {
-        w.start(other);
+        world.start(other);
     }
-    w.acquire(other, &[X, Z]);
+    world.acquire(other, &[X, Z]);
 }
 
 /// Two acceptors forget their promises. One term begins with the acceptor that still knows its
 /// promise, and another with the two that do not. In neither case do the promises report the token
 /// of the other term. One acceptor has accepted both.
 fn two_terms_after_forgotten_promises(nodes: [u32; 2]) {
-    let w = &mut World::new();
-    let (low, high) = (w.proposer(nodes[0], 0), w.proposer(nodes[1], 0));
-    w.start(high);
-    let prepare = w.start(high);
-    let accept = w.ask(high, prepare, &[Y, Z]).unwrap();
-    w.ask(high, accept, &[Y]);
-    w.crash(Y);
-    w.crash(Z);
-    w.pass(TTL / 2);
-    let low_prepare = w.start(low);
-    w.ask(low, low_prepare, &[X]);
-    w.ask(high, accept, &[X]);
-    assert_eq!(w.holders(), [high]);
-    w.pass(w.timing.quarantine().saturating_sub(TTL / 2));
-    assert!(w.holders().is_empty());
-    let low_accept = w.ask(low, low_prepare, &[Z]).unwrap();
-    w.ask(low, low_accept, &[Z, Y]);
+    let world = &mut World::new();
+    let (low, high) = (world.proposer(nodes[0], 0), world.proposer(nodes[1], 0));
+    world.start(high);
+    let prepare = world.start(high);
+    let accept = world.exchange(high, prepare, &[Y, Z]).unwrap();
+    world.exchange(high, accept, &[Y]);
+    world.crash(Y);
+    world.crash(Z);
+    world.advance(TTL / 2);
+    let low_prepare = world.start(low);
+    world.exchange(low, low_prepare, &[X]);
+    world.exchange(high, accept, &[X]);
+    assert_eq!(world.holders(), [high]);
+    world.advance(world.timing.quarantine().saturating_sub(TTL / 2));
+    assert!(world.holders().is_empty());
+    let low_accept = world.exchange(low, low_prepare, &[Z]).unwrap();
+    world.exchange(low, low_accept, &[Z, Y]);
 }
 
 #[test]
@@ -247,43 +247,43 @@ fn terms_of_one_node_have_increasing_tokens() {
 /// The first term begins with a high ballot, and the acceptors forget it.
 #[test]
 fn tokens_increase_although_ballots_decrease() {
-    let w = &mut World::new();
-    let (high, low) = (w.proposer(1, 0), w.proposer(2, 0));
-    w.start(high);
-    w.acquire(high, &[X, Y]);
-    assert_eq!(w.holders(), [high]);
+    let world = &mut World::new();
+    let (high, low) = (world.proposer(1, 0), world.proposer(2, 0));
+    world.start(high);
+    world.acquire(high, &[X, Y]);
+    assert_eq!(world.holders(), [high]);
     for acceptor in [X, Y, Z] {
-        w.crash(acceptor);
+        world.crash(acceptor);
     }
-    w.pass_quarantine();
-    w.acquire(low, &[X, Y]);
+    world.advance_past_quarantine();
+    world.acquire(low, &[X, Y]);
 }
 
 /// The replies of one acceptor arrive twice.
 #[test]
 fn duplicate_replies_do_not_elect() {
-    let w = &mut World::new();
-    let (one, two) = (w.proposer(1, 0), w.proposer(2, 5));
-    w.acquire(two, &[Y, Z]);
-    let prepare = w.start(one);
-    if let Some(accept) = w.ask(one, prepare, &[X, X]) {
-        w.ask(one, accept, &[X, X]);
+    let world = &mut World::new();
+    let (one, two) = (world.proposer(1, 0), world.proposer(2, 5));
+    world.acquire(two, &[Y, Z]);
+    let prepare = world.start(one);
+    if let Some(accept) = world.exchange(one, prepare, &[X, X]) {
+        world.exchange(one, accept, &[X, X]);
     }
 }
 
 /// A release arrives again after its sender was elected again.
 #[test]
 fn late_release_does_not_end_a_new_lease() {
-    let w = &mut World::new();
-    let (one, two) = (w.proposer(1, 0), w.proposer(2, 0));
-    w.acquire(one, &[X, Y]);
-    let release = w.proposers[one].resign().send.unwrap();
-    w.deliver(X, release);
-    w.acquire(one, &[X, Z]);
-    assert_eq!(w.holders(), [one]);
-    w.deliver(X, release);
-    w.deliver(Y, release);
-    w.start(two);
-    w.start(two);
-    w.acquire(two, &[X, Y]);
+    let world = &mut World::new();
+    let (one, two) = (world.proposer(1, 0), world.proposer(2, 0));
+    world.acquire(one, &[X, Y]);
+    let release = world.proposers[one].resign().send.unwrap();
+    world.deliver(X, release);
+    world.acquire(one, &[X, Z]);
+    assert_eq!(world.holders(), [one]);
+    world.deliver(X, release);
+    world.deliver(Y, release);
+    world.start(two);
+    world.start(two);
+    world.acquire(two, &[X, Y]);
 }

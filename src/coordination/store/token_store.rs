@@ -22,7 +22,7 @@ pub struct TokenRecord {
 impl TokenRecord {
     /// Returns `Ok(true)` if `next` must be written after `last`, and `Ok(false)` if it is stored
     /// already.
-    pub(super) fn follows(last: Option<Self>, next: Self) -> Result<bool, StoreError> {
+    pub(super) fn needs_write(last: Option<Self>, next: Self) -> Result<bool, StoreError> {
         match last {
             Some(last) if last == next => Ok(false),
             Some(last) if last.token >= next.token => Err(StoreError::Behind { high: last.token }),

@@ -12,7 +12,7 @@ use crate::coordination::{
     Moment, Nack, Promise, Proposer, Reply, Step, TokenRecord,
 };
 
-use super::bounds::{ACCEPTORS, Bounds, EPOCH, LIVES, STEP};
+use super::bounds::{ACCEPTORS, Bounds, EPOCH, INCARNATION_LIMIT, STEP};
 use super::interner::{Interner, Map};
 
 /// The invariant that was violated.
@@ -34,33 +34,33 @@ pub(super) enum Invariant {
 
 /// The result of a request to an acceptor.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Answered {
+pub(super) struct AcceptorStep {
     pub(super) next: u16,
     pub(super) reply: Option<u16>,
-    pub(super) fault: Option<Invariant>,
+    pub(super) violation: Option<Invariant>,
 }
 
 /// The result of an event at a proposer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stepped {
+pub(super) struct ProposerStep {
     pub(super) next: u16,
     pub(super) sends: Option<u8>,
-    pub(super) event: Option<Term>,
-    pub(super) fault: Option<Invariant>,
+    pub(super) event: Option<TermEvent>,
+    pub(super) violation: Option<Invariant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Term {
+pub(super) enum TermEvent {
     Begun(FencingToken),
     Renewed(FencingToken),
 }
 
 /// An event at a proposer, except the passage of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Prompt {
+pub(super) enum ProposerInput {
     Start,
     Seize,
-    Hear { reply: u16, from: u8 },
+    Receive { reply: u16, from: u8 },
     Wake,
     Resign,
 }
@@ -69,21 +69,21 @@ pub(super) enum Prompt {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProposerView {
     /// The attempt and the kind of reply that it still waits for.
-    pub(super) waits: Option<(Ballot, ReplyKind)>,
+    pub(super) awaited_replies: Option<(Ballot, ReplyKind)>,
     pub(super) holds: Option<(Ballot, FencingToken)>,
     /// The highest counter and token, which rejections can raise.
-    pub(super) knows: (u64, Option<FencingToken>),
+    pub(super) highest_seen: (u64, Option<FencingToken>),
     /// The acceptors that agreed and those that rejected, as bits by index.
     pub(super) votes: (u64, u64),
     /// True if it has counted any vote.
-    pub(super) hears: bool,
-    pub(super) life: u8,
+    pub(super) has_votes: bool,
+    pub(super) restarts: u8,
 }
 
 /// The most different requests. A world stores them as a bit set of this size.
 const REQUESTS: usize = 128;
 
-pub(super) struct Parts {
+pub(super) struct Transitions {
     pub(super) bounds: Bounds,
     /// Each state with the time at which it was first found.
     acceptors: Interner<(AcceptorKey, String), (Acceptor, Moment)>,
@@ -94,17 +94,17 @@ pub(super) struct Parts {
     /// Sets of replies, sorted.
     pub(super) sets: Interner<Vec<u16>, Vec<u16>>,
     /// Indexed by acceptor and request. Most of the search consists of lookups here.
-    answered: Vec<[Option<Answered>; REQUESTS]>,
-    stepped: Map<(u16, Prompt), Stepped>,
-    passed: [Map<u16, u16>; 2],
+    acceptor_steps: Vec<[Option<AcceptorStep>; REQUESTS]>,
+    proposer_steps: Map<(u16, ProposerInput), ProposerStep>,
+    advanced: [Map<u16, u16>; 2],
     crashed: Map<u16, u16>,
-    renamed: Map<(u16, [usize; ACCEPTORS]), u16>,
-    joined: Map<(u16, u16), u16>,
+    reordered: Map<(u16, [usize; ACCEPTORS]), u16>,
+    extended_sets: Map<(u16, u16), u16>,
 }
 
-impl Parts {
+impl Transitions {
     pub(super) fn new(bounds: Bounds) -> Self {
-        let mut parts = Self {
+        let mut transitions = Self {
             bounds,
             acceptors: Interner::new(),
             proposers: Interner::new(),
@@ -112,20 +112,20 @@ impl Parts {
             requests: Interner::new(),
             replies: Interner::new(),
             sets: Interner::new(),
-            answered: Vec::new(),
-            stepped: Map::default(),
-            passed: [Map::default(), Map::default()],
+            acceptor_steps: Vec::new(),
+            proposer_steps: Map::default(),
+            advanced: [Map::default(), Map::default()],
             crashed: Map::default(),
-            renamed: Map::default(),
-            joined: Map::default(),
+            reordered: Map::default(),
+            extended_sets: Map::default(),
         };
         // The empty set has id 0.
-        parts.sets.id(Vec::new(), Vec::new);
-        parts
+        transitions.sets.id(Vec::new(), Vec::new);
+        transitions
     }
 
     /// Returns extra data that keeps equal keys apart, if states are not merged.
-    fn all_of(&self, state: &impl Debug, now: Moment) -> String {
+    fn unmerged_key(&self, state: &impl Debug, now: Moment) -> String {
         if self.bounds.merged {
             return String::new();
         }
@@ -137,30 +137,31 @@ impl Parts {
         let acceptors = self.acceptors.values.iter();
         let proposers = self.proposers.values.iter();
         [
-            firsts(acceptors.map(|(acceptor, now)| acceptor.key(*now))),
-            firsts(proposers.map(|(proposer, now)| proposer.key(*now))),
+            first_ids(acceptors.map(|(acceptor, now)| acceptor.key(*now))),
+            first_ids(proposers.map(|(proposer, now)| proposer.key(*now))),
         ]
     }
 
     fn acceptor(&mut self, acceptor: Acceptor, now: Moment) -> u16 {
-        let key = (acceptor.key(now), self.all_of(&acceptor, now));
+        let key = (acceptor.key(now), self.unmerged_key(&acceptor, now));
         self.acceptors.id(key, || (acceptor, now))
     }
 
     fn proposer(&mut self, proposer: Proposer, now: Moment) -> u16 {
         let held = proposer.held_until().filter(|until| now < *until);
         let view = ProposerView {
-            waits: waits(&proposer, now),
-            holds: held.and(proposer.holding()),
-            knows: proposer.knows(),
+            awaited_replies: awaited_replies(&proposer, now),
+            holds: held.and(proposer.held_lease()),
+            highest_seen: proposer.highest_seen(),
             votes: proposer.voters(),
-            hears: proposer.voters() != (0, 0),
-            life: LIVES - u8::try_from(proposer.owner().incarnation.0 >> 8).unwrap(),
+            has_votes: proposer.voters() != (0, 0),
+            restarts: INCARNATION_LIMIT
+                - u8::try_from(proposer.owner().incarnation.0 >> 8).unwrap(),
         };
         let usable = proposer.grant(now).map(|grant| grant.usable_until);
         let margin = self.bounds.timing().margin();
         assert!(usable.is_none_or(|until| Some(until.after(margin)) == held));
-        let key = (proposer.key(now), self.all_of(&proposer, now));
+        let key = (proposer.key(now), self.unmerged_key(&proposer, now));
         let id = self.proposers.id(key, || (proposer, now));
         if self.views.len() == usize::from(id) {
             self.views.push(view);
@@ -173,14 +174,14 @@ impl Parts {
     }
 
     /// An acceptor that has not granted a lease yet.
-    pub(super) fn fresh(&mut self) -> u16 {
+    pub(super) fn new_acceptor(&mut self) -> u16 {
         let timing = self.bounds.timing();
         let acceptor = Acceptor::embedded(AcceptorId(0), &timing, None);
         self.acceptor(acceptor, EPOCH)
     }
 
-    pub(super) fn born(&mut self, node: usize, life: u8) -> u16 {
-        self.proposer(self.bounds.born(node, life), EPOCH)
+    pub(super) fn new_proposer(&mut self, node: usize, restarts: u8) -> u16 {
+        self.proposer(self.bounds.new_proposer(node, restarts), EPOCH)
     }
 
     pub(super) fn durable(&self, acceptor: u16) -> Option<TokenRecord> {
@@ -195,72 +196,72 @@ impl Parts {
         }
         let (timing, durable) = (self.bounds.timing(), self.durable(acceptor));
         let now = self.acceptors.get(acceptor).1;
-        let back = if self.bounds.quarantine {
+        let restarted = if self.bounds.quarantine {
             Acceptor::new(AcceptorId(0), &timing, durable, now)
         } else {
             Acceptor::embedded(AcceptorId(0), &timing, durable)
         };
-        let next = self.acceptor(back, now);
+        let next = self.acceptor(restarted, now);
         self.crashed.insert(acceptor, next);
         next
     }
 
-    pub(super) fn ask(&mut self, acceptor: u16, request: u8) -> Answered {
-        let (row, place) = (usize::from(acceptor), usize::from(request));
-        if self.answered.len() <= row {
-            self.answered.resize(row + 1, [None; REQUESTS]);
+    pub(super) fn step_acceptor(&mut self, acceptor: u16, request: u8) -> AcceptorStep {
+        let (row, index) = (usize::from(acceptor), usize::from(request));
+        if self.acceptor_steps.len() <= row {
+            self.acceptor_steps.resize(row + 1, [None; REQUESTS]);
         }
-        if let Some(answered) = self.answered[row][place] {
-            return answered;
+        if let Some(acceptor_step) = self.acceptor_steps[row][index] {
+            return acceptor_step;
         }
         let message = *self.requests.get(u16::from(request));
-        let (mut asked, now) = self.acceptors.get(acceptor).clone();
-        let before = asked.durable();
-        let reply = match asked.handle(message, now) {
+        let (mut handling, now) = self.acceptors.get(acceptor).clone();
+        let before = handling.durable();
+        let reply = match handling.handle(message, now) {
             Answer::Silence => None,
             Answer::Reply(reply) => Some(reply),
             // A failed write is covered by other events: a lost request and a crash, or a lost
             // reply and a crash.
             Answer::Write(write) => Some(write.written()),
         };
-        let durable = asked.durable().map(|durable| durable.token);
-        let falls = before.map(|before| before.token) > durable;
+        let durable = handling.durable().map(|durable| durable.token);
+        let has_decreased = before.map(|before| before.token) > durable;
         let is_early = match (message, reply) {
             (Message::Accept(Accept { token, .. }), Some(Reply::Accepted(_))) => {
                 durable < Some(token)
             }
             _ => false,
         };
-        let answered = Answered {
-            next: self.acceptor(asked, now),
+        let acceptor_step = AcceptorStep {
+            next: self.acceptor(handling, now),
             reply: reply.map(|reply| {
-                let reply = unsigned(reply);
+                let reply = normalized(reply);
                 self.replies.id(reply, || reply)
             }),
-            fault: (falls || is_early).then_some(Invariant::I6),
+            violation: (has_decreased || is_early).then_some(Invariant::I6),
         };
-        self.answered[row][place] = Some(answered);
-        answered
+        self.acceptor_steps[row][index] = Some(acceptor_step);
+        acceptor_step
     }
 
-    pub(super) fn prompt(&mut self, proposer: u16, prompt: Prompt) -> Stepped {
-        if let Some(&stepped) = self.stepped.get(&(proposer, prompt)) {
+    pub(super) fn step_proposer(&mut self, proposer: u16, input: ProposerInput) -> ProposerStep {
+        if let Some(&stepped) = self.proposer_steps.get(&(proposer, input)) {
             return stepped;
         }
-        let (mut prompted, now) = self.proposers.get(proposer).clone();
-        let step = match prompt {
-            Prompt::Start => prompted.start(now, 0),
-            Prompt::Seize => prompted.seize(now, 0),
-            Prompt::Hear { reply, from } => {
-                let reply = signed(*self.replies.get(reply), AcceptorId(u32::from(from)));
-                prompted.handle(reply, now)
+        let (mut stepping, now) = self.proposers.get(proposer).clone();
+        let step = match input {
+            ProposerInput::Start => stepping.start(now, 0),
+            ProposerInput::Seize => stepping.seize(now, 0),
+            ProposerInput::Receive { reply, from } => {
+                let reply = with_sender(*self.replies.get(reply), AcceptorId(u32::from(from)));
+                stepping.handle(reply, now)
             }
-            Prompt::Wake => prompted.tick(now, 0),
-            Prompt::Resign => prompted.resign(),
+            ProposerInput::Wake => stepping.tick(now, 0),
+            ProposerInput::Resign => stepping.resign(),
         };
-        let (event, fault) = self.judge(proposer, step);
-        let stepped = Stepped {
-            next: self.proposer(prompted, now),
+        let (event, violation) = self.check_event(proposer, step);
+        let stepped = ProposerStep {
+            next: self.proposer(stepping, now),
             sends: step.send.map(|message| {
                 let id = self.requests.id(message, || message);
                 u8::try_from(id)
@@ -269,88 +270,88 @@ impl Parts {
                     .expect("there are fewer than 128 distinct requests")
             }),
             event,
-            fault,
+            violation,
         };
-        self.stepped.insert((proposer, prompt), stepped);
+        self.proposer_steps.insert((proposer, input), stepped);
         stepped
     }
 
-    fn judge(&self, before: u16, step: Step) -> (Option<Term>, Option<Invariant>) {
+    fn check_event(&self, before: u16, step: Step) -> (Option<TermEvent>, Option<Invariant>) {
         match step.event {
-            Some(Event::Elected(grant)) => (Some(Term::Begun(grant.token)), None),
+            Some(Event::Elected(grant)) => (Some(TermEvent::Begun(grant.token)), None),
             Some(Event::Renewed(grant)) => {
                 let (held, now) = self.proposers.get(before);
-                let goes_on = held
+                let continues_term = held
                     .grant(*now)
                     .is_some_and(|last| last.token == grant.token && last.ends <= grant.ends);
-                let fault = (!goes_on).then_some(Invariant::I3);
-                (Some(Term::Renewed(grant.token)), fault)
+                let violation = (!continues_term).then_some(Invariant::I3);
+                (Some(TermEvent::Renewed(grant.token)), violation)
             }
             _ => (None, None),
         }
     }
 
-    pub(super) fn pass_acceptor(&mut self, acceptor: u16) -> u16 {
-        if let Some(&next) = self.passed[0].get(&acceptor) {
+    pub(super) fn advance_acceptor(&mut self, acceptor: u16) -> u16 {
+        if let Some(&next) = self.advanced[0].get(&acceptor) {
             return next;
         }
         let (same, now) = self.acceptors.get(acceptor).clone();
         let next = self.acceptor(same, now.after(STEP));
-        self.passed[0].insert(acceptor, next);
+        self.advanced[0].insert(acceptor, next);
         next
     }
 
-    pub(super) fn pass_proposer(&mut self, proposer: u16) -> u16 {
-        if let Some(&next) = self.passed[1].get(&proposer) {
+    pub(super) fn advance_proposer(&mut self, proposer: u16) -> u16 {
+        if let Some(&next) = self.advanced[1].get(&proposer) {
             return next;
         }
         let (same, now) = self.proposers.get(proposer).clone();
         let next = self.proposer(same, now.after(STEP));
-        self.passed[1].insert(proposer, next);
+        self.advanced[1].insert(proposer, next);
         next
     }
 
-    pub(super) fn rename(&mut self, proposer: u16, to: [usize; ACCEPTORS]) -> u16 {
+    pub(super) fn reorder_acceptors(&mut self, proposer: u16, to: [usize; ACCEPTORS]) -> u16 {
         if self.view(proposer).votes == (0, 0) {
             return proposer;
         }
-        if let Some(&next) = self.renamed.get(&(proposer, to)) {
+        if let Some(&next) = self.reordered.get(&(proposer, to)) {
             return next;
         }
         let (same, now) = self.proposers.get(proposer).clone();
-        let next = self.proposer(same.renamed(&to), now);
-        self.renamed.insert((proposer, to), next);
+        let next = self.proposer(same.with_reordered_acceptors(&to), now);
+        self.reordered.insert((proposer, to), next);
         next
     }
 
     /// Adds a reply to the set.
-    pub(super) fn join(&mut self, set: u16, reply: u16) -> u16 {
-        if let Some(&joined) = self.joined.get(&(set, reply)) {
-            return joined;
+    pub(super) fn add_reply(&mut self, set: u16, reply: u16) -> u16 {
+        if let Some(&extended) = self.extended_sets.get(&(set, reply)) {
+            return extended;
         }
         let mut replies = self.sets.get(set).clone();
-        if let Err(place) = replies.binary_search(&reply) {
-            replies.insert(place, reply);
+        if let Err(index) = replies.binary_search(&reply) {
+            replies.insert(index, reply);
         }
-        let joined = self.sets.id(replies.clone(), || replies);
-        self.joined.insert((set, reply), joined);
-        joined
+        let extended = self.sets.id(replies.clone(), || replies);
+        self.extended_sets.insert((set, reply), extended);
+        extended
     }
 }
 
-fn firsts<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> Vec<u16> {
-    let mut firsts = Map::default();
+fn first_ids<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> Vec<u16> {
+    let mut first_ids = Map::default();
     keys.zip(0..)
-        .map(|(key, id)| *firsts.entry(key).or_insert(id))
+        .map(|(key, id)| *first_ids.entry(key).or_insert(id))
         .collect()
 }
 
 /// Returns the replies that it waits for, or `None` if any reply would now be too late.
-fn waits(proposer: &Proposer, now: Moment) -> Option<(Ballot, ReplyKind)> {
-    let (ballot, phase) = proposer.waits()?;
+fn awaited_replies(proposer: &Proposer, now: Moment) -> Option<(Ballot, ReplyKind)> {
+    let (ballot, phase) = proposer.awaited_replies()?;
     let mut woken = proposer.clone();
     let given_up = woken.tick(now, 0);
-    if woken.waits().is_some() {
+    if woken.awaited_replies().is_some() {
         return Some((ballot, phase));
     }
     let from = AcceptorId(0);
@@ -362,8 +363,8 @@ fn waits(proposer: &Proposer, now: Moment) -> Option<(Ballot, ReplyKind)> {
 
 /// Removes the sender, which the world stores, and the remaining time of a lease, which only
 /// affects when to try again.
-fn unsigned(reply: Reply) -> Reply {
-    let unmeasured = |live: Option<Live>| {
+fn normalized(reply: Reply) -> Reply {
+    let without_remaining = |live: Option<Live>| {
         live.map(|live| Live {
             remaining: Duration::ZERO,
             ..live
@@ -371,19 +372,19 @@ fn unsigned(reply: Reply) -> Reply {
     };
     let reply = match reply {
         Reply::Promise(promise) => Reply::Promise(Promise {
-            live: unmeasured(promise.live),
+            live: without_remaining(promise.live),
             ..promise
         }),
         Reply::Nack(nack) => Reply::Nack(Nack {
-            live: unmeasured(nack.live),
+            live: without_remaining(nack.live),
             ..nack
         }),
         Reply::Accepted(_) => reply,
     };
-    signed(reply, AcceptorId(0))
+    with_sender(reply, AcceptorId(0))
 }
 
-fn signed(reply: Reply, from: AcceptorId) -> Reply {
+fn with_sender(reply: Reply, from: AcceptorId) -> Reply {
     match reply {
         Reply::Promise(promise) => Reply::Promise(Promise { from, ..promise }),
         Reply::Accepted(accepted) => Reply::Accepted(Accepted { from, ..accepted }),
