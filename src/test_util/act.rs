@@ -23,7 +23,7 @@ pub struct Act {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    Answer,
+    Respond,
     Fail,
     Panic,
     PanicInCall,
@@ -47,7 +47,7 @@ impl Act {
 
     /// Responds in the first poll.
     pub const fn answer() -> Self {
-        Self::immediately(End::Answer)
+        Self::immediately(End::Respond)
     }
 
     /// Fails in the first poll.

@@ -18,7 +18,7 @@ use super::{Act, Failed, Readiness, Token, Watch};
 const NOT_READY: &str = "the probe was called before `poll_ready` returned `Ready` on the same \
      instance; a clone does not inherit readiness, so call the instance that was made ready \
      (use `mem::replace` to leave the clone in its place)";
-const ENDED: &str =
+const POLLED_AFTER_ERROR: &str =
     "`poll_ready` was called on an instance of the probe after its `poll_ready` had failed";
 const POLLED_AGAIN: &str = "the probe's future was polled again after it had completed";
 
@@ -71,7 +71,7 @@ impl Probe {
 impl<Req> Probe<Req> {
     fn instance(state: Arc<State>) -> Self {
         Self {
-            number: state.number_instance(),
+            number: state.next_instance_number(),
             ready: Ready::No,
             _counted: Counted::new(&state, ObjectKind::Instance),
             _request: PhantomData,
@@ -109,7 +109,7 @@ impl<Req> Service<Req> for Probe<Req> {
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failed>> {
         match self.ready {
             Ready::Yes { .. } => return Poll::Ready(Ok(())),
-            Ready::Failed => self.state.violated(ENDED),
+            Ready::Failed => self.state.violated(POLLED_AFTER_ERROR),
             Ready::No => {}
         }
         match self.state.readiness(self.number, cx.waker()) {
@@ -133,7 +133,7 @@ impl<Req> Service<Req> for Probe<Req> {
         let Ready::Yes { .. } = std::mem::replace(&mut self.ready, Ready::No) else {
             self.state.violated(NOT_READY);
         };
-        let (number, act) = self.state.number_call();
+        let (number, act) = self.state.next_call();
         assert!(
             act.end != End::PanicInCall,
             "the probe panics in call {number}, as it was told"
@@ -151,7 +151,7 @@ pub struct ProbeFuture<Req> {
     wait: Wait,
     #[pin]
     timer: Timer,
-    working: Option<Working<Req>>,
+    in_flight: Option<InFlight<Req>>,
     state: Arc<State>,
     _counted: Counted,
 }
@@ -167,7 +167,7 @@ enum Wait {
 
 /// The objects that a call holds until it ends.
 #[derive(Debug)]
-struct Working<Req> {
+struct InFlight<Req> {
     _request: Req,
     _counted: Counted,
 }
@@ -185,7 +185,7 @@ impl<Req> ProbeFuture<Req> {
             end: act.end,
             wait,
             timer: Timer::unarmed(),
-            working: Some(Working {
+            in_flight: Some(InFlight {
                 _request: request,
                 _counted: Counted::new(state, ObjectKind::Running),
             }),
@@ -219,14 +219,14 @@ impl<Req> Future for ProbeFuture<Req> {
 
     #[expect(clippy::panic, reason = "the test requested a panic")]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if self.working.is_none() {
+        if self.in_flight.is_none() {
             self.state.violated(POLLED_AGAIN);
         }
         ready!(self.as_mut().poll_wait(cx));
         let this = self.project();
-        *this.working = None;
+        *this.in_flight = None;
         Poll::Ready(match this.end {
-            End::Answer => Ok(Token::new(this.state, ObjectKind::Response, *this.call)),
+            End::Respond => Ok(Token::new(this.state, ObjectKind::Response, *this.call)),
             End::Fail => Err(Failed::new(this.state, *this.call)),
             End::Panic | End::PanicInCall => {
                 panic!(
@@ -291,7 +291,7 @@ mod tests {
         watch.readiness(Readiness::Fail);
         assert!(matches!(make_ready(&mut probe), Poll::Ready(Err(_))));
         assert!(panics(|| make_ready(&mut probe)));
-        assert_eq!(watch.violations(), [POLLED_AGAIN, ENDED]);
+        assert_eq!(watch.violations(), [POLLED_AGAIN, POLLED_AFTER_ERROR]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::CountingWaker;
 const SELF_WAKES_MAX: u32 = 64;
 /// Longer than any timer of a test. The paused clock advances to this time if no other timer is
 /// left.
-const HORIZON: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// Polls a future one step at a time, and checks two rules for pending futures:
 ///
@@ -36,7 +36,7 @@ const HORIZON: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 pub struct Stepper<F> {
     future: Pin<Box<F>>,
     waker: CountingWaker,
-    polled_at: usize,
+    wakes_before_poll: usize,
     self_wakes: u32,
 }
 
@@ -46,7 +46,7 @@ impl<F: Future> Stepper<F> {
         Self {
             future: Box::pin(future),
             waker: CountingWaker::new(),
-            polled_at: 0,
+            wakes_before_poll: 0,
             self_wakes: 0,
         }
     }
@@ -58,7 +58,7 @@ impl<F: Future> Stepper<F> {
     /// the last 65 polls.
     #[track_caller]
     pub fn step(&mut self) -> Poll<F::Output> {
-        self.polled_at = self.waker.wakes();
+        self.wakes_before_poll = self.waker.wakes();
         let polled = self.waker.poll_once(self.future.as_mut());
         if polled.is_pending() {
             let woken = self.was_woken();
@@ -82,7 +82,7 @@ impl<F: Future> Stepper<F> {
 
     /// Returns true if the future was woken since the last poll began.
     pub fn was_woken(&self) -> bool {
-        self.waker.wakes() > self.polled_at
+        self.waker.wakes() > self.wakes_before_poll
     }
 
     /// Waits until the future is woken.
@@ -90,7 +90,8 @@ impl<F: Future> Stepper<F> {
     /// # Panics
     /// If no timer is left on the paused clock that could wake the future.
     pub async fn woken(&self) {
-        let waited = tokio::time::timeout(HORIZON, self.waker.woken(self.polled_at)).await;
+        let waited =
+            tokio::time::timeout(HANG_TIMEOUT, self.waker.woken(self.wakes_before_poll)).await;
         assert!(
             waited.is_ok(),
             "the future hangs: no timer or task is left that could wake it"
@@ -144,7 +145,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn yielding_between_timers_is_allowed() {
-        let patient = async {
+        let yielding = async {
             for _ in 0..3 {
                 for _ in 0..SELF_WAKES_MAX {
                     yield_now().await;
@@ -152,6 +153,6 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         };
-        Stepper::new(patient).finish().await;
+        Stepper::new(yielding).finish().await;
     }
 }

@@ -77,7 +77,7 @@ impl Alive {
         self.errors
     }
 
-    const fn of(&mut self, kind: ObjectKind) -> &mut usize {
+    const fn counter_mut(&mut self, kind: ObjectKind) -> &mut usize {
         match kind {
             ObjectKind::Instance => &mut self.instances,
             ObjectKind::Readied => &mut self.readied,
@@ -180,25 +180,25 @@ struct Inner {
 impl State {
     pub(super) fn created(&self, kind: ObjectKind) {
         let mut inner = self.inner.lock();
-        let count = inner.alive.of(kind);
+        let count = inner.alive.counter_mut(kind);
         *count = count.saturating_add(1);
         inner.running_max = inner.running_max.max(inner.alive.running);
     }
 
     pub(super) fn dropped(&self, kind: ObjectKind) {
         let mut inner = self.inner.lock();
-        let count = inner.alive.of(kind);
+        let count = inner.alive.counter_mut(kind);
         *count = count.saturating_sub(1);
     }
 
-    pub(super) fn number_instance(&self) -> u64 {
+    pub(super) fn next_instance_number(&self) -> u64 {
         let mut inner = self.inner.lock();
         inner.instances = inner.instances.saturating_add(1);
         inner.instances
     }
 
     /// Returns the number of a new call, and its act.
-    pub(super) fn number_call(&self) -> (u64, Act) {
+    pub(super) fn next_call(&self) -> (u64, Act) {
         let mut inner = self.inner.lock();
         inner.calls = inner.calls.saturating_add(1);
         let act = inner.script.pop_front().unwrap_or(inner.otherwise);

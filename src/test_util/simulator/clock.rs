@@ -6,7 +6,7 @@ pub(super) const TRUE_RATE: u64 = 1 << 32;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     /// The time on the clock at `since`.
-    shown: u64,
+    reading: u64,
     /// The true time since which the clock runs. In the future while the clock is stopped.
     since: u64,
     /// Above zero.
@@ -14,23 +14,23 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) const fn new(now: u64, shown: u64, rate: u64) -> Self {
+    pub(super) const fn new(now: u64, reading: u64, rate: u64) -> Self {
         Self {
-            shown,
+            reading,
             since: now,
             rate: if rate == 0 { 1 } else { rate },
         }
     }
 
     pub(super) fn at(&self, now: u64) -> u64 {
-        let run = u128::from(now.saturating_sub(self.since));
-        let run = run.saturating_mul(u128::from(self.rate)) >> 32_u32;
-        let run = u64::try_from(run).unwrap_or(u64::MAX);
-        self.shown.saturating_add(run)
+        let elapsed = u128::from(now.saturating_sub(self.since));
+        let elapsed = elapsed.saturating_mul(u128::from(self.rate)) >> 32_u32;
+        let elapsed = u64::try_from(elapsed).unwrap_or(u64::MAX);
+        self.reading.saturating_add(elapsed)
     }
 
     /// Returns the true time at which the clock reaches `target`.
-    pub(super) fn when(&self, now: u64, target: u64) -> u64 {
+    pub(super) fn true_time_of(&self, now: u64, target: u64) -> u64 {
         let wait = u128::from(target.saturating_sub(self.at(now))) << 32_u32;
         let wait = wait.div_ceil(u128::from(self.rate));
         let wait = u64::try_from(wait).unwrap_or(u64::MAX);
@@ -42,7 +42,7 @@ impl Clock {
 
     /// Stops the clock until `until`.
     pub(super) fn stop(&mut self, now: u64, until: u64) {
-        self.shown = self.at(now);
+        self.reading = self.at(now);
         self.since = self.since.max(until);
     }
 
@@ -64,10 +64,10 @@ mod tests {
         let mut clock = Clock::new(50, 1_000, FAST);
         assert_eq!(clock.at(0), 1_000);
         assert_eq!(clock.at(100_000_050), 125_001_000);
-        let shown = clock.at(200);
+        let reading = clock.at(200);
         clock.set_rate(200, TRUE_RATE / 2);
-        assert_eq!(clock.at(200), shown);
-        assert_eq!(clock.at(400), shown + 100);
+        assert_eq!(clock.at(200), reading);
+        assert_eq!(clock.at(400), reading + 100);
     }
 
     #[test]
@@ -81,7 +81,7 @@ mod tests {
         clock.stop(150, 300);
         clock.set_rate(160, FAST);
         assert_eq!([clock.at(300), clock.at(400)], [100, 225]);
-        assert_eq!(clock.when(250, 225), 401);
+        assert_eq!(clock.true_time_of(250, 225), 401);
     }
 
     #[test]
@@ -96,11 +96,14 @@ mod tests {
         ] {
             let clock = Clock::new(3, 17, rate);
             for (now, target) in [(3, 18), (5, 1_000_003), (1_000, 123_456_789)] {
-                assert!(clock.at(clock.when(now, target)) >= target, "{rate}");
+                assert!(
+                    clock.at(clock.true_time_of(now, target)) >= target,
+                    "{rate}"
+                );
             }
-            assert_eq!(clock.when(9, 0), 9);
+            assert_eq!(clock.true_time_of(9, 0), 9);
         }
-        assert_eq!(Clock::new(0, 0, 0).when(0, u64::MAX), u64::MAX);
+        assert_eq!(Clock::new(0, 0, 0).true_time_of(0, u64::MAX), u64::MAX);
         assert_eq!(Clock::new(0, u64::MAX, u64::MAX).at(u64::MAX), u64::MAX);
     }
 }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::clock::Clock;
-use super::dice::nanos;
 use super::machine::Machine;
+use super::random::nanos;
 
 /// Creates the nodes of a run, and checks their invariants.
 ///
@@ -115,8 +115,8 @@ impl<M: Machine> View<'_, M> {
     /// Returns the time on a node's clock, or zero if there is no such node.
     pub fn clock(&self, node: usize) -> Duration {
         let now = u64::try_from(self.now.as_nanos()).unwrap_or(u64::MAX);
-        let shown = self.nodes.get(node).map_or(0, |node| node.clock.at(now));
-        Duration::from_nanos(shown)
+        let reading = self.nodes.get(node).map_or(0, |node| node.clock.at(now));
+        Duration::from_nanos(reading)
     }
 
     /// Returns the data that was last written on a node.
@@ -152,7 +152,7 @@ impl<M: Machine> Node<M> {
     /// Returns the next time at which the machine can be woken, if it requested a wake-up.
     pub(super) fn wake(&self, now: u64) -> Option<u64> {
         let wakes = self.machine.as_ref()?.wakes()?;
-        let at = self.clock.when(now, nanos(wakes));
+        let at = self.clock.true_time_of(now, nanos(wakes));
         Some(at.max(self.busy_until))
     }
 }

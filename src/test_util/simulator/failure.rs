@@ -60,26 +60,26 @@ impl fmt::Display for Failure {
 
 impl Error for Failure {}
 
-/// Keeps the last `most` lines. Disabled if `most` is zero.
+/// Keeps the last `max` lines. Disabled if `max` is zero.
 #[derive(Debug, Default)]
 pub(super) struct Trace {
-    most: usize,
+    max: usize,
     lines: VecDeque<String>,
 }
 
 impl Trace {
-    pub(super) const fn of(most: usize) -> Self {
+    pub(super) const fn of(max: usize) -> Self {
         Self {
-            most,
+            max,
             lines: VecDeque::new(),
         }
     }
 
     pub(super) fn log(&mut self, now: u64, line: impl FnOnce() -> String) {
-        if self.most == 0 {
+        if self.max == 0 {
             return;
         }
-        if self.lines.len() >= self.most {
+        if self.lines.len() >= self.max {
             self.lines.pop_front();
         }
         let at = Duration::from_nanos(now);

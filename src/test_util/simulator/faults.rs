@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::dice::nanos;
 use super::machine::Machine;
-use super::run::{Run, rate};
+use super::random::nanos;
+use super::run::{Run, random_rate};
 use super::schedule::Event;
 use super::tally::count;
 
@@ -19,7 +19,7 @@ impl<C: Cluster> Run<'_, C> {
         if every == Duration::MAX {
             return;
         }
-        let wait = self.fault_dice.up_to(every.saturating_mul(2));
+        let wait = self.fault_random.up_to(every.saturating_mul(2));
         let at = self.now.saturating_add(wait);
         if at < self.faults_end {
             self.schedule.add(at, event);
@@ -27,7 +27,7 @@ impl<C: Cluster> Run<'_, C> {
     }
 
     pub(super) fn crash_fault(&mut self, id: usize) {
-        if self.fault_dice.hits(self.options.crash_all) {
+        if self.fault_random.chance(self.options.crash_all) {
             for node in 0..self.nodes.len() {
                 self.crash(node);
             }
@@ -39,7 +39,7 @@ impl<C: Cluster> Run<'_, C> {
 
     /// Crashes a node and schedules its restart. Does nothing if the node is already down.
     pub(super) fn crash(&mut self, id: usize) {
-        let until = self.until(self.fault_dice.up_to(self.options.down_max));
+        let until = self.fault_end(self.fault_random.up_to(self.options.down_max));
         let Some(node) = self.nodes.get_mut(id) else {
             return;
         };
@@ -49,7 +49,7 @@ impl<C: Cluster> Run<'_, C> {
         node.life = node.life.saturating_add(1);
         node.wakes_at = u64::MAX;
         let life = node.life;
-        count(&mut self.tally.crashes, 1);
+        count(&mut self.stats.crashes, 1);
         let now = self.now;
         self.trace.log(now, || format!("{id} crashes"));
         self.schedule.add(until, Event::Boot { node: id, life });
@@ -57,14 +57,14 @@ impl<C: Cluster> Run<'_, C> {
 
     pub(super) fn pause_fault(&mut self, id: usize) {
         self.schedule_fault(self.options.pause_every, Event::PauseFault { node: id });
-        let (now, changes) = (self.now, self.fault_dice.index(4) == 0);
-        let rate = rate(self.options, &self.fault_dice);
-        let until = self.until(self.fault_dice.up_to(self.options.pause_max));
-        let is_suspended = self.fault_dice.hits(self.options.suspended);
+        let (now, changes_rate) = (self.now, self.fault_random.index(4) == 0);
+        let rate = random_rate(self.options, &self.fault_random);
+        let until = self.fault_end(self.fault_random.up_to(self.options.pause_max));
+        let is_suspended = self.fault_random.chance(self.options.suspended);
         let Some(node) = self.nodes.get_mut(id) else {
             return;
         };
-        if changes {
+        if changes_rate {
             node.clock.set_rate(now, rate);
             self.schedule_wake(id);
             return;
@@ -73,21 +73,21 @@ impl<C: Cluster> Run<'_, C> {
         if is_suspended {
             node.clock.stop(now, until);
         }
-        count(&mut self.tally.pauses, 1);
+        count(&mut self.stats.pauses, 1);
         self.trace.log(now, || {
             let clock = if is_suspended { " with its clock" } else { "" };
             format!("{id} pauses{clock} until {:?}", Duration::from_nanos(until))
         });
     }
 
-    pub(super) fn cut_fault(&mut self) {
-        let until = self.until(self.fault_dice.below(nanos(self.options.cut_max)));
-        self.network.cut(until, &self.fault_dice);
-        count(&mut self.tally.cuts, 1);
+    pub(super) fn partition_fault(&mut self) {
+        let until = self.fault_end(self.fault_random.below(nanos(self.options.cut_max)));
+        self.network.partition(until, &self.fault_random);
+        count(&mut self.stats.cuts, 1);
         let now = self.now;
         self.trace.log(now, || {
             format!("the network is cut until {:?}", Duration::from_nanos(until))
         });
-        self.schedule_fault(self.options.cut_every, Event::CutFault);
+        self.schedule_fault(self.options.cut_every, Event::PartitionFault);
     }
 }

@@ -158,12 +158,12 @@
 
 mod clock;
 mod cluster;
-mod dice;
 mod failure;
 mod faults;
 mod machine;
 mod network;
 mod options;
+mod random;
 mod run;
 #[cfg(test)]
 mod run_tests;

@@ -1,20 +1,20 @@
 //! Decides whether and when a message arrives.
 
-use super::dice::{Dice, nanos};
 use super::options::Options;
+use super::random::{Random, nanos};
 
 /// Stores for each pair of nodes the end of the partition between them, by direction.
 #[derive(Debug)]
 pub(super) struct Network {
     size: usize,
-    cut_until: Vec<u64>,
+    partition_ends: Vec<u64>,
 }
 
 impl Network {
     pub(super) fn new(size: usize) -> Self {
         Self {
             size,
-            cut_until: vec![0; size.saturating_mul(size)],
+            partition_ends: vec![0; size.saturating_mul(size)],
         }
     }
 
@@ -25,53 +25,53 @@ impl Network {
         now: u64,
         faults_end: Option<u64>,
         options: &Options,
-        dice: &Dice,
+        random: &Random,
     ) -> [Option<u64>; 2] {
         if from == to {
             return [Some(now), None];
         }
-        if self.is_cut(from, to, now) {
+        if self.is_partitioned(from, to, now) {
             return [None, None];
         }
         let (min, max) = (nanos(options.delay_min), nanos(options.delay_max));
-        let usual = || {
-            let wait = dice.below(max.saturating_sub(min).saturating_add(1));
+        let normal_arrival = || {
+            let wait = random.below(max.saturating_sub(min).saturating_add(1));
             now.saturating_add(min).saturating_add(wait)
         };
         let Some(faults_end) = faults_end else {
-            return [Some(usual()), None];
+            return [Some(normal_arrival()), None];
         };
         let arrival = || {
-            if dice.hits(options.dropped) {
+            if random.chance(options.dropped) {
                 return None;
             }
-            let at = usual();
-            if !dice.hits(options.late) {
+            let at = normal_arrival();
+            if !random.chance(options.late) {
                 return Some(at);
             }
             // Like all faults, the delay ends with the part of the run that has faults.
-            let late = at.saturating_add(dice.up_to(options.late_max));
+            let late = at.saturating_add(random.up_to(options.late_max));
             Some(late.min(faults_end.max(at)))
         };
         let first = arrival();
-        let is_doubled = dice.hits(options.doubled);
+        let is_doubled = random.chance(options.doubled);
         [first, is_doubled.then(arrival).flatten()]
     }
 
-    fn is_cut(&self, from: usize, to: usize, now: u64) -> bool {
-        let until = self.cut_until.get(self.place(from, to));
+    fn is_partitioned(&self, from: usize, to: usize, now: u64) -> bool {
+        let until = self.partition_ends.get(self.link_index(from, to));
         until.is_some_and(|&until| now < until)
     }
 
     /// Starts a random partition.
-    pub(super) fn cut(&mut self, until: u64, dice: &Dice) {
-        let one = dice.index(self.size);
-        let step = dice.index(self.size.saturating_sub(1)).saturating_add(1);
+    pub(super) fn partition(&mut self, until: u64, random: &Random) {
+        let one = random.index(self.size);
+        let step = random.index(self.size.saturating_sub(1)).saturating_add(1);
         let other = one.saturating_add(step).checked_rem(self.size).unwrap_or(0);
-        let (out, back) = dice.one_of([(true, true), (true, false), (false, true)], (true, true));
-        let shape = dice.one_of([0, 1, 2], 0);
+        let (out, back) = random.one_of([(true, true), (true, false), (false, true)], (true, true));
+        let shape = random.one_of([0, 1, 2], 0);
         // The nodes on one side of a split, as a bit set.
-        let side = dice.0.bits();
+        let side = random.0.bits();
         for from in 0..self.size {
             for to in 0..self.size {
                 let is_out = match shape {
@@ -85,16 +85,16 @@ impl Network {
                     _ => is_in(side, to) && !is_in(side, from),
                 };
                 if (is_out && out) || (is_back && back) {
-                    let place = self.place(from, to);
-                    if let Some(cut) = self.cut_until.get_mut(place) {
-                        *cut = until.max(*cut);
+                    let link_index = self.link_index(from, to);
+                    if let Some(end) = self.partition_ends.get_mut(link_index) {
+                        *end = until.max(*end);
                     }
                 }
             }
         }
     }
 
-    const fn place(&self, from: usize, to: usize) -> usize {
+    const fn link_index(&self, from: usize, to: usize) -> usize {
         from.saturating_mul(self.size).saturating_add(to)
     }
 }
@@ -113,61 +113,63 @@ mod tests {
 
     use super::*;
 
-    fn ways(network: &Network, size: usize) -> Vec<(usize, usize)> {
+    fn blocked_links(network: &Network, size: usize) -> Vec<(usize, usize)> {
         let pairs = (0..size).flat_map(|from| (0..size).map(move |to| (from, to)));
         pairs
-            .filter(|&(from, to)| network.is_cut(from, to, 0))
+            .filter(|&(from, to)| network.is_partitioned(from, to, 0))
             .collect()
     }
 
     #[test]
     fn partitions_of_each_shape_occur_and_heal() {
-        let (mut one_way, mut pair, mut around, mut through) = (0, 0, 0, 0);
+        let (mut one_way, mut pair, mut isolated, mut split) = (0, 0, 0, 0);
         for seed in 0..1000 {
-            let dice = Dice(Rng::seeded(seed));
+            let random = Random(Rng::seeded(seed));
             let mut network = Network::new(4);
-            network.cut(10, &dice);
-            let cut = ways(&network, 4);
-            let is_both = cut.iter().all(|&(from, to)| cut.contains(&(to, from)));
-            match (cut.len(), is_both) {
+            network.partition(10, &random);
+            let blocked = blocked_links(&network, 4);
+            let is_both = blocked
+                .iter()
+                .all(|&(from, to)| blocked.contains(&(to, from)));
+            match (blocked.len(), is_both) {
                 (1, false) => one_way += 1,
                 (2, true) => pair += 1,
-                (6, true) => around += 1,
-                (8, true) | (4, false) => through += 1,
+                (6, true) => isolated += 1,
+                (8, true) | (4, false) => split += 1,
                 _ => {}
             }
-            assert!((0..4).all(|node| (0..4).all(|to| !network.is_cut(node, to, 10))));
-            network.cut(5, &dice);
-            assert!(ways(&network, 4).len() >= cut.len());
+            assert!((0..4).all(|node| (0..4).all(|to| !network.is_partitioned(node, to, 10))));
+            network.partition(5, &random);
+            assert!(blocked_links(&network, 4).len() >= blocked.len());
         }
         assert!(
-            [one_way, pair, around, through]
+            [one_way, pair, isolated, split]
                 .iter()
                 .all(|&seen| seen > 50)
         );
-        Network::new(1).cut(1, &Dice(Rng::seeded(0)));
+        Network::new(1).partition(1, &Random(Rng::seeded(0)));
     }
 
     #[test]
     fn message_to_own_node_always_arrives() {
-        let (network, dice) = (Network::new(2), Dice(Rng::seeded(1)));
+        let (network, random) = (Network::new(2), Random(Rng::seeded(1)));
         let all = Options::calm_sea(0).dropped(Ratio::ONE);
         assert_eq!(
-            network.arrivals((1, 1), 5, Some(9), &all, &dice),
+            network.arrivals((1, 1), 5, Some(9), &all, &random),
             [Some(5), None]
         );
         assert_eq!(
-            network.arrivals((0, 1), 5, Some(9), &all, &dice),
+            network.arrivals((0, 1), 5, Some(9), &all, &random),
             [None, None]
         );
         let twice = Options::calm_sea(0).doubled(Ratio::ONE);
         let at_once = twice.delay(Duration::ZERO, Duration::ZERO);
         assert_eq!(
-            network.arrivals((0, 1), 5, Some(9), &at_once, &dice),
+            network.arrivals((0, 1), 5, Some(9), &at_once, &random),
             [Some(5); 2]
         );
         assert_eq!(
-            network.arrivals((0, 1), 5, None, &at_once, &dice),
+            network.arrivals((0, 1), 5, None, &at_once, &random),
             [Some(5), None]
         );
     }

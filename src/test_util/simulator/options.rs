@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Ratio;
 use crate::value::Rng;
 
-use super::dice::Dice;
+use super::random::Random;
 
 /// All settings of a run, except for the cluster. The `Debug` output shows all of them.
 ///
@@ -138,17 +138,17 @@ impl Options {
     /// Lost disks, suspended clocks and clock drift are always off: whether they are allowed
     /// depends on the protocol.
     pub fn drawn(seed: u64) -> Self {
-        let dice = Dice(Rng::seeded(seed ^ 0x0071_0e5c_a1a2_d1ce));
+        let random = Random(Rng::seeded(seed ^ 0x0071_0e5c_a1a2_d1ce));
         let never = Duration::MAX;
         let every = |seconds: [u64; 3]| {
-            let seconds = dice.one_of([seconds[0], seconds[1], seconds[2], 0], 0);
+            let seconds = random.one_of([seconds[0], seconds[1], seconds[2], 0], 0);
             if seconds == 0 {
                 never
             } else {
                 Duration::from_secs(seconds)
             }
         };
-        let share = |percents| Ratio::hundredths(dice.one_of(percents, 0));
+        let share = |percents| Ratio::hundredths(random.one_of(percents, 0));
         Self {
             dropped: share([0, 0, 5, 20]),
             doubled: share([0, 0, 5, 30]),
@@ -159,7 +159,7 @@ impl Options {
             torn: share([0, 0, 5, 20]),
             pause_every: every([1, 3, 10]),
             busy: share([0, 0, 2, 10]),
-            write_max: dice.one_of([Duration::ZERO, Duration::from_millis(20)], Duration::ZERO),
+            write_max: random.one_of([Duration::ZERO, Duration::from_millis(20)], Duration::ZERO),
             ..Self::calm_sea(seed)
         }
     }
@@ -190,10 +190,10 @@ impl Options {
 }
 
 /// The name of a kind of fault, and a function that disables it.
-type Kind = (&'static str, fn(&mut Options));
+type FaultKind = (&'static str, fn(&mut Options));
 
 /// Ordered so that a kind comes before the kinds that it depends on.
-pub(super) const KINDS: &[Kind] = &[
+pub(super) const FAULT_KINDS: &[FaultKind] = &[
     ("lost", |options| options.lost = Ratio::ZERO),
     ("torn", |options| options.torn = Ratio::ZERO),
     ("crash_all", |options| options.crash_all = Ratio::ZERO),
@@ -210,7 +210,7 @@ pub(super) const KINDS: &[Kind] = &[
 ];
 
 impl Options {
-    pub(super) fn without(&self, kind: Kind) -> Self {
+    pub(super) fn without(&self, kind: FaultKind) -> Self {
         let mut options = self.clone();
         (kind.1)(&mut options);
         options
@@ -218,8 +218,12 @@ impl Options {
 
     /// Returns the kinds of fault that are enabled.
     pub(super) fn faults(&self) -> Vec<&'static str> {
-        let is_on = |kind: &&Kind| self.without(**kind) != *self;
-        KINDS.iter().filter(is_on).map(|kind| kind.0).collect()
+        let is_on = |kind: &&FaultKind| self.without(**kind) != *self;
+        FAULT_KINDS
+            .iter()
+            .filter(is_on)
+            .map(|kind| kind.0)
+            .collect()
     }
 }
 
@@ -228,10 +232,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_fault_is_drawn_for_some_seeds() {
-        let drawn: Vec<_> = (0..100).map(Options::drawn).collect();
-        for kind in KINDS {
-            let with = drawn
+    fn each_kind_of_fault_is_enabled_for_some_seeds() {
+        let all: Vec<_> = (0..100).map(Options::drawn).collect();
+        for kind in FAULT_KINDS {
+            let with = all
                 .iter()
                 .filter(|options| options.faults().contains(&kind.0));
             let count = with.count();

@@ -7,11 +7,11 @@ use crate::value::Rng;
 
 use super::clock::{Clock, TRUE_RATE};
 use super::cluster::{Birth, Cluster, Node, Store, View};
-use super::dice::{Dice, nanos};
 use super::failure::{Failure, Trace};
 use super::machine::{Context, Effect, Input, Machine};
 use super::network::Network;
 use super::options::Options;
+use super::random::{Random, nanos};
 use super::schedule::{Event, Schedule};
 use super::tally::{Tally, count};
 
@@ -47,10 +47,10 @@ pub fn run<C: Cluster>(options: &Options, cluster: C) -> Result<Ended<C>, Failur
 pub(super) struct Run<'a, C: Cluster> {
     pub(super) options: &'a Options,
     cluster: C,
-    /// For faults of nodes and of the network. Separate from `dice`, so that messages do not change
+    /// For faults of nodes and of the network. Separate from `random`, so that messages do not change
     /// these faults.
-    pub(super) fault_dice: Dice,
-    dice: Dice,
+    pub(super) fault_random: Random,
+    random: Random,
     pub(super) now: u64,
     /// The end of the part with faults.
     pub(super) faults_end: u64,
@@ -58,7 +58,7 @@ pub(super) struct Run<'a, C: Cluster> {
     pub(super) nodes: Vec<Node<C::Machine>>,
     pub(super) network: Network,
     effects: Vec<Effect<C::Machine>>,
-    pub(super) tally: Tally,
+    pub(super) stats: Tally,
     pub(super) trace: Trace,
 }
 
@@ -68,15 +68,15 @@ impl<'a, C: Cluster> Run<'a, C> {
         Self {
             options,
             cluster,
-            fault_dice: Dice(Rng::seeded(options.seed)),
-            dice: Dice(Rng::seeded(!options.seed)),
+            fault_random: Random(Rng::seeded(options.seed)),
+            random: Random(Rng::seeded(!options.seed)),
             now: 0,
             faults_end: nanos(options.length),
             schedule: Schedule::new(),
             nodes: Vec::with_capacity(size),
             network: Network::new(size),
             effects: Vec::new(),
-            tally: Tally {
+            stats: Tally {
                 runs: 1,
                 ..Tally::default()
             },
@@ -88,7 +88,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         match self.drive() {
             Ok(()) => Ok(Ended {
                 cluster: self.cluster,
-                tally: self.tally,
+                tally: self.stats,
             }),
             Err(what) => Err(Failure {
                 what,
@@ -114,14 +114,14 @@ impl<'a, C: Cluster> Run<'a, C> {
             self.schedule_fault(self.options.crash_every, Event::CrashFault { node });
             self.schedule_fault(self.options.pause_every, Event::PauseFault { node });
         }
-        self.schedule_fault(self.options.cut_every, Event::CutFault);
+        self.schedule_fault(self.options.cut_every, Event::PartitionFault);
         while let Some((at, event)) = self.schedule.next() {
             if at >= end {
                 break;
             }
             self.now = at;
             self.process(event)?;
-            if self.tally.inputs > INPUTS_MAX {
+            if self.stats.inputs > INPUTS_MAX {
                 return Err(format!("the run did not end within {INPUTS_MAX} inputs"));
             }
         }
@@ -148,7 +148,7 @@ impl<'a, C: Cluster> Run<'a, C> {
                 }
                 self.handle(to, Input::Message { from, message })
             }
-            Event::Wake { node } if self.is_time(node) => self.handle(node, Input::Wake),
+            Event::Wake { node } if self.is_wake_due(node) => self.handle(node, Input::Wake),
             Event::Wake { .. } => Ok(()),
             Event::Boot { node, life } => {
                 if self.nodes.get(node).is_some_and(|node| node.life == life) {
@@ -165,8 +165,8 @@ impl<'a, C: Cluster> Run<'a, C> {
                 self.pause_fault(node);
                 Ok(())
             }
-            Event::CutFault => {
-                self.cut_fault();
+            Event::PartitionFault => {
+                self.partition_fault();
                 Ok(())
             }
         }
@@ -184,30 +184,30 @@ impl<'a, C: Cluster> Run<'a, C> {
         let Some(node) = self.nodes.get_mut(id) else {
             return;
         };
-        let is_lost = node.life > 0 && self.fault_dice.hits(self.options.lost);
+        let is_lost = node.life > 0 && self.fault_random.chance(self.options.lost);
         if is_lost {
-            count(&mut self.tally.disks, 1);
+            count(&mut self.stats.disks, 1);
             node.record = None;
         }
         let clock_time = match node.life {
             // A node's clock may continue after a crash, or start again.
-            0 => self.fault_dice.below(100_000_000_000),
-            _ => self.fault_dice.one_of(
+            0 => self.fault_random.below(100_000_000_000),
+            _ => self.fault_random.one_of(
                 [
                     node.clock.at(self.now),
-                    self.fault_dice.below(1_000_000_000),
+                    self.fault_random.below(1_000_000_000),
                 ],
                 0,
             ),
         };
-        let rate = rate(self.options, &self.fault_dice);
+        let rate = random_rate(self.options, &self.fault_random);
         node.clock = Clock::new(self.now, clock_time, rate);
         node.busy_until = self.now;
         let birth = Birth {
             node: id,
             life: node.life,
             now: Duration::from_nanos(clock_time),
-            random: self.fault_dice.0.bits(),
+            random: self.fault_random.0.bits(),
             store: if is_lost {
                 Store::Lost
             } else {
@@ -226,7 +226,7 @@ impl<'a, C: Cluster> Run<'a, C> {
 
     /// Returns true if the machine of a node must be woken now. Otherwise schedules a later wake-up
     /// if one is needed.
-    fn is_time(&mut self, id: usize) -> bool {
+    fn is_wake_due(&mut self, id: usize) -> bool {
         let now = self.now;
         // Only the wake-up that was scheduled last is valid.
         let Some(node) = self.nodes.get_mut(id).filter(|node| node.wakes_at == now) else {
@@ -265,20 +265,20 @@ impl<'a, C: Cluster> Run<'a, C> {
         let Some(machine) = &mut node.machine else {
             return Ok(());
         };
-        count(&mut self.tally.inputs, 1);
+        count(&mut self.stats.inputs, 1);
         self.trace.log(now, || format!("{id} {input:?}"));
         let mut cx = Context {
             node: id,
             now: Duration::from_nanos(node.clock.at(now)),
-            rng: &self.dice.0,
+            rng: &self.random.0,
             effects: &mut self.effects,
         };
         machine.handle(input, &mut cx);
         let mut effects = std::mem::take(&mut self.effects);
         self.apply(id, &mut effects);
         self.effects = effects;
-        if self.has_faults() && self.dice.hits(self.options.busy) {
-            let until = self.until(self.dice.up_to(self.options.busy_max));
+        if self.has_faults() && self.random.chance(self.options.busy) {
+            let until = self.fault_end(self.random.up_to(self.options.busy_max));
             if let Some(node) = self.nodes.get_mut(id) {
                 node.busy_until = node.busy_until.max(until);
             }
@@ -313,21 +313,21 @@ impl<'a, C: Cluster> Run<'a, C> {
         sent_at: u64,
         message: <C::Machine as Machine>::Message,
     ) {
-        count(&mut self.tally.sent, 1);
-        let way = (from, to);
+        count(&mut self.stats.sent, 1);
+        let link = (from, to);
         let faults_end = Some(self.faults_end).filter(|_| self.has_faults());
         let arrivals = self
             .network
-            .arrivals(way, sent_at, faults_end, self.options, &self.dice);
+            .arrivals(link, sent_at, faults_end, self.options, &self.random);
         match arrivals {
-            [None, None] => count(&mut self.tally.lost, 1),
+            [None, None] => count(&mut self.stats.lost, 1),
             [Some(at), None] | [None, Some(at)] => {
                 self.schedule.add(at, Event::Arrive { to, from, message });
             }
             [Some(one), Some(other)] => {
-                let twin = message.clone();
+                let copy = message.clone();
                 self.schedule.add(one, Event::Arrive { to, from, message });
-                let message = twin;
+                let message = copy;
                 self.schedule
                     .add(other, Event::Arrive { to, from, message });
             }
@@ -341,10 +341,10 @@ impl<'a, C: Cluster> Run<'a, C> {
         record: <C::Machine as Machine>::Record,
         sent_at: &mut u64,
     ) -> bool {
-        let is_torn = self.has_faults() && self.dice.hits(self.options.torn);
-        let is_durable = !is_torn || self.dice.one_of([true, false], true);
-        let takes = if self.has_faults() && !self.options.write_max.is_zero() {
-            self.dice.up_to(self.options.write_max)
+        let is_torn = self.has_faults() && self.random.chance(self.options.torn);
+        let is_durable = !is_torn || self.random.one_of([true, false], true);
+        let duration = if self.has_faults() && !self.options.write_max.is_zero() {
+            self.random.up_to(self.options.write_max)
         } else {
             0
         };
@@ -357,8 +357,8 @@ impl<'a, C: Cluster> Run<'a, C> {
             };
             format!("{id} writes {record:?}{end}")
         });
-        count(&mut self.tally.torn, u64::from(is_torn));
-        *sent_at = sent_at.saturating_add(takes);
+        count(&mut self.stats.torn, u64::from(is_torn));
+        *sent_at = sent_at.saturating_add(duration);
         if let Some(node) = self.nodes.get_mut(id) {
             node.busy_until = node.busy_until.max(*sent_at);
             if is_durable {
@@ -373,7 +373,7 @@ impl<'a, C: Cluster> Run<'a, C> {
     }
 
     /// Returns the end of a fault that starts now. Limited to the part of the run with faults.
-    pub(super) fn until(&self, length: u64) -> u64 {
+    pub(super) fn fault_end(&self, length: u64) -> u64 {
         let end = self.now.saturating_add(length);
         if self.has_faults() {
             end.min(self.faults_end)
@@ -384,13 +384,13 @@ impl<'a, C: Cluster> Run<'a, C> {
 }
 
 /// Draws the rate of a clock. Half of the rates are at the limits, where failures are most likely.
-pub(super) fn rate(options: &Options, dice: &Dice) -> u64 {
-    let most = options.drift.of(TRUE_RATE);
-    let twice = most.saturating_mul(2);
-    let faster = match dice.index(4) {
+pub(super) fn random_rate(options: &Options, random: &Random) -> u64 {
+    let max = options.drift.of(TRUE_RATE);
+    let twice = max.saturating_mul(2);
+    let faster = match random.index(4) {
         0 => 0,
         1 => twice,
-        _ => dice.below(twice.saturating_add(1)),
+        _ => random.below(twice.saturating_add(1)),
     };
-    TRUE_RATE.saturating_sub(most).saturating_add(faster)
+    TRUE_RATE.saturating_sub(max).saturating_add(faster)
 }

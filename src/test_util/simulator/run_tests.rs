@@ -47,21 +47,21 @@ impl Machine for Node {
     }
 }
 
-type Check = fn(&mut Seen, &View<'_, Node>) -> Result<(), String>;
+type Check = fn(&mut Observations, &View<'_, Node>) -> Result<(), String>;
 
 struct Nodes {
-    seen: Seen,
+    seen: Observations,
     check: Check,
 }
 
 #[derive(Debug, Default, PartialEq)]
-struct Seen {
+struct Observations {
     /// All received messages, in order: the receiver, the time, and the message.
     received: Vec<(usize, Duration, (bool, u64))>,
     late: Duration,
     down: usize,
     losses: u64,
-    marks: Vec<Vec<(Duration, Duration)>>,
+    clock_samples: Vec<Vec<(Duration, Duration)>>,
 }
 
 impl Cluster for Nodes {
@@ -105,8 +105,8 @@ impl Cluster for Nodes {
 
 const NO_CHECK: Check = |_, _| Ok(());
 
-fn seen(options: &Options, check: Check) -> (Seen, Tally) {
-    let seen = Seen::default();
+fn observe(options: &Options, check: Check) -> (Observations, Tally) {
+    let seen = Observations::default();
     match run(options, Nodes { seen, check }) {
         Ok(Ended { cluster, tally }) => (cluster.seen, tally),
         Err(failure) => panic!("{failure}"),
@@ -120,17 +120,17 @@ fn percent(percent: u8) -> Ratio {
 #[test]
 fn same_options_reproduce_the_run() {
     let options = Options::drawn(5).lost(percent(10)).drift(percent(5));
-    let first_run = seen(&options, NO_CHECK);
-    assert!(first_run == seen(&options, NO_CHECK));
-    assert!(first_run != seen(&options.with_seed(6), NO_CHECK));
+    let first_run = observe(&options, NO_CHECK);
+    assert!(first_run == observe(&options, NO_CHECK));
+    assert!(first_run != observe(&options.with_seed(6), NO_CHECK));
 }
 
 #[test]
 fn without_faults_messages_arrive_once_and_in_time() {
     let options = Options::calm_sea(1).delay(MS, 2 * MS);
-    let (seen, tally) = seen(&options, NO_CHECK);
+    let (seen, stats) = observe(&options, NO_CHECK);
     assert_eq!(
-        (tally.messages_lost(), tally.crashes(), seen.down),
+        (stats.messages_lost(), stats.crashes(), seen.down),
         (0, 0, 0)
     );
     assert!(seen.late <= Duration::from_nanos(5), "{:?}", seen.late);
@@ -143,14 +143,14 @@ fn without_faults_messages_arrive_once_and_in_time() {
             "all of ten seconds except for the last, which is still on its way"
         );
     }
-    let mut marks = seen.received.iter().map(|received| received.1);
-    assert!(marks.all(|at| (11 * MS..10_000 * MS).contains(&at)));
+    let mut arrivals = seen.received.iter().map(|received| received.1);
+    assert!(arrivals.all(|at| (11 * MS..10_000 * MS).contains(&at)));
 }
 
 #[test]
 fn torn_write_prevents_later_actions() {
     let options = Options::calm_sea(1).torn(percent(20)).down_max(20 * MS);
-    let (seen, tally) = seen(&options, |_, view| {
+    let (seen, stats) = observe(&options, |_, view| {
         let durable = |node: usize| view.record(node).copied().unwrap_or(0);
         let received = view
             .acted()
@@ -162,7 +162,7 @@ fn torn_write_prevents_later_actions() {
             _ => Ok(()),
         }
     });
-    assert!(tally.torn_writes() > 100 && tally.torn_writes() == tally.crashes());
+    assert!(stats.torn_writes() > 100 && stats.torn_writes() == stats.crashes());
     let sent: BTreeSet<_> = seen
         .received
         .iter()
@@ -181,9 +181,9 @@ fn torn_write_prevents_later_actions() {
 #[test]
 fn crashes_affect_one_or_all_nodes() {
     let options = Options::calm_sea(1).crash_every(200 * MS).down_max(MS);
-    let (one, tally) = seen(&options, NO_CHECK);
-    assert!(tally.crashes() > 50 && one.losses == 0 && one.down < NODES);
-    let (all, tally) = seen(
+    let (one, stats) = observe(&options, NO_CHECK);
+    assert!(stats.crashes() > 50 && one.losses == 0 && one.down < NODES);
+    let (all, stats) = observe(
         &options.crash_all(Ratio::ONE).lost(percent(50)),
         |_, view| {
             let lost = (0..NODES).filter(|&node| {
@@ -196,7 +196,7 @@ fn crashes_affect_one_or_all_nodes() {
         },
     );
     assert_eq!(all.down, NODES);
-    assert!(tally.disks_lost() == all.losses && all.losses * 3 > tally.crashes());
+    assert!(stats.disks_lost() == all.losses && all.losses * 3 > stats.crashes());
 }
 
 #[test]
@@ -204,18 +204,18 @@ fn paused_or_busy_node_handles_inputs_late() {
     let options = Options::calm_sea(1)
         .pause_every(500 * MS)
         .pause_max(400 * MS);
-    let (paused, tally) = seen(&options, NO_CHECK);
-    assert!(tally.pauses() > 20 && paused.late > 200 * MS && paused.late < 1_200 * MS);
+    let (paused, stats) = observe(&options, NO_CHECK);
+    assert!(stats.pauses() > 20 && paused.late > 200 * MS && paused.late < 1_200 * MS);
     let at_once = paused.received.windows(10).any(|ten| ten[0].1 == ten[9].1);
     assert!(at_once, "inputs that arrived during the pause");
     let options = Options::calm_sea(1).busy(percent(10)).busy_max(20 * MS);
-    let (busy, _) = seen(&options, NO_CHECK);
+    let (busy, _) = observe(&options, NO_CHECK);
     assert!(
         busy.late > 15 * MS && busy.late <= 100 * MS,
         "{:?}",
         busy.late
     );
-    let (writing, _) = seen(&Options::calm_sea(1).write_max(15 * MS), NO_CHECK);
+    let (writing, _) = observe(&Options::calm_sea(1).write_max(15 * MS), NO_CHECK);
     assert!(
         writing.late > 4 * MS && writing.late < 20 * MS,
         "{:?}",
@@ -225,21 +225,24 @@ fn paused_or_busy_node_handles_inputs_late() {
 
 /// Returns the rates of the clocks between any two consecutive events.
 fn rates(options: &Options) -> Vec<f64> {
-    let (seen, _) = seen(options, |seen, view| {
-        seen.marks.resize(NODES, Vec::new());
-        for (node, marks) in seen.marks.iter_mut().enumerate() {
-            marks.push((view.now(), view.clock(node)));
+    let (seen, _) = observe(options, |seen, view| {
+        seen.clock_samples.resize(NODES, Vec::new());
+        for (node, clock_samples) in seen.clock_samples.iter_mut().enumerate() {
+            clock_samples.push((view.now(), view.clock(node)));
         }
         Ok(())
     });
-    let pairs = seen.marks.iter().flat_map(|marks| marks.windows(2));
+    let pairs = seen
+        .clock_samples
+        .iter()
+        .flat_map(|clock_samples| clock_samples.windows(2));
     let pairs = pairs.filter(|pair| pair[1].0.saturating_sub(pair[0].0) > MS);
     let rate = |pair: &[(Duration, Duration)]| {
-        let shown = pair[1]
+        let reading = pair[1]
             .1
             .checked_sub(pair[0].1)
             .expect("no clock goes back");
-        shown.as_secs_f64() / pair[1].0.saturating_sub(pair[0].0).as_secs_f64()
+        reading.as_secs_f64() / pair[1].0.saturating_sub(pair[0].0).as_secs_f64()
     };
     pairs.map(rate).collect()
 }
@@ -263,11 +266,11 @@ fn clock_rates_stay_within_the_drift() {
 }
 
 #[test]
-fn no_faults_occur_in_the_calm_part() {
+fn no_faults_occur_in_the_recovery_phase() {
     for seed in 0..50 {
         let options = Options::drawn(seed).length(1_000 * MS).calm(500 * MS);
         let options = options.lost(percent(10)).late_max(Duration::MAX);
-        let (seen, _) = seen(&options, |seen, view| {
+        let (seen, _) = observe(&options, |seen, view| {
             seen.late = Duration::ZERO; // ignores earlier delays
             match (0..NODES).find(|&node| view.machine(node).is_none()) {
                 Some(node) if view.now() > 1_000 * MS => Err(format!("{node} is down")),
@@ -293,7 +296,7 @@ fn failure_is_reproducible_and_minimal() {
         _ => Ok(()),
     };
     let nodes = |_: &Options| Nodes {
-        seen: Seen::default(),
+        seen: Observations::default(),
         check,
     };
     let options = |seed| Options::drawn(seed).late_max(200 * MS);
@@ -315,18 +318,18 @@ fn failure_is_reproducible_and_minimal() {
     let again = run(failure.options(), nodes(failure.options())).unwrap_err();
     assert_eq!((again.what(), again.at()), (failure.what(), failure.at()));
     let none = search(0..3, Options::calm_sea, |_| Nodes {
-        seen: Seen::default(),
+        seen: Observations::default(),
         check: NO_CHECK,
     });
     assert_eq!(none.unwrap().runs(), 3);
 }
 
 /// Always requests an immediate wake-up, or crashes at each wake-up.
-struct Restless {
+struct AlwaysAwake {
     crashes: bool,
 }
 
-impl Machine for Restless {
+impl Machine for AlwaysAwake {
     type Message = ();
     type Record = ();
 
@@ -343,7 +346,7 @@ impl Machine for Restless {
     }
 }
 
-impl Cluster for Restless {
+impl Cluster for AlwaysAwake {
     type Machine = Self;
 
     fn size(&self) -> usize {
@@ -367,12 +370,12 @@ impl Cluster for Restless {
 #[test]
 fn endless_run_fails_and_machine_can_crash_itself() {
     let options = Options::calm_sea(0).length(MS);
-    let failure = run(&options, Restless { crashes: false }).unwrap_err();
+    let failure = run(&options, AlwaysAwake { crashes: false }).unwrap_err();
     assert!(
         failure.what().starts_with("the run did not end"),
         "{failure}"
     );
     let options = Options::calm_sea(0).down_max(MS);
-    let ended = run(&options, Restless { crashes: true }).unwrap();
+    let ended = run(&options, AlwaysAwake { crashes: true }).unwrap();
     assert!(ended.tally.crashes() > 10_000 && ended.tally.messages() == 0);
 }

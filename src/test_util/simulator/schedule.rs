@@ -10,7 +10,7 @@ pub(super) enum Event<M> {
     Boot { node: usize, life: u64 },
     CrashFault { node: usize },
     PauseFault { node: usize },
-    CutFault,
+    PartitionFault,
 }
 
 /// The heap contains only times and indices, which are small; `events` holds the events.
@@ -35,22 +35,22 @@ impl<M> Schedule<M> {
     /// Adds an event. Events of the same instant happen in the order in which they were added.
     pub(super) fn add(&mut self, at: u64, event: Event<M>) {
         let free = self.free.pop();
-        let free = free.and_then(|place| Some((place, self.events.get_mut(place)?)));
-        let place = if let Some((place, empty)) = free {
+        let free = free.and_then(|index| Some((index, self.events.get_mut(index)?)));
+        let index = if let Some((index, empty)) = free {
             *empty = Some(event);
-            place
+            index
         } else {
             self.events.push(Some(event));
             self.events.len().saturating_sub(1)
         };
-        self.heap.push(Reverse((at, self.order, place)));
+        self.heap.push(Reverse((at, self.order, index)));
         self.order = self.order.saturating_add(1);
     }
 
     pub(super) fn next(&mut self) -> Option<(u64, Event<M>)> {
-        let Reverse((at, _, place)) = self.heap.pop()?;
-        let event = self.events.get_mut(place)?.take()?;
-        self.free.push(place);
+        let Reverse((at, _, index)) = self.heap.pop()?;
+        let event = self.events.get_mut(index)?.take()?;
+        self.free.push(index);
         Some((at, event))
     }
 }

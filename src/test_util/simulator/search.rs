@@ -4,14 +4,14 @@ use std::ops::AddAssign;
 
 use super::cluster::Cluster;
 use super::failure::{Failure, Trace};
-use super::options::{KINDS, Options};
+use super::options::{FAULT_KINDS, Options};
 use super::run::{Run, run};
 use super::tally::Tally;
 
 /// The number of other seeds for which a failure is tried without a kind of fault.
 const OTHER_SEEDS: u64 = 20;
 /// The number of events in the report of a failure.
-const LINES: usize = 60;
+const TRACE_LINES: usize = 60;
 
 /// Runs a cluster once for each seed until a run fails. Returns the events of all runs.
 ///
@@ -22,15 +22,15 @@ pub fn search<C: Cluster>(
     options: impl Fn(u64) -> Options,
     cluster: impl Fn(&Options) -> C,
 ) -> Result<Tally, Failure> {
-    let mut tally = Tally::default();
+    let mut total = Tally::default();
     for seed in seeds {
         let options = options(seed);
         match run(&options, cluster(&options)) {
-            Ok(ended) => tally.add_assign(ended.tally),
+            Ok(ended) => total.add_assign(ended.tally),
             Err(failure) => return Err(shrink(failure, cluster)),
         }
     }
-    Ok(tally)
+    Ok(total)
 }
 
 /// Disables one kind of fault after the other, as long as a run still fails, with the same seed or
@@ -39,7 +39,7 @@ pub fn search<C: Cluster>(
 pub fn shrink<C: Cluster>(failure: Failure, cluster: impl Fn(&Options) -> C) -> Failure {
     let fails = |options: &Options| run(options, cluster(options)).err();
     let mut smallest = failure;
-    for kind in KINDS {
+    for kind in FAULT_KINDS {
         let without = smallest.options.without(*kind);
         if without == *smallest.options {
             continue;
@@ -52,6 +52,6 @@ pub fn shrink<C: Cluster>(failure: Failure, cluster: impl Fn(&Options) -> C) -> 
         }
     }
     let options = (*smallest.options).clone();
-    let traced = Run::new(&options, cluster(&options), Trace::of(LINES)).finish();
+    let traced = Run::new(&options, cluster(&options), Trace::of(TRACE_LINES)).finish();
     traced.err().unwrap_or(smallest)
 }

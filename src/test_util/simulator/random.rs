@@ -6,9 +6,9 @@ use crate::Ratio;
 use crate::value::Rng;
 
 #[derive(Clone, Debug)]
-pub(super) struct Dice(pub(super) Rng);
+pub(super) struct Random(pub(super) Rng);
 
-impl Dice {
+impl Random {
     /// Draws from 0 to `end - 1`. Returns 0 if `end` is 0.
     pub(super) fn below(&self, end: u64) -> u64 {
         let scaled = u128::from(self.0.bits()).saturating_mul(u128::from(end)) >> 64_u32;
@@ -21,13 +21,13 @@ impl Dice {
     }
 
     /// Returns true for the given share of the draws. Does not draw if the share is zero.
-    pub(super) fn hits(&self, share: Ratio) -> bool {
+    pub(super) fn chance(&self, share: Ratio) -> bool {
         share != Ratio::ZERO && self.below(1_000_000) < u64::from(share.millionths())
     }
 
-    /// Draws a time of at least 1 ns, and at most `most`, in nanoseconds.
-    pub(super) fn up_to(&self, most: Duration) -> u64 {
-        self.below(nanos(most)).saturating_add(1)
+    /// Draws a time of at least 1 ns, and at most `max`, in nanoseconds.
+    pub(super) fn up_to(&self, max: Duration) -> u64 {
+        self.below(nanos(max)).saturating_add(1)
     }
 
     pub(super) fn one_of<T: Copy, const N: usize>(&self, all: [T; N], otherwise: T) -> T {
