@@ -1,6 +1,5 @@
-//! The part of an acceptor's state that decides its future behaviour, without its id and the
-//! current time. Acceptors with equal keys behave the same. The search over all schedules uses
-//! this.
+//! A key that lets `search_tests` merge equivalent states of an acceptor. Acceptors with equal keys
+//! behave the same from then on. The key leaves out the id and the current time.
 
 use super::*;
 
@@ -52,7 +51,7 @@ impl Acceptor {
             State::Quarantined { until } if now < until => Stage::Quarantined {
                 left: until.since(now),
             },
-            // The first message after the quarantine finds this state.
+            // When its quarantine has ended, an acceptor serves with the default state.
             State::Quarantined { .. } => serving(Serving::default()),
             State::Serving(now_serving) => serving(now_serving),
             State::Failed => Stage::Failed,

@@ -55,7 +55,7 @@ impl Moment {
         Self(self.0.saturating_add(wait))
     }
 
-    /// Returns the moment `lead` earlier, or the origin if that would lie before it.
+    /// Subtracts `lead` from this moment. Returns the origin if the result would lie before it.
     #[must_use]
     pub const fn before(self, lead: Duration) -> Self {
         Self(self.0.saturating_sub(lead))

@@ -31,9 +31,9 @@
 //! ```
 //!
 //! # Time
-//! The cases wait on tokio's clock for some ttl, as the store's
-//! [`timing`](LeaseStore::timing) defines it. Choose a ttl that is much longer than an
-//! operation, for example 500 ms for a database on the same machine.
+//! The cases sleep on tokio's clock, for up to a few times the ttl of the store's
+//! [`timing`](LeaseStore::timing). Choose a ttl that is much longer than an operation, for example
+//! 500 ms for a database on the same machine.
 //!
 //! # Not checked
 //! The suite does not crash the store. Test with the real server that tokens still grow.
@@ -49,8 +49,8 @@ use crate::value::Rng;
 
 type CaseResult<T = ()> = Result<T, Step>;
 
-/// Runs the cases for every lease store. `open` returns the lease of a resource for a node. The
-/// names of the resources are random.
+/// Runs the cases that every lease store must pass. `open` returns the lease of a resource for a
+/// node. The names of the resources are random.
 ///
 /// # Errors
 /// If a case failed. The report names the case, the step, and the expected and the actual response.

@@ -128,7 +128,7 @@ impl Votes {
         self.len() >= members.quorum()
     }
 
-    /// Returns true if the members outside this set are no majority. For a set of rejections.
+    /// For a set of rejections: returns true if the remaining members are too few for a majority.
     pub(super) fn blocks_quorum(self, members: &Members) -> bool {
         members.ids.len().saturating_sub(self.len()) < members.quorum()
     }

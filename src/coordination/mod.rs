@@ -46,6 +46,10 @@
 //! | gate | a [`FencingGate`], which guards a resource and rejects tokens below the highest one that it has seen, its *floor* |
 //! | seal | to raise a gate's floor to a new leader's token, and wait for the older writes to end |
 //! | quarantine | the time after a restart in which an acceptor does not vote |
+//! | stale token | a token below the floor, which belongs to an earlier term |
+//! | incarnation | a random id for one start of a node. A node and its incarnation are the *owner* of a lease |
+//! | proposer | the state machine with which a node requests and renews the lease, as in Paxos |
+//! | ballot | the number of one attempt of a proposer. Acceptors prefer higher ballots |
 //!
 //! # With a gate and custom settings
 //! A former leader's write can arrive after another node has started to lead. A gate rejects such a
@@ -226,7 +230,7 @@
 //! | Synced data is on the disk: `fdatasync` works as documented. | After a power failure, a token may be used twice, and the gate cannot distinguish the two terms. |
 //! | In a token file, a power failure damages at most the 4 KiB block that is being written. | Both copies of a record may be damaged. The store then reports damage, or has lost the last tokens. |
 //! | All nodes use the same acceptors for as long as the election exists. | Two majorities may have no member in common. This allows two leaders, and tokens that decrease. |
-//! | Each acceptor has its own id, and each run of a node its own incarnation. The incarnation is a random number of 128 bits. | One vote counts twice, or a node treats the lease of another node as its own. |
+//! | Each acceptor has its own id, and each start of a node its own incarnation. The incarnation is a random number of 128 bits. | One vote counts twice, or a node treats the lease of another node as its own. |
 //! | All nodes have the same `ttl`, `drift` and `tick`. An acceptor rejects a ttl above its own, but cannot check the other values. | A node with a `drift` that is too low holds its lease for too long. |
 //! | Members follow the protocol. They may crash, stop and lose data, but never send wrong messages. | No guarantee holds. Authenticate the clients of acceptors and gates: the largest token locks out every leader. |
 //!
@@ -266,14 +270,13 @@
 //! earlier leases may last. This is its quarantine. There is none if every candidate lives in the
 //! acceptor's own process, because the crash ended the candidates too.
 //!
-//! A lease is first renewed after a third of the ttl, give or take a tenth of that time. After
-//! that, the leader tries again each tenth of the ttl until a renewal succeeds. If the margin is
-//! above a third of the ttl, the first renewal comes at the latest in the middle of the usable
-//! time.
+//! A lease is first renewed after a third of the ttl, with a jitter of 10 %. After that, the leader
+//! tries again each tenth of the ttl until a renewal succeeds. If the margin is above a third of
+//! the ttl, the first renewal comes at the latest in the middle of the usable time.
 //!
 //! If no renewal succeeds, the leader's [`Leadership`] changes three times: to `AtRisk` after half
 //! of the lease, to `Expiring` when the margin begins, and to `Lost` when the lease expires or is
-//! released. A failed or unanswered renewal does not shorten the current lease.
+//! released. A renewal that fails or gets no response does not shorten the current lease.
 //!
 //! # How to choose the times
 //! **`ttl`** determines the time without a leader after a crash. For a single candidate, that is at

@@ -84,7 +84,8 @@ fn one_holder_at_a_time_with_increasing_tokens() {
     let (events, stats) = run_seeds(seeds);
     println!("{events:?}\n{stats:?}");
     if count >= rounds(SEEDS) {
-        // Schedules without events would prove nothing.
+        // Check that each kind of event occurred often enough. Otherwise the test would prove
+        // nothing.
         for frequent in [
             stats.terms,
             stats.renewals,
@@ -112,7 +113,8 @@ fn one_holder_at_a_time_with_increasing_tokens() {
     }
 }
 
-/// Searches for a seed that shows the broken part, and prints it with the faults that it needs.
+/// Searches for a seed with which the defect `broken` violates `invariant`. Prints the seed, and
+/// the faults that the violation needs.
 fn find_violation(broken: Broken, invariant: &str) {
     let found = (0..2 * SEEDS).find_map(|seed| {
         let options = Settings::options(seed, broken);

@@ -1,8 +1,8 @@
 //! Scripted schedules over the real acceptors and proposers, for rules that random schedules may
 //! take long to test. `.ci/mutants.py` breaks these rules, and checks that the scripts notice it.
 //!
-//! The schedules from `PaxosLease` Revisited start with a holder whose floor was raised. The guard
-//! on tokens rejects stale messages, so only those with a high token can do harm.
+//! The schedules from `PaxosLease` Revisited start with a holder whose floor was raised. Acceptors
+//! reject a delayed message with a low token, so only one with a high token can do harm.
 
 use std::time::Duration;
 
@@ -187,8 +187,8 @@ fn stale_accept_does_not_count_as_own_lease() {
     world.acquire(two, &[X, Y]);
 }
 
-/// The first incarnation of a node resigns. Its accept and its release are delayed on the way to
-/// one acceptor. There they meet the lease of the second incarnation, which has a lower ballot.
+/// The first incarnation of a node resigns. Its accept and its release reach one acceptor late. By
+/// then, that acceptor has granted the lease to the second incarnation, which has a lower ballot.
 #[test]
 fn stale_accept_of_earlier_incarnation_is_harmless() {
     let world = &mut World::new();

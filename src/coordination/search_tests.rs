@@ -131,7 +131,7 @@ const REJECTED_RENEWAL: Bounds = Bounds {
     ..RELEASE
 };
 
-/// The larger bounds that `MAINSTAY_DEPTH` selects.
+/// Bounds for slow searches. `MAINSTAY_DEPTH` sets how many of them run.
 const LARGER_BOUNDS: [Bounds; 4] = [
     Bounds {
         ballots: [2, 1],

@@ -122,7 +122,7 @@ impl Tenure {
         self.grant.ends.before(nth(self.timing.ttl(), 2))
     }
 
-    /// I1.
+    /// I1: returns `due`, unless this event or a later one was already returned.
     fn emit_once(&mut self, event: LastEvent, due: Due) -> Option<Due> {
         if self.last_event >= event {
             return None;
@@ -147,7 +147,7 @@ mod tests {
     use crate::coordination::{FencingToken, TimingConfig};
 
     const MS: Duration = Duration::from_millis(1);
-    /// The middle of the range, for which jitter changes nothing.
+    /// The jitter value in the middle of the range, which leaves a duration unchanged.
     const NO_JITTER: u64 = 1 << 63;
 
     fn at(ms: u32) -> Moment {

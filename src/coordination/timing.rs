@@ -48,7 +48,7 @@ impl TimingConfig {
         /// longer by a fifth of the ttl.
         pub const fn drift(drift: f64);
 
-        /// The coarsest step of any member's clock. Default: 1 ms. Range: above zero.
+        /// The coarsest resolution of any member's clock. Default: 1 ms. Range: above zero.
         pub const fn tick(tick: Duration);
 
         /// How long before the end of its lease a holder stops. Allow enough time to stop all work
@@ -138,7 +138,8 @@ impl Timing {
         self.held
     }
 
-    /// The time between two sends of a message: a tenth of the ttl, with jitter.
+    /// Returns the delay before a message is sent again or a request is retried: a tenth of the
+    /// ttl, with jitter.
     pub(super) fn retry_interval(&self, jitter: u64) -> Duration {
         with_jitter(nth(self.ttl, 10), jitter)
     }

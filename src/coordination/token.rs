@@ -66,7 +66,7 @@ impl FencingToken {
     }
 
     /// Writes the token to the fields of a message, and replaces an existing value. A message that
-    /// cannot take the field is left without a token.
+    /// cannot store the field is left without a token.
     pub fn write(self, fields: &mut impl Carrier) {
         let mut digits = [0; 20];
         let mut rest = &mut digits[..];

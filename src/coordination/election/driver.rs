@@ -26,10 +26,11 @@ use super::{CampaignError, ElectionConfig, LeaseGuard};
 /// A request to be elected. It is cancelled when the receiver of `reply` is dropped.
 #[derive(Debug)]
 pub(super) struct CampaignRequest {
-    /// Sends `None` only to a campaign that does not wait, when another node leads.
+    /// Carries the result. It is `Ok(None)` only for `try_campaign`, when another node leads.
     pub(super) reply: Reply,
     pub(super) waits: bool,
-    /// Released when the campaign is over and its lease was released.
+    /// The permit that allows one campaign at a time. Dropped when the campaign is over and its
+    /// lease was released.
     pub(super) turn: OwnedSemaphorePermit,
 }
 
@@ -164,8 +165,8 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         }
     }
 
-    /// Returns the delay before a campaign that does not wait checks again for a leader. If it
-    /// waited for the end of the lease, it could miss the whole term, and run the same job again.
+    /// Returns the delay before `try_campaign` checks again for a leader. If it waited for the end
+    /// of the lease, it could miss the whole term, and run the same job again.
     ///
     /// There is no early check if the request `took` half of the ttl. On such slow links, it would
     /// outbid a candidate that is about to win.

@@ -43,8 +43,8 @@ pub enum CampaignError {
     /// The election has ended. Either it was [shut down](super::LeaderElection::shutdown), its
     /// runtime was shut down, or its store or its seal panicked. No further campaign can succeed.
     Stopped,
-    /// The term ended before the job of [`lead_once`](super::LeaderElection::lead_once), and the
-    /// job was dropped.
+    /// The term ended while the job of [`lead_once`](super::LeaderElection::lead_once) was running,
+    /// and the job was dropped.
     Lost(LeadershipLost),
 }
 

@@ -85,7 +85,8 @@ impl ElectionEvents {
             Some(source) => self
                 .outages
                 .failed(&self.labels, UNAVAILABLE, &Causes(source)),
-            // No error is behind it. For example, two candidates have split the votes.
+            // The failure has no underlying error. For example, two candidates have split the
+            // votes.
             None if is_first => event(&self.labels, UNAVAILABLE, format_args!("{error}")),
             None => {}
         }
@@ -151,7 +152,8 @@ impl ElectionEvents {
         );
     }
 
-    /// Reports the end of a term that had begun. Another method reports the reason.
+    /// Reports the end of a term that had begun. `resigned`, `expiring` or `lost` reports the
+    /// reason.
     pub(super) fn term_ended(&self) {
         self.leading.decrement(1.0);
     }

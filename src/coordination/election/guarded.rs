@@ -27,7 +27,7 @@ use super::{LeadershipLost, Term};
 pub struct Guarded<F> {
     #[pin]
     inner: Option<F>,
-    /// Last field: the inner future is dropped before it stops to count as work of the term.
+    /// Must be the last field, so that the term's work guard is dropped after the inner future.
     #[pin]
     lost: Lost,
 }
@@ -81,7 +81,7 @@ impl<F: Future> Future for Guarded<F> {
     }
 }
 
-/// A term, and whether this value counts as its work until it is dropped.
+/// Holds a term. If `is_counted` is true, a resigning leader waits until this guard is dropped.
 #[derive(Debug)]
 pub(in crate::coordination) struct WorkGuard {
     term: Term,
@@ -104,7 +104,7 @@ impl WorkGuard {
         }
     }
 
-    /// Adds the future that does the work.
+    /// Wraps `future`, so that it runs under the term and owns this guard.
     pub(in crate::coordination) fn run<F>(self, future: F) -> Guarded<F> {
         Guarded {
             inner: Some(future),

@@ -107,7 +107,8 @@ impl HeldLease {
         }
     }
 
-    /// Marks renewals as due and reports a lease at risk. Returns when the term is over.
+    /// Runs the lease's timer: marks renewals as due, and reports when the lease is at risk.
+    /// Returns when the term is over.
     pub(super) async fn watch_deadlines(&self) -> TermEnd {
         let mut timer = pin!(Timer::unarmed());
         poll_fn(|cx| {
@@ -203,7 +204,8 @@ impl HeldLease {
     /// Waits until the term is over, and returns the reason.
     pub(super) async fn wait_for_end(&self) -> TermEnd {
         self.term.lost().await;
-        // The timer of the term may be the first to notice that the lease was not renewed.
+        // `lost` also completes at the soft deadline, and may do so before `watch_deadlines`
+        // returns.
         if self.clock.now() < self.grant().usable_until {
             TermEnd::Resigned
         } else {

@@ -40,7 +40,7 @@ impl Leadership {
 
 /// Watches the state of this node. It shows the latest state and may skip the states between.
 ///
-/// Each watch remembers the last state that it returned. A clone starts with the position of its
+/// Each watch remembers the last state that it returned. A clone has seen the same state as its
 /// original.
 #[derive(Clone, Debug)]
 pub struct LeadershipWatch {
@@ -77,8 +77,8 @@ impl LeadershipWatch {
         self.timing
     }
 
-    /// Returns the current state and leaves the position of the watch unchanged. It takes a lock
-    /// that is held for longer only by a change of state.
+    /// Returns the current state without marking it as seen. Takes a read lock, which blocks only
+    /// while the state is being changed.
     pub(in crate::coordination) fn peek(&self) -> impl Deref<Target = Leadership> + '_ {
         self.receiver.borrow()
     }

@@ -1,4 +1,5 @@
-//! Holds the panic of a job back until its lease is released. The process may end with that panic.
+//! Catches the panic of a leader's task, so that the lease can be released before the panic
+//! continues. The panic may end the process.
 
 use std::any::Any;
 use std::future::{Future, poll_fn};

@@ -26,8 +26,8 @@ pub trait Seal: Send + Sync + 'static {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Unsealed {
-    /// The resource has seen a later term, so tokens were lost. The next campaign requests a token
-    /// above that term.
+    /// The resource has seen a later term, so the lease store has lost tokens. The next campaign
+    /// requests a token above that term.
     Stale {
         /// The highest token that the resource has seen.
         high: FencingToken,

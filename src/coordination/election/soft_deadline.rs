@@ -1,11 +1,12 @@
-//! The soft deadline of a term, in one atomic integer.
+//! The soft deadline of a term, in one atomic integer. The leader must stop its work at this time,
+//! one margin before the lease ends.
 
 use std::time::Duration;
 
 use crate::coordination::Moment;
 use crate::sync::atomic::{AtomicU64, Ordering};
 
-/// The term is over and stays over.
+/// The value that marks a term as over. It never changes again.
 const OVER: u64 = 0;
 
 /// The soft deadline, in nanoseconds since the origin of the clock. 0 means that the term is over.
@@ -25,7 +26,7 @@ impl SoftDeadline {
         Self(AtomicU64::new(nanos(deadline)))
     }
 
-    /// Returns the time left at the moment that `now` reads, or `None` if the term is over.
+    /// Returns the time until the deadline, or `None` if the term is over. `now` reads the clock.
     #[inline]
     pub(super) fn left(&self, now: impl Fn() -> Moment) -> Option<Duration> {
         let mut deadline = self.0.load(Ordering::Relaxed);
@@ -64,7 +65,7 @@ impl SoftDeadline {
     }
 }
 
-/// Saturates after 584 years (`u64::MAX` nanoseconds), so a later moment is never before a
+/// Converts to nanoseconds. Saturates after 584 years, so any later moment counts as past every
 /// deadline.
 fn nanos(moment: Moment) -> u64 {
     u64::try_from(moment.since(Moment::ORIGIN).as_nanos()).unwrap_or(u64::MAX)

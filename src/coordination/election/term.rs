@@ -74,8 +74,9 @@ impl Term {
     /// is given up. Renewals postpone it.
     ///
     /// It needs tokio's timer from its first poll. After the machine was suspended, it can be late
-    /// by the time that was left of the lease before. It completes at the latest at the next
-    /// renewal attempt, a third of the ttl later. [`is_valid`](Self::is_valid) is correct at once.
+    /// by as much as the time that remained of the lease at the suspension. It completes at the
+    /// latest at the next renewal attempt, a third of the ttl later. [`is_valid`](Self::is_valid)
+    /// is correct at once.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the term.
@@ -96,7 +97,8 @@ impl Term {
         self.begin_work().run(future)
     }
 
-    /// Registers work of the term that has no future yet.
+    /// Registers work under the term before its future exists. A resigning leader waits for the
+    /// returned guard.
     pub(in crate::coordination) fn begin_work(&self) -> WorkGuard {
         WorkGuard::begin(self.clone())
     }

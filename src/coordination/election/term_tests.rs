@@ -13,7 +13,7 @@ use crate::coordination::election::{LeaseGuard, Resigned};
 use crate::coordination::{ManualClock, Moment, Timing, TimingConfig, TokioClock};
 
 const MS: Duration = Duration::from_millis(1);
-/// tokio's timers have a grain of one millisecond.
+/// tokio's timers have a resolution of one millisecond.
 const TIMER_RESOLUTION: Duration = MS;
 
 fn grant(usable: Duration) -> Grant {

@@ -1,4 +1,4 @@
-//! Waiting for the first of two futures, for both, and for some time.
+//! Combinators for the driver: `race` and `join` for two futures, and `pause` to sleep.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

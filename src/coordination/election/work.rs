@@ -1,7 +1,7 @@
-//! The work that runs under a term.
+//! Counts the futures that run under a term. A *join* waits until all of them have ended.
 //!
-//! W1. Work that begins after a join has returned sees that the term is over. The deadline is
-//!     changed before this lock is taken to join, and read after the lock was taken to begin.
+//! W1. Work that begins after a join has returned sees that the term is over. The term is ended
+//!     before `joined` takes the lock, and new work checks the term after `begin` has taken it.
 //! W2. A join returns when no work is registered.
 
 use std::future::poll_fn;

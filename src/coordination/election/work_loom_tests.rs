@@ -1,4 +1,4 @@
-//! Work and joins under every interleaving of a few threads. loom does not model tokio's `Notify`:
+//! Tests `Work` under every interleaving of a few threads. loom does not model tokio's `Notify`:
 //! registering and notifying are one step each.
 
 use std::pin::pin;
@@ -41,7 +41,7 @@ impl Model {
         self.deadline.left(|| Moment::ORIGIN).is_some()
     }
 
-    /// One poll of a guarded future.
+    /// Simulates one poll of a `Guarded` future.
     fn work(&self) {
         self.work.begin();
         if self.is_valid() {

@@ -22,8 +22,8 @@ use super::layer::Shared;
 ///
 /// # Cancel safety
 /// Dropping the future drops the inner future, releases the permit and counts the call as
-/// cancelled. Messages that the service has already sent are not covered any more, unless their
-/// sender keeps a clone of the [`Permit`](crate::coordination::Permit).
+/// cancelled. The gate then no longer waits for messages that the service has already sent, unless
+/// their sender keeps a clone of the [`Permit`](crate::coordination::Permit).
 #[pin_project]
 pub struct ResponseFuture<S: Service<Req>, Req, T> {
     #[pin]
@@ -203,7 +203,7 @@ impl WaitingCall {
         }
     }
 
-    /// Returns the admitted call with its permit. The admitted call takes over the tally.
+    /// Returns the admitted call with its permit. The admitted call takes over the call guard.
     fn poll_admitted(&mut self, cx: &mut Context<'_>) -> Poll<Result<AdmittedCall, Rejection>> {
         self.entry.as_mut().poll(cx).map(|entered| {
             let waited = time::now().saturating_duration_since(self.since);

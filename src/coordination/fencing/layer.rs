@@ -77,7 +77,7 @@ use super::{Fencing, TokenField};
 /// - Let the handler run to its end in a task of its own above this layer, as the `idempotency`
 ///   layer does.
 ///
-/// A response body that is still being sent is not covered. Complete all guarded writes before you
+/// The permit is not held while the response body is sent. Complete all guarded writes before you
 /// return the response.
 ///
 /// The layer protects the resource only from requests that go through it, in this process. If the
@@ -209,7 +209,7 @@ impl FencingLayer {
 }
 
 impl<T> FencingLayer<T> {
-    /// Sets how the layer reads the token of a request. Default: [`TokenField`].
+    /// Sets the token extractor, which reads the token of a request. Default: [`TokenField`].
     #[must_use]
     pub fn bearer<U>(self, extractor: U) -> FencingLayer<U> {
         FencingLayer {

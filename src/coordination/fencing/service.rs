@@ -122,7 +122,7 @@ impl<S: Clone, T: Clone> Fencing<S, T> {
     }
 }
 
-/// Reads the fencing token of a request. Implemented for closures of the form
+/// A token extractor: reads the fencing token of a request. Implemented for closures of the form
 /// `Fn(&Req) -> Result<Option<FencingToken>, MalformedToken>`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot read the fencing token of `{Req}`",
@@ -132,7 +132,7 @@ pub trait Bearer<Req> {
     /// Returns the token, or `None` if the request has none.
     ///
     /// # Errors
-    /// If the request holds a value in place of the token that is not a valid token.
+    /// If the request's token is malformed.
     fn token(&self, request: &Req) -> Result<Option<FencingToken>, MalformedToken>;
 
     /// Called when the request is admitted. `permit` is `None` if the request has no token. An

@@ -129,7 +129,7 @@ impl FencingGate {
     }
 
     /// Returns a permit like [`try_enter`](Self::try_enter), for use by a layer. Also returns
-    /// [`GateError::Unrecorded`] if `overlap` forbids the older permits that are held.
+    /// [`GateError::Unrecorded`] if older permits are held and `overlap` is `Forbidden`.
     pub(in crate::coordination) fn try_enter_with(
         &self,
         token: FencingToken,
@@ -162,7 +162,7 @@ impl FencingGate {
         Ok(Permit::new(Arc::clone(&self.shared), token))
     }
 
-    /// Creates an entry that the caller polls until it gets its permit.
+    /// Returns a boxed future that raises the floor and waits for a permit.
     pub(in crate::coordination) fn pending_entry(
         &self,
         token: FencingToken,
@@ -182,7 +182,7 @@ pub(in crate::coordination) enum Overlap {
     Forbidden,
 }
 
-/// An entry that gets its permit when the gate allows it. Dropping it stops the wait.
+/// A future that returns a permit when the gate allows it. Dropping it stops the wait.
 pub(in crate::coordination) type PendingEntry =
     Pin<Box<dyn Future<Output = Result<Permit, GateError>> + Send + Sync>>;
 

@@ -15,7 +15,7 @@ fn new_token() -> FencingToken {
     OLD.next().unwrap()
 }
 
-/// Records that it was called. Polling under loom is a step of the test itself.
+/// A waker that only sets a flag. Under loom, the test polls its futures itself.
 #[derive(Default)]
 struct Flag(loom::sync::atomic::AtomicBool);
 

@@ -35,7 +35,7 @@ enum WriteOutcome {
     Panic,
 }
 
-/// A store that waits for an order before it responds to each write.
+/// A store that blocks each write until the test sends its outcome.
 #[derive(Debug)]
 struct ScriptedStore {
     inner: EphemeralTokenStore,

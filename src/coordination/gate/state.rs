@@ -8,8 +8,8 @@
 //! - F4: At most one write runs at a time. The first caller that finds none running starts it.
 //! - F5: Every change that affects waiting callers wakes all of them.
 //!
-//! `admit`, `raise` and `remove_permit` return true after such a change. The callers are woken when the
-//! lock is free, because a waker can run user code that uses the gate again.
+//! `admit`, `raise` and `remove_permit` return true after such a change. The callers are woken when
+//! the lock is free, because a waker can run user code that uses the gate again.
 
 use std::collections::VecDeque;
 
@@ -56,7 +56,7 @@ impl GateState {
         }
     }
 
-    /// Admits `token` if no wait is needed.
+    /// Adds a permit for `token` if no wait is needed. Returns true if this raised the floor.
     #[inline]
     pub(super) fn admit(&mut self, token: FencingToken) -> Result<bool, GateError> {
         self.check(token)?;
@@ -105,7 +105,7 @@ impl GateState {
         }
     }
 
-    /// Stores the result of writing `token`. This is always a change.
+    /// Stores the result of writing `token`. The waiting callers must always be woken after this.
     pub(super) fn finish_write(&mut self, token: FencingToken, result: Result<(), StoreError>) {
         self.is_writing = false;
         match result {
@@ -139,7 +139,8 @@ impl GateState {
         }
     }
 
-    /// Removes one permit of the term of `token`.
+    /// Removes one permit of the term of `token`. Returns true if the waiting callers must be
+    /// woken.
     #[inline]
     pub(super) fn remove_permit(&mut self, token: FencingToken) -> bool {
         let Ok(index) = self

@@ -104,7 +104,7 @@ where
         let call_guard = this.call_guard;
         let rejection = match ready!(this.work.as_mut().poll_and_keep_inner(cx)) {
             // The process may have been suspended since the term was checked, so the response may
-            // be stale.
+            // be outdated.
             Ok(Ok(_)) if !this.work.term().is_valid() => {
                 reject(call_guard, Kind::LeadershipLost, Executed::Yes)
             }

@@ -70,8 +70,8 @@ use super::{LeaderConfig, LeaderOnly};
 ///   the inner service is polled for readiness.
 /// - The call is polled only while the term is valid. When the term ends, the call is dropped.
 /// - A leader that resigns releases its lease after the call has ended.
-/// - A response that arrives after the end of the term is rejected, because the data may be stale.
-///   An error of the inner service passes through.
+/// - A response that arrives after the end of the term is rejected, because the data may be
+///   outdated. An error of the inner service passes through.
 ///
 /// The layer writes the number of the term into the field
 /// [`fencing-token`](crate::coordination::FencingToken::FIELD) of the request. It replaces any
@@ -103,7 +103,8 @@ use super::{LeaderConfig, LeaderOnly};
 ///   dropped first.
 /// - Keeping the future of a call without polling it. The next leader has to wait for it until the
 ///   lease ends.
-/// - Using the layer for endless streams. It covers a call only until the response head is ready.
+/// - Using the layer for endless streams. A call is bound to the term only until the response
+///   headers are ready.
 ///
 /// # Off switch
 /// [`LeaderConfig::enabled`] turns the layer off while it is in use. **Followers then write too.**
@@ -120,7 +121,7 @@ use super::{LeaderConfig, LeaderOnly};
 ///
 /// Put it below every layer that waits, so that leadership is checked last.
 ///
-/// All services made by one layer value and its clones share the seat, the settings and the
+/// All services made by one layer value and its clones share the [`Seat`], the settings and the
 /// metrics.
 #[derive(Clone, Debug)]
 pub struct LeaderLayer {
@@ -132,7 +133,8 @@ pub struct LeaderLayer {
 pub(super) struct Shared {
     calls: Calls,
     pub(super) leadership: Box<dyn Seat>,
-    /// Separate from the settings, so that a rejected call costs no locked operation more.
+    /// The `enabled` setting. Stored separately, so that a rejected call needs no extra locked
+    /// operation to read it.
     pub(super) switch: Toggle,
     settings: Settings<LeaderConfig>,
 }
@@ -159,7 +161,7 @@ pub(super) fn reject(call_guard: &mut Tally<Shared>, kind: Kind, executed: Execu
 }
 
 impl LeaderLayer {
-    /// Forwards calls while `seat` leads. Pass the
+    /// Forwards calls while `seat` reports that this node leads. Pass the
     /// [`watch`](crate::coordination::LeaderElection::watch) of an election as `seat`. `name` names
     /// the layer in metrics, events and rejections.
     ///
@@ -223,7 +225,8 @@ impl Steer for LeaderHandle {
     }
 
     fn current(&self) -> LeaderConfig {
-        // Calls follow the switch. After two concurrent changes, the settings may differ from it.
+        // Report the value that calls use. After two concurrent changes, `settings` may hold
+        // another one.
         let enabled = self.shared.switch.is_on();
         LeaderConfig::clone(&self.shared.settings.get()).enabled(enabled)
     }
@@ -239,7 +242,7 @@ impl Steer for LeaderHandle {
     }
 
     fn is_degraded(&self) -> bool {
-        // Most nodes follow, and that is healthy.
+        // Most nodes are followers, which is healthy.
         false
     }
 
@@ -263,8 +266,8 @@ impl Steer for LeaderHandle {
     }
 }
 
-/// Reports whether this node leads. The leader layer asks for every call, so an implementation must
-/// not allocate or block.
+/// A source of the leadership state: reports whether this node leads. The leader layer reads it for
+/// every call, so an implementation must not allocate or block.
 pub trait Seat: Debug + Send + Sync + 'static {
     /// Returns the term in which this node leads, or `None` if it does not lead. The term may
     /// already have ended: [`Term::is_valid`] checks it.
@@ -273,12 +276,12 @@ pub trait Seat: Debug + Send + Sync + 'static {
     /// Returns the leader if it is another node and known. This is a hint and may be outdated.
     fn leader(&self) -> Option<NodeId>;
 
-    /// Returns the timing of the leases behind the terms.
+    /// Returns the timing settings of the election's leases.
     fn timing(&self) -> Timing;
 }
 
-/// The seat of an election, from
-/// [`LeaderElection::watch`](crate::coordination::LeaderElection::watch). A layer with this seat
+/// The leadership state of an election, from
+/// [`LeaderElection::watch`](crate::coordination::LeaderElection::watch). A layer with this watch
 /// does not keep the election running. After the election has ended, the node counts as a follower.
 impl Seat for LeadershipWatch {
     fn term(&self) -> Option<Term> {

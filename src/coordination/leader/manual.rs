@@ -1,4 +1,4 @@
-//! A seat that a test controls.
+//! A leadership state that a test sets by hand.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use crate::sync::Lock;
 
 use super::Seat;
 
-/// A [`Seat`] that a test controls without an election. It starts as a follower with an unknown
-/// leader. Clones share their state.
+/// A leadership state ([`Seat`]) that a test controls without an election. It starts as a follower
+/// with an unknown leader. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ManualSeat {
     timing: Timing,
@@ -24,7 +24,7 @@ enum State {
 }
 
 impl ManualSeat {
-    /// Creates the seat of a follower. Its terms end by `clock`.
+    /// Creates the state of a follower. `clock` determines when its terms end.
     pub fn new(timing: Timing, clock: impl Clock) -> Self {
         Self {
             timing,

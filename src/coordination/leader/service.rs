@@ -52,7 +52,8 @@ where
     fn call(&mut self, mut request: Req) -> Self::Future {
         let mut call_guard = Tally::new(&self.shared);
         if !self.shared.switch.is_on() {
-            // A handler may forward the field to the resource, which trusts it.
+            // Remove a token that the client sent. A handler may forward it to the resource, which
+            // would trust it.
             request.remove(FencingToken::FIELD);
             return match self.call_inner(request) {
                 Ok(call) => LeaderFuture::unbound(call, call_guard),

@@ -21,7 +21,7 @@ mod platform {
         (0x0BD0_0BD0, "Lustre"),
     ];
 
-    /// Returns the name of the file system if it is one of these.
+    /// Returns the name of the file system if it is in `NETWORK_FILE_SYSTEMS`.
     pub(in crate::coordination::lease) fn network_file_system(
         folder: &File,
     ) -> io::Result<Option<&'static str>> {

@@ -66,8 +66,9 @@ pub trait LeaseStore: Send + 'static {
     fn release(&mut self) -> impl Future<Output = ()> + Send;
 
     /// Returns true if the last [`Taken`](AcquireError::Taken) is certain: another node holds the
-    /// lease, and is not only requesting it at the same time. A campaign that does not wait ends in
-    /// this case. Default: `true`.
+    /// lease, and is not only requesting it at the same time.
+    /// [`try_campaign`](crate::coordination::LeaderElection::try_campaign) then returns `None`.
+    /// Default: `true`.
     fn found_leader(&self) -> bool {
         true
     }
@@ -110,7 +111,7 @@ pub enum AcquireError {
         /// The cause, if known.
         source: Option<Arc<dyn StdError + Send + Sync>>,
     },
-    /// No token or attempt is left. No new term can begin.
+    /// All tokens or all attempt numbers are used up. No new term can begin.
     Exhausted,
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Attempt {
     pub(super) rejections: Votes,
     /// At least one acceptor will never agree to this attempt.
     pub(super) has_permanent_nack: bool,
-    /// The other lease with the longest remaining time, as reported by acceptors.
+    /// Of the leases that acceptors reported as blocking this attempt, the one that lasts longest.
     pub(super) blocking_lease: Option<Live>,
     pub(super) jitter: u64,
     pub(super) phase: Phase,

@@ -9,8 +9,8 @@
 //!   duplicate replies do not count.
 //! - I5: the lease is no longer held when its release is sent. A release covers every grant to any
 //!   attempt before it. It is sent only when none of these grants is needed.
-//! - I6: rejections and other hints change the time and the numbers of the next request. They never
-//!   change the lease that is held.
+//! - I6: rejections and other hints change the time, the ballot and the token of the next request.
+//!   They never change the lease that is held.
 //! - I7: a candidate gives up if its resend timer fires without a majority, and one acceptor has
 //!   permanently rejected the attempt. It releases its grants and starts again. This resolves split
 //!   votes while the deciding acceptors are down.
@@ -27,9 +27,9 @@ use crate::coordination::{
 use super::attempt::{Attempt, HeldLease, Phase};
 use super::event::{Abandoned, Event, Grant, Step};
 
-/// The highest ballot counter that is believed. No proposer can reach it by counting, so a higher
-/// value is an error. Without this limit, one wrong message could use up all ballots of this
-/// process.
+/// The highest ballot counter that a proposer accepts from an acceptor. No proposer can reach it by
+/// counting, so a higher value is an error. Without this limit, one wrong message could use up all
+/// ballots of this process.
 pub(super) const MAX_COUNTER: u64 = u64::MAX / 2;
 
 /// Requests the lease of one resource for one incarnation. It has no clock and does no I/O.
@@ -44,7 +44,7 @@ pub struct Proposer {
     pub(super) timing: Timing,
     /// The highest counter of its own ballots and of the ballots that acceptors have reported.
     pub(super) counter: u64,
-    /// The highest token that it has requested or that acceptors have reported.
+    /// The highest token that this proposer has requested or that acceptors have reported.
     pub(super) floor: Option<FencingToken>,
     pub(super) failures: u32,
     pub(super) attempt: Option<Attempt>,
@@ -54,8 +54,8 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Creates a proposer without a lease. `me` identifies this start of the node: draw a new
-    /// random incarnation each time.
+    /// Creates a proposer without a lease. `me` identifies this start of the node: use a new random
+    /// incarnation each time.
     pub const fn new(me: Owner, members: Members, timing: Timing) -> Self {
         Self {
             me,
@@ -226,8 +226,8 @@ impl Proposer {
         let attempt = self.attempt.take();
         // I5.
         let held = self.held.take();
-        // At least as high as every attempt of this owner. This includes abandoned renewals that
-        // some acceptors granted.
+        // The ballot of the release is at least as high as that of every attempt of this owner.
+        // This includes abandoned renewals that some acceptors granted.
         let ballot = Ballot {
             counter: self.counter,
             owner: self.me,
@@ -273,7 +273,7 @@ impl Proposer {
         let Some(token) = self.token(high) else {
             return self.abandon(Abandoned::Exhausted, attempt.jitter);
         };
-        // I2: recorded before the message is sent.
+        // I2: record the token before it is sent, so that no later attempt requests it again.
         self.floor = self.floor.max(Some(token));
         attempt.phase = Phase::Accept { token };
         attempt.votes = Votes::default();
@@ -332,7 +332,7 @@ impl Proposer {
         Step::NONE
     }
 
-    /// I6.
+    /// I6: raises the next ballot and token above those that a rejection reports.
     fn apply_nack_hints(&mut self, nack: Nack) {
         if nack.ballot.owner() != self.me || !self.members.ids().contains(&nack.from) {
             return;
@@ -352,7 +352,7 @@ impl Proposer {
         live.ballot.owner() == self.me && attempt.base.is_some()
     }
 
-    /// I2, I3.
+    /// I2, I3: returns the current token for a renewal, and otherwise one above all tokens seen.
     fn token(&self, high: Option<FencingToken>) -> Option<FencingToken> {
         if let Some(held) = self.held {
             return Some(held.token);
@@ -391,7 +391,8 @@ impl Proposer {
             self.floor = self.floor.max(high);
         }
         self.failures = match why {
-            // The contest is decided, so earlier failures no longer count.
+            // The lease has an owner now, so the backoff starts
+            // again.
             Abandoned::Taken { .. } => 1,
             _ => self.failures.saturating_add(1),
         };

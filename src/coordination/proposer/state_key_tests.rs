@@ -1,6 +1,6 @@
-//! The part of a proposer's state that decides its future behaviour, without the current time. The
-//! search over all schedules uses this. It tries every moment for a resend, so the time of the next
-//! resend and the number of failures are left out.
+//! A key that lets `search_tests` merge equivalent states of a proposer. The key leaves out the
+//! current time. The search tries a resend at every moment, so the key also leaves out the time of
+//! the next resend and the number of failures.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ impl Proposer {
         }
     }
 
-    /// The lease, even if it has ended.
+    /// Returns the ballot and the token of the held lease, even if it has ended.
     pub(in crate::coordination) fn held_lease(&self) -> Option<(Ballot, FencingToken)> {
         self.held.map(|held| (held.ballot, held.token))
     }

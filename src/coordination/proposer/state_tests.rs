@@ -20,7 +20,7 @@ impl Proposer {
 }
 
 const MS: Duration = Duration::from_millis(1);
-/// The middle of the range, for which jitter changes nothing.
+/// The jitter value in the middle of the range, which leaves a duration unchanged.
 const NO_JITTER: u64 = 1 << 63;
 
 fn at(ms: u32) -> Moment {

@@ -30,9 +30,9 @@ use super::{AcceptorError, Ask, LeaseRequest, LeaseResponse};
 /// At most 256 requests can wait for the release of the lease. Any further one gets `Silence` at
 /// once.
 ///
-/// If the store fails or panics, the acceptor stops for good and returns [`AcceptorError::Failed`],
-/// because the content of the disk is unknown. Open the store again and create a new acceptor with
-/// it.
+/// If the store fails or panics, the acceptor stops permanently and returns
+/// [`AcceptorError::Failed`], because the content of the disk is unknown. Open the store again and
+/// create a new acceptor with it.
 ///
 /// Clones share one acceptor. The service is always ready.
 #[derive(Clone, Debug)]

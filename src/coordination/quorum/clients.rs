@@ -210,7 +210,7 @@ struct AcceptorClient<S: Service<LeaseRequest>> {
 #[pin_project(project = CallProjection)]
 enum Call<S, F> {
     None,
-    /// This clone has to become ready itself, even if another clone is ready.
+    /// Waits for `poll_ready` of this clone of the service. Clones do not share readiness.
     Readying(S, Option<LeaseRequest>),
     Called(#[pin] F),
 }

@@ -25,9 +25,9 @@ use super::{LeaseRequest, LeaseResponse, QuorumConfig};
 /// [`AcceptorService`](super::AcceptorService), or a client for one in another process, with any
 /// layers around it.
 ///
-/// Add a timeout that is well below the ttl. A running call is not repeated, so an attempt cannot
-/// recover a call that is lost without an error. A retry layer is not needed: failed calls are
-/// repeated every tenth of the ttl.
+/// Add a timeout that is well below the ttl. A request is not sent again while its call is running,
+/// so an attempt cannot recover a call that is lost without an error. A retry layer is not needed:
+/// failed calls are retried every tenth of the ttl.
 ///
 /// ```
 /// use mainstay::coordination::{
@@ -119,7 +119,7 @@ where
             members = members.allow_even();
         }
         let members = Members::new(members)?;
-        // Not drawn from the configured `rng`: a seeded generator would repeat the number.
+        // Not taken from the configured `rng`: a seeded generator would repeat the number.
         let incarnation = incarnation.unwrap_or_else(Incarnation::random);
         let owner = Owner { node, incarnation };
         let resource = resource.into();
@@ -204,7 +204,7 @@ where
         let now = self.clock.now();
         let is_held =
             |proposer: &Proposer, now| proposer.held_until().is_some_and(|ends| now < ends);
-        // Otherwise the attempt would start a new term.
+        // Renew only a usable lease. Without one, the attempt could start a new term.
         if self.proposer.grant(now).is_none() {
             return Err(if is_held(&self.proposer, now) {
                 RenewError::Unknown { source: None }

@@ -85,8 +85,8 @@ pub(in crate::coordination) enum Peer<F> {
     Other {
         address: Arc<str>,
         send: F,
-        /// The timeout of a response that does not wait for a release. A running call is not
-        /// repeated, so a lost one must end long before the lease does.
+        /// The timeout of a response that does not wait for a release. A request is not sent again
+        /// while its call is running, so a lost call must end long before the lease does.
         limit: Duration,
     },
 }

@@ -15,7 +15,8 @@ use crate::time::{self, Instant, Timer};
 use super::clients::ActiveCalls;
 use super::{Ask, LeaseRequest, LeaseResponse, QuorumLease};
 
-/// Tracks whether attempts start because of a release hint.
+/// Tracks whether attempts start because of a release hint: a majority of acceptors has reported
+/// that the lease is free.
 #[derive(Debug)]
 pub(super) struct ReleaseHints {
     wait: Duration,
@@ -34,7 +35,7 @@ impl ReleaseHints {
         }
     }
 
-    /// Records the start of an attempt. Returns true if it follows a hint.
+    /// Records the start of an attempt. Returns true if a hint caused it.
     pub(super) const fn begin(&mut self) -> bool {
         self.was_used = std::mem::replace(&mut self.is_pending, false);
         self.was_used

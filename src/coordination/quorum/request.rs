@@ -95,7 +95,7 @@ pub enum AcceptorError {
         /// The resource of this acceptor.
         serves: Name,
     },
-    /// A write to the store failed, or its result is unknown. The acceptor has stopped for good.
+    /// A write to the store failed, or its result is unknown. The acceptor has stopped permanently.
     /// Open its store again and create a new acceptor.
     Failed {
         /// The error of the store. `None` if the store panicked.

@@ -42,10 +42,10 @@ pub(super) struct Stats {
     pub(super) late: u64,
     pub(super) rejected: u64,
     pub(super) seals: u64,
-    /// Runs that had to have a leader at the end of their calm part.
+    /// The number of runs that were required to elect a leader after their faults had ended.
     pub(super) liveness_checks: u64,
     pub(super) last: Option<FencingToken>,
-    /// The time without a leader after the first one had left.
+    /// The time from the first leader's resignation or crash to the next election.
     pub(super) time_without_leader: Option<Duration>,
     /// True if another node was waiting for the release.
     pub(super) had_waiting_node: bool,

@@ -89,7 +89,8 @@ fn default_drift_adds_a_fifth_of_the_ttl_to_failover() {
     assert!(p50 <= 1.2 && max <= 1.8);
 }
 
-/// Two messages, the release and its hint, and then the round trips of the waiting node.
+/// A handover takes two messages, the release and its hint, plus the round trips of the waiting
+/// node.
 #[test]
 fn node_notified_of_a_release_leads_after_one_round_trip() {
     for (skips_prepare, round_trips) in [(false, 2.0), (true, 1.0)] {

@@ -16,7 +16,7 @@ pub(super) enum Member {
     AcceptorNode(AcceptorNode),
     Candidate(Candidate),
     Resource(Resource),
-    /// An acceptor that lost its disk. Its place in the fixed list of members stays empty.
+    /// An acceptor that lost its disk. It stays in the fixed list of members, but never responds.
     Gone,
 }
 
@@ -33,7 +33,7 @@ pub(super) enum NodeMessage {
     Write(FencingToken),
 }
 
-/// An event of the last step that the election checks.
+/// An event in a node's last step. `Election` checks it against the invariants.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Report {
     Granted(Accepted),

@@ -41,7 +41,7 @@ impl TokenStore for Disk {
 }
 
 /// Polls a future without a runtime. It completes within a few polls, unless it waits for writes
-/// that are inside the gate.
+/// that hold a permit.
 fn poll_briefly<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     let mut cx = Cx::from_waker(Waker::noop());

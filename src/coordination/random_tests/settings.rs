@@ -1,4 +1,4 @@
-//! Settings of an election that are drawn from the seed, besides the faults.
+//! The random settings of a simulated election, which are derived from the seed.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::value::Rng;
 
 pub(super) const TTL: Duration = Duration::from_secs(1);
 
-/// The part that is broken on purpose.
+/// A defect that a test adds on purpose, to check that the simulation finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Broken {
     Nothing,
@@ -113,8 +113,8 @@ impl Settings {
             .drift(settings.drift)
     }
 
-    /// The calm time, in true time, after which there must be a leader. It covers leases,
-    /// quarantines, and some attempts that collide.
+    /// Returns the time without faults, in true time, after which there must be a leader. It covers
+    /// leases, quarantines, and some attempts that collide.
     pub(super) fn recovery_time(&self) -> Duration {
         let longest = self.timing(self.ttl_max());
         let wait = longest.held() + longest.quarantine() + 2 * TTL;

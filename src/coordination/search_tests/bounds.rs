@@ -12,8 +12,8 @@ pub(super) const ACCEPTORS: usize = 3;
 /// The number of proposers.
 pub(super) const NODES: usize = 2;
 
-/// More than the incarnations of any node. Later incarnations get lower numbers, so messages of
-/// earlier ones have higher ballots. This is the worse case.
+/// A limit above the number of incarnations of any node. Later incarnations get lower numbers, so
+/// messages of earlier ones have higher ballots. This is the worse case.
 pub(super) const INCARNATION_LIMIT: u8 = 8;
 
 /// One step of time. All events happen at whole steps.
@@ -43,8 +43,8 @@ pub(super) struct Bounds {
     pub(super) resigns: u8,
     /// False if an acceptor responds at once after a crash. Two proposers can then hold the lease.
     pub(super) quarantine: bool,
-    /// The number of steps of time, or [`UNLIMITED`] for no limit. The search still ends, because a lease
-    /// that has ended stays ended.
+    /// The number of steps of time, or [`UNLIMITED`]. The search ends even without a limit, because
+    /// a lease that has ended stays ended.
     pub(super) steps: u8,
     /// True if proposers receive rejections.
     pub(super) rejections: bool,
@@ -52,7 +52,8 @@ pub(super) struct Bounds {
     pub(super) skips_prepare: bool,
     /// True if states that differ only in the order of the acceptors are merged.
     pub(super) symmetric: bool,
-    /// True if replies that matter only together are delivered together.
+    /// True if the search delivers replies in bursts: several in one step, until they change the
+    /// proposer's behaviour.
     pub(super) bursts: bool,
     /// True if states with the same future behaviour are merged.
     pub(super) merged: bool,

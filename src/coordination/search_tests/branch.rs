@@ -45,7 +45,7 @@ impl Branch {
     }
 }
 
-/// Replies that are delivered together, and the proposer after them.
+/// Replies that are delivered in one step, and the id of the proposer's state after them.
 #[derive(Clone, Copy)]
 pub(super) struct Burst {
     pub(super) proposer: u16,

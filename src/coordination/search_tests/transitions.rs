@@ -1,5 +1,5 @@
 //! The state changes of acceptors and proposers, computed by the real code. Each change is computed
-//! once and then looked up. A world stores only the ids of these states.
+//! once and then looked up. A `World` stores only the ids of these states.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -65,7 +65,7 @@ pub(super) enum ProposerInput {
     Resign,
 }
 
-/// The part of a proposer's state that a world uses.
+/// The fields of a proposer's state that a `World` reads.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProposerView {
     /// The attempt and the kind of reply that it still waits for.
@@ -75,12 +75,12 @@ pub(super) struct ProposerView {
     pub(super) highest_seen: (u64, Option<FencingToken>),
     /// The acceptors that agreed and those that rejected, as bits by index.
     pub(super) votes: (u64, u64),
-    /// True if it has counted any vote.
+    /// True if the proposer has counted any vote.
     pub(super) has_votes: bool,
     pub(super) restarts: u8,
 }
 
-/// The most different requests. A world stores them as a bit set of this size.
+/// The maximum number of distinct requests. A `World` stores them as a bit set of this size.
 const REQUESTS: usize = 128;
 
 pub(super) struct Transitions {
@@ -346,7 +346,7 @@ fn first_ids<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> Vec<u16> {
         .collect()
 }
 
-/// Returns the replies that it waits for, or `None` if any reply would now be too late.
+/// Returns the replies that the proposer waits for, or `None` if any reply would now be too late.
 fn awaited_replies(proposer: &Proposer, now: Moment) -> Option<(Ballot, ReplyKind)> {
     let (ballot, phase) = proposer.awaited_replies()?;
     let mut woken = proposer.clone();
@@ -361,8 +361,8 @@ fn awaited_replies(proposer: &Proposer, now: Moment) -> Option<(Ballot, ReplyKin
     None
 }
 
-/// Removes the sender, which the world stores, and the remaining time of a lease, which only
-/// affects when to try again.
+/// Clears two fields, so that equivalent replies are equal. The `World` stores the sender
+/// separately, and the remaining time of a lease only affects when to try again.
 fn normalized(reply: Reply) -> Reply {
     let without_remaining = |live: Option<Live>| {
         live.map(|live| Live {

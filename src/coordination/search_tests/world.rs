@@ -9,7 +9,7 @@ use super::bounds::{ACCEPTORS, NODES, UNLIMITED};
 use super::branch::{Action, Branch, Burst};
 use super::transitions::{Invariant, ProposerInput, ProposerStep, TermEvent, Transitions};
 
-/// Equal worlds have the same futures.
+/// One state of the search. Equal worlds behave the same from then on.
 ///
 /// The network is the set of all messages that were sent. A request can arrive at any acceptor at
 /// any time, any number of times or never. The same is true for replies, as long as the proposer
@@ -177,7 +177,7 @@ impl World {
         });
     }
 
-    /// Events that a proposer starts itself.
+    /// Adds the events that a proposer starts itself.
     fn add_proposer_actions(
         &self,
         node: usize,
@@ -194,7 +194,7 @@ impl World {
                 next.push(self.after(node, stepped, Action::Seize(name), transitions));
             }
         }
-        // If it gives up without sending a new message, this makes no new state possible.
+        // Skip a wake-up that sends no new message, because it makes no new state possible.
         let stepped = transitions.step_proposer(proposer, ProposerInput::Wake);
         if self.is_unsent(stepped.sends) {
             next.push(self.after(node, stepped, Action::Wake(name), transitions));
@@ -251,7 +251,8 @@ impl World {
                     // The proposer gives up without a message. This is the same as if the reply was
                     // lost.
                     || (after.awaited_replies.is_none() && is_silent)
-                    // The proposer could have learnt this from the first reply.
+                    // A higher ballot or token is already covered by the burst that starts with
+                    // this reply.
                     || (bursts && has_learned && burst.count > 0)
                 {
                     continue;

@@ -25,8 +25,8 @@ use super::{StoreError, TokenRecord, TokenStore, access};
 /// without data.
 ///
 /// There are two more files next to `path`. `path.lock` is locked while the store is open, and is
-/// not removed. `path.new` exists for moments only. The file system must support locks and atomic
-/// renames, so use a local disk and not a network share.
+/// not removed. `path.new` exists only while the file is being replaced. The file system must
+/// support locks and atomic renames, so use a local disk and not a network share.
 ///
 /// It works on Unix only. On other systems it fails with [`ErrorKind::Unsupported`].
 ///

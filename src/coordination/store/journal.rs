@@ -136,8 +136,8 @@ fn read_slot<'a>(index: usize, a: &'a [u8], b: &'a [u8]) -> Result<SlotState<'a>
     }
 }
 
-/// With our magic number in either half, this is a damaged store. Without it, the file is something
-/// else.
+/// Returns `Corrupt` if either half has our magic number or the file is empty, and otherwise
+/// `Foreign`.
 fn damaged(bytes: &[u8], damage: &'static str) -> StoreError {
     let has_magic_at = |at: usize| bytes.get(at..).is_some_and(|rest| rest.starts_with(MAGIC));
     let is_ours = has_magic_at(4) || has_magic_at(HALF.saturating_add(4)) || bytes.is_empty();

@@ -90,7 +90,8 @@ fn j2_flipped_byte_is_repaired_or_reported() {
     for (terms, step) in [(0, 1), (1, 1), (3, 1), (63, 31)] {
         let (bytes, last) = filled(terms);
         let last = (terms > 0).then_some(last);
-        // Without `MAINSTAY_THOROUGH` every 19th place. An odd step reaches both kinds of damage.
+        // Without `MAINSTAY_THOROUGH`, test only every 19th offset. The step is odd, because even
+        // and odd offsets get different damage.
         let sparse = if rounds(10) == 10 { 1 } else { 19 };
         for at in (0..LENGTH).step_by(step * sparse) {
             let mut damaged = bytes.clone();
