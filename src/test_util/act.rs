@@ -1,4 +1,4 @@
-//! Instructions for a probe.
+//! The scripted behaviour of the mock service `Probe`.
 
 use std::time::Duration;
 

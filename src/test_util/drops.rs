@@ -5,7 +5,7 @@ use super::Stepper;
 /// A call that needs more polls than this counts as endless.
 const POLLS_MAX: usize = 256;
 
-/// The point at which a call was dropped.
+/// A cancellation point: the point at which a call was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cut {

@@ -1,7 +1,7 @@
 //! Tools for testing tower layers: those of this crate, and your own.
 //!
-//! [`Probe`] is a service that fails, hangs or panics on request, and checks that layers call it
-//! correctly:
+//! [`Probe`] is a mock service that fails, hangs or panics on request, and checks that layers call
+//! it correctly:
 //!
 //! ```
 //! use mainstay::test_util::{Act, Probe};
@@ -88,7 +88,8 @@ pub use token::{Failed, Token};
 pub use wakers::CountingWaker;
 pub use watch::{Alive, Watch};
 
-/// Returns `all` if `MAINSTAY_THOROUGH` is set, and otherwise a tenth of it.
+/// Returns the number of iterations for a test: `all` if `MAINSTAY_THOROUGH` is set, and otherwise
+/// a tenth of it.
 #[cfg(test)]
 pub(crate) fn rounds(all: u64) -> u64 {
     if std::env::var_os("MAINSTAY_THOROUGH").is_some() {

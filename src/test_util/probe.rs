@@ -1,4 +1,4 @@
-//! The innermost service of a stack under test.
+//! A mock service, for use as the innermost service of a stack under test.
 
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ const POLLED_AFTER_ERROR: &str =
     "`poll_ready` was called on an instance of the probe after its `poll_ready` had failed";
 const POLLED_AGAIN: &str = "the probe's future was polled again after it had completed";
 
-/// A service that its [`Watch`] controls.
+/// A mock service. A test controls it through its [`Watch`].
 ///
 /// It checks that its callers follow the contract of [`tower::Service`], and panics if they do not:
 ///

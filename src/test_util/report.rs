@@ -10,7 +10,7 @@ pub struct Report {
     cases: usize,
 }
 
-/// A failed case and its first wrong step.
+/// A failed case, and its first step with an unexpected response.
 #[derive(Clone, Debug)]
 pub struct Failure {
     case: &'static str,

@@ -91,13 +91,14 @@ impl Alive {
 }
 
 impl Watch {
-    /// Sets the acts of the next calls, one for each call. Replaces the rest of an earlier script.
+    /// Sets the script: how the next calls behave, with one [`Act`] for each call. Replaces the
+    /// rest of an earlier script.
     pub fn play(&self, acts: impl IntoIterator<Item = Act>) {
         let script = acts.into_iter().collect();
         self.state.inner.lock().script = script;
     }
 
-    /// Sets the act for calls after the end of the script. Default: [`Act::answer`].
+    /// Sets how calls behave after the end of the script. Default: [`Act::answer`].
     pub fn otherwise(&self, act: Act) {
         self.state.inner.lock().otherwise = act;
     }
@@ -113,7 +114,7 @@ impl Watch {
         waiting.into_values().for_each(Waker::wake);
     }
 
-    /// Ends all calls made so far that wait for a release.
+    /// Ends all calls made so far that hang or use [`Act::when_released`].
     pub fn release(&self) {
         let waiting = {
             let mut inner = self.state.inner.lock();
@@ -197,7 +198,7 @@ impl State {
         inner.instances
     }
 
-    /// Returns the number of a new call, and its act.
+    /// Returns the number of a new call, and its scripted behaviour.
     pub(super) fn next_call(&self) -> (u64, Act) {
         let mut inner = self.inner.lock();
         inner.calls = inner.calls.saturating_add(1);

@@ -1,6 +1,6 @@
 //! Clocks with their own origin and rate, in nanoseconds of true time.
 
-/// The rate of true time, 2³².
+/// The rate of a clock without drift. Rates are fixed-point numbers, in which 2³² is 1.
 pub(super) const TRUE_RATE: u64 = 1 << 32;
 
 #[derive(Clone, Copy, Debug)]

@@ -38,7 +38,7 @@ pub trait Cluster {
     }
 }
 
-/// The start or restart of a node.
+/// The data that a node gets when it starts or restarts.
 #[derive(Clone, Debug)]
 pub struct Birth<R> {
     pub(super) node: usize,

@@ -29,8 +29,8 @@
 //! # }
 //!
 //! // Runs the cluster with 100 seeds, until one of its checks fails.
-//! let tally = search(0..100, Options::drawn, |_| MyCluster).unwrap();
-//! assert_eq!(tally.runs(), 100);
+//! let stats = search(0..100, Options::drawn, |_| MyCluster).unwrap();
+//! assert_eq!(stats.runs(), 100);
 //! ```
 //!
 //! - A [`Machine`] runs on a node. It gets inputs and the time of the node's own clock, and does
@@ -40,6 +40,7 @@
 //! - [`search`] runs the cluster with many seeds.
 //! - A [`Failure`] contains the seed, all options, the last events, and the kinds of fault that
 //!   cause it.
+//! *True time* is the simulator's own time. The clock of each node may differ from it.
 //!
 //! | Fault | Option |
 //! |---|---|
@@ -149,8 +150,8 @@
 //! println!("{failure}");
 //! assert_eq!(failure.faults(), ["torn"]); // the only kind of fault that causes the failure
 //!
-//! let tally = search(0..100, options, |_| Counter { is_careful: true }).unwrap();
-//! assert!(tally.torn_writes() > 100); // the fault did occur
+//! let stats = search(0..100, options, |_| Counter { is_careful: true }).unwrap();
+//! assert!(stats.torn_writes() > 100); // the fault did occur
 //! ```
 //!
 //! The simulator is single-threaded. [`run`] performs a single run; several threads can each

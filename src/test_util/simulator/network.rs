@@ -49,7 +49,7 @@ impl Network {
             if !random.chance(options.late) {
                 return Some(at);
             }
-            // Like all faults, the delay ends with the part of the run that has faults.
+            // Like all faults, the extra delay ends at `faults_end`.
             let late = at.saturating_add(random.up_to(options.late_max));
             Some(late.min(faults_end.max(at)))
         };

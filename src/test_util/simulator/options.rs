@@ -10,7 +10,7 @@ use super::random::Random;
 /// All settings of a run, except for the cluster. The `Debug` output shows all of them.
 ///
 /// Faults occur only in the first part of a run, during [`length`](Self::length), and end within
-/// it. A [`calm`](Self::calm) part follows.
+/// it. A recovery phase without faults follows, for the time that [`calm`](Self::calm) sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Options {
@@ -95,8 +95,8 @@ setters! {
     /// Sets the longest duration of a write. Default: none.
     write_max: Duration;
     /// Sets the largest difference between the rate of a node's clock and true time. The rate is
-    /// drawn at each start of the node, and changes at some of the pauses. Half of the rates are at
-    /// the limits.
+    /// chosen at random at each start of the node, and changes at some of the pauses. Half of the
+    /// rates are at the limits.
     drift: Ratio;
 }
 
@@ -131,9 +131,9 @@ impl Options {
         }
     }
 
-    /// Draws faults from the seed. Each kind of fault is frequent, rare or absent, because some
-    /// failures appear only when another fault does not occur. The times suit protocols with
-    /// timeouts of about 1 s.
+    /// Creates options with random faults, which depend on the seed. Each kind of fault is
+    /// frequent, rare or absent, because some failures appear only when another fault does not
+    /// occur. The times suit protocols with timeouts of about 1 s.
     ///
     /// Lost disks, suspended clocks and clock drift are always off: whether they are allowed
     /// depends on the protocol.
@@ -177,7 +177,7 @@ impl Options {
         self.length
     }
 
-    /// Returns the seed of all random draws.
+    /// Returns the seed of all random values.
     pub const fn seed(&self) -> u64 {
         self.seed
     }

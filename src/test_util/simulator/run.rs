@@ -15,7 +15,7 @@ use super::random::{Random, nanos};
 use super::schedule::{Event, Schedule};
 use super::tally::{Tally, count};
 
-/// More inputs than any run needs that makes progress.
+/// A run with more inputs than this counts as endless.
 const INPUTS_MAX: u64 = 1_000_000;
 
 /// The result of a successful run.
@@ -23,7 +23,7 @@ const INPUTS_MAX: u64 = 1_000_000;
 pub struct Ended<C> {
     /// The cluster, with the data that it collected.
     pub cluster: C,
-    /// The events of the run.
+    /// The counts of the run's events.
     pub tally: Tally,
 }
 
@@ -383,7 +383,8 @@ impl<'a, C: Cluster> Run<'a, C> {
     }
 }
 
-/// Draws the rate of a clock. Half of the rates are at the limits, where failures are most likely.
+/// Returns a random rate for a clock. Half of the rates are at the limits, where failures are most
+/// likely.
 pub(super) fn random_rate(options: &Options, random: &Random) -> u64 {
     let max = options.drift.of(TRUE_RATE);
     let twice = max.saturating_mul(2);

@@ -8,12 +8,12 @@ use super::options::{FAULT_KINDS, Options};
 use super::run::{Run, run};
 use super::tally::Tally;
 
-/// The number of other seeds for which a failure is tried without a kind of fault.
+/// The number of further seeds that `shrink` tries after it has disabled a kind of fault.
 const OTHER_SEEDS: u64 = 20;
 /// The number of events in the report of a failure.
 const TRACE_LINES: usize = 60;
 
-/// Runs a cluster once for each seed until a run fails. Returns the events of all runs.
+/// Runs a cluster once for each seed until a run fails. Returns the event counts of all runs.
 ///
 /// # Errors
 /// If a run fails. The failure has the [fewest](shrink) kinds of fault that cause it.
@@ -34,8 +34,8 @@ pub fn search<C: Cluster>(
 }
 
 /// Disables one kind of fault after the other, as long as a run still fails, with the same seed or
-/// with another one. Adds the events before the failure. The result may be a different failure than
-/// the original.
+/// with another one. Adds a trace of the events before the failure. The result may be a different
+/// failure than the original.
 pub fn shrink<C: Cluster>(failure: Failure, cluster: impl Fn(&Options) -> C) -> Failure {
     let fails = |options: &Options| run(options, cluster(options)).err();
     let mut smallest = failure;

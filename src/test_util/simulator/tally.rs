@@ -2,7 +2,8 @@
 
 use std::ops::AddAssign;
 
-/// The number of events in one or more runs. Check it: a run without faults proves nothing.
+/// Statistics: the number of events in one or more runs. Check it: a run without faults proves
+/// nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub(super) runs: u64,
