@@ -136,7 +136,7 @@
 //! in flight, and at least 8. A new endpoint takes its share of the keys during its slow start, and
 //! no other key moves.
 //!
-//! Keys also skip a failing endpoint that cannot be ejected because half of its tier already is.
+//! Keys also skip a failing endpoint that stays in use because at most half of a tier is ejected.
 //! One call tries it every 10 s, or after ten calls for each endpoint if that takes longer.
 //!
 //! The order depends only on the key, the names and the weights, and is the same in all releases.
