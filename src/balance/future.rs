@@ -113,7 +113,7 @@ impl<E, Req, K, R: Route<E, Req, K>> ResponseFuture<E, Req, K, R> {
             seed: rng.bits(),
             deadline: Deadline::current().unwrap_or(Deadline::NEVER),
             call: Call {
-                call_guard: Tally::new(pool),
+                guard: Tally::new(pool),
                 picked: None,
             },
         }
@@ -161,7 +161,7 @@ impl<E: Clone, Req, K, R: Route<E, Req, K>> Future for ResponseFuture<E, Req, K,
         let mut attempt_outcome = attempt_outcome(outcome, result.is_ok());
         let mut failover_status = None;
         if let (Ok(response), Some(picked)) = (&mut result, &mut this.call.picked) {
-            let (shared, ticket) = (&this.call.call_guard.shared().shared, picked.ticket);
+            let (shared, ticket) = (&this.call.guard.shared().shared, picked.ticket);
             let report = (attempt_outcome == AttemptOutcome::Success).then(|| {
                 let (listener, streams) = (Arc::clone(shared), mem::take(&mut picked.streams));
                 BodyReport::new(listener, (ticket.id, ticket.epoch), streams)
@@ -217,7 +217,7 @@ fn attempt_outcome(outcome: Outcome, is_response: bool) -> AttemptOutcome {
 
 /// Reports an attempt once, however it ends.
 struct Call<E> {
-    call_guard: Tally<Pool<E>>,
+    guard: Tally<Pool<E>>,
     picked: Option<Picked>,
 }
 
@@ -232,7 +232,7 @@ impl<E> Call<E> {
     where
         E: Clone,
     {
-        let pool = &*self.call_guard;
+        let pool = &*self.guard;
         let endpoint = loop {
             if let Some(wait) = waiting {
                 ready!(wait.as_mut().poll(cx));
@@ -264,7 +264,7 @@ impl<E> Call<E> {
     /// lists it.
     fn end(&mut self, attempt_outcome: AttemptOutcome, end: End, failover_status: Option<u16>) {
         if let Some(Picked { ticket, name, .. }) = self.picked.take() {
-            let shared = &self.call_guard.shared().shared;
+            let shared = &self.guard.shared().shared;
             let next_tier = shared.finish(ticket, attempt_outcome, end, failover_status.is_some());
             // A cancelled call may be dropped inside another call, and must not update that call.
             if matches!(end, End::Ok | End::Error) {
@@ -272,10 +272,10 @@ impl<E> Call<E> {
                 name.record();
             }
             if end == End::Error {
-                self.call_guard.lookups.start();
+                self.guard.lookups.start();
             }
         }
-        self.call_guard.end(end);
+        self.guard.end(end);
     }
 }
 

@@ -34,11 +34,11 @@ impl BalanceHandle {
         self.shared.change(Policy::expire);
         let now = time::now();
         let state = self.shared.state.lock();
-        let (policy, stats) = (&state.policy, &state.stats.each);
+        let (policy, all_stats) = (&state.policy, &state.stats.each);
         let each = policy
             .members
             .iter()
-            .zip(stats)
+            .zip(all_stats)
             .map(|(member, endpoint_stats)| {
                 let slowness = member.averages(policy.moment(now)).slowness;
                 EndpointSnapshot {
@@ -104,15 +104,15 @@ impl Steer for BalanceHandle {
         let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::row).collect();
         let text = format!("{serving} of {} serving", endpoints.len());
         let error = lookup_error.as_deref().unwrap_or_default();
-        let mut stats = Figures::new("endpoints", text)
+        let mut layer_stats = Figures::new("endpoints", text)
             .note(lookup_error.is_some(), format_args!("; lookup of {error}"))
             .value("endpoints", rows)
             .value("lookup_error", lookup_error);
-        stats.details = endpoints.iter().map(ToString::to_string).collect();
+        layer_stats.details = endpoints.iter().map(ToString::to_string).collect();
         let unknown = config.unknown_weights(endpoints.iter().map(EndpointSnapshot::name));
         let unknown = unknown.map(|(name, _)| format!("{name:?} has a weight, but is not listed"));
-        stats.details.extend(unknown);
-        Some(stats)
+        layer_stats.details.extend(unknown);
+        Some(layer_stats)
     }
 }
 

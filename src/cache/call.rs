@@ -29,7 +29,7 @@ pub(super) struct Call<R: Storage, K> {
     query: Arc<R::Query>,
     limits: CallerLimits,
     began: Instant,
-    call_guard: Tally<Shared>,
+    guard: Tally<Shared>,
 }
 
 /// The source of a call's result.
@@ -48,14 +48,14 @@ impl<R: Storage, K> Call<R, K> {
         layer: Arc<CacheLayer<R, K>>,
         query: R::Query,
         limits: CallerLimits,
-        call_guard: Tally<Shared>,
+        guard: Tally<Shared>,
     ) -> Self {
         Self {
             layer,
             query: Arc::new(query),
             limits,
             began: time::now(),
-            call_guard,
+            guard,
         }
     }
 
@@ -79,19 +79,17 @@ impl<R: Storage, K> Call<R, K> {
             CallResult::Own(result, status) => (result, status),
             CallResult::Rejected(rejection) => {
                 if rejection.kind() == Kind::SharedCallFailed {
-                    self.call_guard.end(End::Rejected(Kind::SharedCallFailed));
+                    self.guard.end(End::Rejected(Kind::SharedCallFailed));
                 }
                 (Err(rejection.into()), CacheStatus::Shared)
             }
             CallResult::DeadlinePassed => {
-                let expired = self
-                    .call_guard
-                    .reject(Kind::DeadlineExceeded, Executed::Unknown);
+                let expired = self.guard.reject(Kind::DeadlineExceeded, Executed::Unknown);
                 return Err(expired.into());
             }
         };
-        self.call_guard.count(status);
-        self.call_guard.answered(&result);
+        self.guard.count(status);
+        self.guard.answered(&result);
         result
     }
 

@@ -45,7 +45,7 @@ struct Call<F> {
     priority: Option<Priority>,
     #[pin]
     timer: Timer,
-    call_guard: Tally<Counters>,
+    guard: Tally<Counters>,
 }
 
 /// The deadline of a call.
@@ -70,7 +70,7 @@ impl CallDeadline {
     }
 
     /// Returns the rejection of a call that passed its deadline at `now`.
-    fn expire(self, now: Instant, call_guard: &mut Tally<Counters>) -> Rejection {
+    fn expire(self, now: Instant, guard: &mut Tally<Counters>) -> Rejection {
         let Self::Until {
             started,
             deadline,
@@ -80,7 +80,7 @@ impl CallDeadline {
             unreachable!("the timer is armed only if there is a deadline")
         };
         let elapsed = now.saturating_duration_since(started);
-        let rejection = call_guard.reject(kind, Executed::Unknown);
+        let rejection = guard.reject(kind, Executed::Unknown);
         rejection.with_limit(deadline.remaining(started), elapsed)
     }
 }
@@ -90,7 +90,7 @@ impl<F, C> ResponseFuture<F, C> {
         inner: F,
         deadline: CallDeadline,
         priority: Option<Priority>,
-        call_guard: Tally<Counters>,
+        guard: Tally<Counters>,
         cover: C,
     ) -> Self {
         let call = Call {
@@ -98,7 +98,7 @@ impl<F, C> ResponseFuture<F, C> {
             deadline,
             priority,
             timer: Timer::unarmed(),
-            call_guard,
+            guard,
         };
         Self {
             state: State::Called(call),
@@ -107,8 +107,8 @@ impl<F, C> ResponseFuture<F, C> {
     }
 
     /// Rejects the call without calling the inner service.
-    pub(super) fn rejected(mut call_guard: Tally<Counters>, cover: C) -> Self {
-        let rejection = call_guard.reject(Kind::DeadlineExceeded, Executed::No);
+    pub(super) fn rejected(mut guard: Tally<Counters>, cover: C) -> Self {
+        let rejection = guard.reject(Kind::DeadlineExceeded, Executed::No);
         Self {
             state: State::Rejected(Some(rejection)),
             cover,
@@ -170,15 +170,14 @@ where
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            this.call_guard
-                .judged(&result, |response| cover.judge(response));
+            this.guard.judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
         if !this.timer.is_armed() {
             this.timer.as_mut().arm("deadline", deadline.instant());
         }
         ready!(this.timer.poll_fired(cx));
-        Poll::Ready(Err(this.deadline.expire(time::now(), this.call_guard)))
+        Poll::Ready(Err(this.deadline.expire(time::now(), this.guard)))
     }
 }
 

@@ -46,7 +46,7 @@ where
             |result, mut reservation| {
                 match &result {
                     Ok(response) => {
-                        reservation.record_response(|| read(response, this.usage, this.reports))
+                        reservation.record_response(|| read(response, this.usage, this.reports));
                     }
                     Err(error) => reservation.set_sent(may_have_run(error)),
                 }

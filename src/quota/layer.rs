@@ -268,11 +268,11 @@ impl Steer for QuotaHandle {
         let remaining: BTreeMap<_, _> = Dimension::ALL.into_iter().filter_map(units).collect();
         let left = |(of, units)| format!("{units} {of} left, ");
         let left: String = remaining.iter().map(left).collect();
-        let stats = Figures::new("quota", format!("{left}{} waiting", state.waiting))
+        let layer_stats = Figures::new("quota", format!("{left}{} waiting", state.waiting))
             .note(wait > 0.0, format!("; next call in {} s", wait.ceil()))
             .value("waiting", state.waiting)
             .value("wait_seconds", wait);
-        Some(stats.value("remaining", remaining))
+        Some(layer_stats.value("remaining", remaining))
     }
 }
 

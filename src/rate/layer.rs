@@ -305,7 +305,7 @@ impl Steer for RateHandle {
         };
         let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
         let (table_full, is_full) = self.shared.buckets.table_full.seen(now);
-        let stats = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
+        let layer_stats = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
             .note(
                 lacks_keys,
                 format_args!("; calls without a key: {without_key}"),
@@ -319,7 +319,7 @@ impl Steer for RateHandle {
             .value("remaining", left)
             .value("calls_without_key", without_key)
             .value("calls_without_room", table_full);
-        Some(stats.value("keys", u64::try_from(keys).ok()))
+        Some(layer_stats.value("keys", u64::try_from(keys).ok()))
     }
 }
 

@@ -67,7 +67,7 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let mut call = Call {
-            call_guard: Tally::by(self.shared.hold()),
+            guard: Tally::by(self.shared.hold()),
             is_in_flight: false,
         };
         let should_pass = || self.shared.should_pass(&self.rng);
@@ -103,14 +103,14 @@ pub struct ResponseFuture<F, K> {
 /// Records the end of a call once, however it ends.
 #[derive(Debug)]
 struct Call {
-    call_guard: Tally<Shared, ShardedRef<Shared>>,
+    guard: Tally<Shared, ShardedRef<Shared>>,
     is_in_flight: bool,
 }
 
 impl Call {
     fn end(&mut self, outcome: Outcome) {
         if std::mem::take(&mut self.is_in_flight) {
-            self.call_guard.record(outcome);
+            self.guard.record(outcome);
         }
     }
 }
@@ -134,14 +134,14 @@ where
         let Some(inner) = this.inner.as_pin_mut() else {
             return Poll::Ready(Err(this
                 .call
-                .call_guard
+                .guard
                 .reject(Kind::Throttled, Executed::No)
                 .into()));
         };
         let result = ready!(inner.poll(cx));
         let outcome = this.classify.classify(result.as_ref());
         this.call.end(outcome);
-        this.call.call_guard.end(End::classified(&result, outcome));
+        this.call.guard.end(End::classified(&result, outcome));
         Poll::Ready(result)
     }
 }
