@@ -391,8 +391,7 @@ impl Proposer {
             self.floor = self.floor.max(high);
         }
         self.failures = match why {
-            // The lease has an owner now, so the backoff starts
-            // again.
+            // The lease has an owner now, so the backoff starts again.
             Abandoned::Taken { .. } => 1,
             _ => self.failures.saturating_add(1),
         };
