@@ -4,7 +4,7 @@ use crate::grpc::details::tests::ONE_SECOND;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn head(status: u16, headers: &[(&str, &str)]) -> Outcome {
+fn classify_headers(status: u16, headers: &[(&str, &str)]) -> Outcome {
     let mut response = http::Response::builder().status(status);
     for (name, value) in headers {
         response = response.header(*name, *value);
@@ -40,8 +40,16 @@ fn every_code_has_one_outcome() {
     for (code, expected) in Code::ALL.into_iter().zip(expected) {
         assert_eq!(ByCode::default().outcome(code), expected, "{code:?}");
         let number = code.number().to_string();
-        assert_eq!(head(200, &[("grpc-status", &number)]), expected, "{code:?}");
-        assert_eq!(head(503, &[("grpc-status", &number)]), expected, "{code:?}");
+        assert_eq!(
+            classify_headers(200, &[("grpc-status", &number)]),
+            expected,
+            "{code:?}"
+        );
+        assert_eq!(
+            classify_headers(503, &[("grpc-status", &number)]),
+            expected,
+            "{code:?}"
+        );
     }
 }
 
@@ -62,7 +70,7 @@ fn only_configured_codes_are_transient() {
 }
 
 #[test]
-fn answer_codes_are_successes() {
+fn codes_listed_in_answers_are_successes() {
     let by = ByCode::default().answers([Code::ResourceExhausted, Code::Cancelled]);
     assert_eq!(by.outcome(Code::ResourceExhausted), Outcome::Success);
     assert_eq!(by.outcome(Code::Cancelled), Outcome::Success);
@@ -113,10 +121,10 @@ fn aborted_call_is_retried_only_with_pushback_header() {
 }
 
 #[test]
-fn head_without_status_is_success() {
-    assert_eq!(head(200, &[]), Outcome::Success);
+fn headers_without_status_are_a_success() {
+    assert_eq!(classify_headers(200, &[]), Outcome::Success);
     let pushback = ("grpc-retry-pushback-ms", "-1");
-    assert_eq!(head(200, &[pushback]), Outcome::Success);
+    assert_eq!(classify_headers(200, &[pushback]), Outcome::Success);
     assert_eq!(ByCode::default().of_head(&http::Response::new(())), None);
 }
 
@@ -124,7 +132,7 @@ fn head_without_status_is_success() {
 fn only_failures_carry_pushback() {
     let after = |code| {
         let headers = [("grpc-status", code), ("grpc-retry-pushback-ms", "1000")];
-        head(200, &headers)
+        classify_headers(200, &headers)
             .failure()
             .map(Failure::requested_pushback)
     };
@@ -135,26 +143,31 @@ fn only_failures_carry_pushback() {
         assert_eq!(after(code), None, "{code}");
     }
     let never = [("grpc-status", "14"), ("grpc-retry-pushback-ms", "no")];
-    let asked = head(200, &never).failure().map(Failure::requested_pushback);
-    assert_eq!(asked, Some(Pushback::Never));
+    let requested = classify_headers(200, &never)
+        .failure()
+        .map(Failure::requested_pushback);
+    assert_eq!(requested, Some(Pushback::Never));
 }
 
 #[test]
 fn non_grpc_response_uses_http_status_and_retry_after() {
-    assert_eq!(head(503, &[]), failed(Failure::transient()));
-    assert_eq!(head(404, &[]), Outcome::Success);
-    assert_eq!(head(500, &[]), failed(Failure::permanent()));
-    assert_eq!(head(204, &[]), failed(Failure::permanent()));
+    assert_eq!(classify_headers(503, &[]), failed(Failure::transient()));
+    assert_eq!(classify_headers(404, &[]), Outcome::Success);
+    assert_eq!(classify_headers(500, &[]), failed(Failure::permanent()));
+    assert_eq!(classify_headers(204, &[]), failed(Failure::permanent()));
     let after = failed(Failure::transient().with_pushback(Pushback::After(SECOND)));
-    assert_eq!(head(503, &[("retry-after", "1")]), after);
-    let zero = head(429, &[("retry-after", "0")]);
+    assert_eq!(classify_headers(503, &[("retry-after", "1")]), after);
+    let zero = classify_headers(429, &[("retry-after", "0")]);
     assert_eq!(zero, failed(Failure::overload().with_counted(false)));
-    assert_eq!(head(401, &[("retry-after", "1")]), Outcome::Success);
+    assert_eq!(
+        classify_headers(401, &[("retry-after", "1")]),
+        Outcome::Success
+    );
     let both = [("retry-after", "1"), ("grpc-retry-pushback-ms", "-1")];
     let never = failed(Failure::transient().with_pushback(Pushback::Never));
-    assert_eq!(head(503, &both), never);
+    assert_eq!(classify_headers(503, &both), never);
     let grpc = [("retry-after", "1"), ("grpc-status", "14")];
-    assert_eq!(head(503, &grpc), failed(Failure::transient()));
+    assert_eq!(classify_headers(503, &grpc), failed(Failure::transient()));
 }
 
 #[test]

@@ -115,8 +115,8 @@ fn unrelated_details_are_ignored() {
         &retry_info(1, 0),
     );
     assert_eq!(of_status(&bytes(3, &other)), Ok(None));
-    let beside = detail(b"xgoogle.rpc.RetryInfo", &retry_info(1, 0));
-    assert_eq!(of_status(&bytes(3, &beside)), Ok(None));
+    let similar = detail(b"xgoogle.rpc.RetryInfo", &retry_info(1, 0));
+    assert_eq!(of_status(&bytes(3, &similar)), Ok(None));
     assert_eq!(of_status(&number(3, 7)), Ok(None));
     assert_eq!(of_status(&bytes(3, &number(2, 1))), Ok(None));
     let elsewhere = detail(b"example.com/types/google.rpc.RetryInfo", &retry_info(1, 0));
@@ -166,8 +166,8 @@ proptest! {
     ) {
         let mut bytes = status(&retry_info(1, 2));
         prop_assert_eq!(bytes.len(), 60);
-        if let Some(place) = bytes.get_mut(at) {
-            *place = byte;
+        if let Some(slot) = bytes.get_mut(at) {
+            *slot = byte;
         }
         bytes.truncate(length);
         if let Ok(Some(delay)) = of_status(&bytes) {

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use crate::http::{Ending, Judge, Verdict, Verdicts};
+use crate::http::{StatusClass, StoragePolicy, Verdict, Verdicts};
 use crate::idempotency::OnError;
 
 use super::Code;
@@ -81,10 +81,10 @@ impl ResultPolicy {
     }
 
     fn of_code(&self, code: Code) -> Verdict {
-        let ending = match code {
-            Code::Cancelled | Code::DeadlineExceeded => Ending::Interrupted,
-            Code::Aborted | Code::ResourceExhausted | Code::Unavailable => Ending::TryAgain,
-            Code::Unknown | Code::Internal | Code::DataLoss => Ending::Failure,
+        let class = match code {
+            Code::Cancelled | Code::DeadlineExceeded => StatusClass::Interrupted,
+            Code::Aborted | Code::ResourceExhausted | Code::Unavailable => StatusClass::TryAgain,
+            Code::Unknown | Code::Internal | Code::DataLoss => StatusClass::Failure,
             Code::Ok
             | Code::InvalidArgument
             | Code::NotFound
@@ -93,29 +93,29 @@ impl ResultPolicy {
             | Code::FailedPrecondition
             | Code::OutOfRange
             | Code::Unimplemented
-            | Code::Unauthenticated => Ending::Answer,
+            | Code::Unauthenticated => StatusClass::Completed,
         };
-        self.0.decide(&code, ending)
+        self.0.decide(&code, class)
     }
 }
 
 /// Returns `None` if the code is in the trailers.
-fn code_of_head(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
+fn code_of_headers(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
     let of_http = (status != StatusCode::OK).then(|| Code::of_http(status));
     Code::of_metadata(headers).or(of_http)
 }
 
-impl Judge for ResultPolicy {
+impl StoragePolicy for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
     }
 
-    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        self.0.chosen(&code_of_head(status, headers)?)
+    fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
+        self.0.user_verdict(&code_of_headers(status, headers)?)
     }
 
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
-        let code = code_of_head(status, headers);
+        let code = code_of_headers(status, headers);
         if matches!(code, Some(Code::Unavailable | Code::ResourceExhausted))
             || headers.contains_key(GRPC_RETRY_PUSHBACK_MS)
         {
@@ -123,8 +123,8 @@ impl Judge for ResultPolicy {
         }
     }
 
-    fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        code_of_head(status, headers).map(|code| self.of_code(code))
+    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
+        code_of_headers(status, headers).map(|code| self.of_code(code))
     }
 
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict {
@@ -160,7 +160,7 @@ mod tests {
         let mut metadata = HeaderMap::new();
         metadata.insert("grpc-status", u16::from(code.number()).into());
         let verdict = policy.of_trailers(Some(&metadata));
-        assert_eq!(policy.of_head(StatusCode::OK, &metadata), Some(verdict));
+        assert_eq!(policy.of_headers(StatusCode::OK, &metadata), Some(verdict));
         verdict
     }
 
@@ -209,7 +209,7 @@ mod tests {
     fn response_without_code_is_unknown_at_trailers() {
         let policy = ResultPolicy::at_most_once();
         let none = HeaderMap::new();
-        assert_eq!(policy.of_head(StatusCode::OK, &none), None);
+        assert_eq!(policy.of_headers(StatusCode::OK, &none), None);
         assert_eq!(policy.of_trailers(None), Unknown);
         assert_eq!(policy.of_trailers(Some(&none)), Unknown);
     }
@@ -217,10 +217,10 @@ mod tests {
     #[test]
     fn non_grpc_response_uses_http_status() {
         let policy = ResultPolicy::at_most_once();
-        let head = |status| policy.of_head(status, &HeaderMap::new());
-        assert_eq!(head(StatusCode::NOT_FOUND), Some(Keep));
+        let of_status = |status| policy.of_headers(status, &HeaderMap::new());
+        assert_eq!(of_status(StatusCode::NOT_FOUND), Some(Keep));
         let again = ResultPolicy::at_least_once();
-        let unavailable = again.of_head(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new());
+        let unavailable = again.of_headers(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new());
         assert_eq!(unavailable, Some(Release));
     }
 }

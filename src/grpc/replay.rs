@@ -36,11 +36,11 @@ use crate::replay::Replay;
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct IdempotentMethods {
-    named: Arc<Named>,
+    list: Arc<MethodList>,
 }
 
 #[derive(Debug, Default)]
-struct Named {
+struct MethodList {
     methods: HashSet<String>,
     /// Each ends with a slash.
     services: HashSet<String>,
@@ -56,15 +56,15 @@ impl IdempotentMethods {
     where
         I: IntoIterator<Item: Into<String>>,
     {
-        let mut named = Named::default();
+        let mut list = MethodList::default();
         for method in methods {
             let method = method.into();
             match method.rsplit_once('/') {
                 Some((service, method_name)) if is_service(service) && !method_name.is_empty() => {
                     if method_name == "*" {
-                        named.services.insert(format!("{service}/"));
+                        list.services.insert(format!("{service}/"));
                     } else {
-                        named.methods.insert(method);
+                        list.methods.insert(method);
                     }
                 }
                 _ => {
@@ -74,22 +74,22 @@ impl IdempotentMethods {
             }
         }
         Ok(Self {
-            named: Arc::new(named),
+            list: Arc::new(list),
         })
     }
 
     /// Returns true if the list has all methods of a service.
     pub(crate) fn has_wildcard(&self) -> bool {
-        !self.named.services.is_empty()
+        !self.list.services.is_empty()
     }
 
     /// Returns true if the method with this path may run twice.
     pub fn contains(&self, path: &str) -> bool {
-        if self.named.methods.contains(path) {
+        if self.list.methods.contains(path) {
             return true;
         }
         let service = path.rfind('/').and_then(|slash| path.get(..=slash));
-        service.is_some_and(|service| self.named.services.contains(service))
+        service.is_some_and(|service| self.list.services.contains(service))
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct KeyedWrite;
 
 impl KeyedWrite {
     /// Returns true if the request has the mark, and if no layer has removed its key since.
-    fn is_on<B>(request: &http::Request<B>) -> bool {
+    fn is_marked<B>(request: &http::Request<B>) -> bool {
         let key = request.headers().get("idempotency-key");
         key.is_some_and(|key| !key.is_empty()) && request.extensions().get::<Self>().is_some()
     }
@@ -117,7 +117,7 @@ impl<B: Clone> Replay<http::Request<B>> for IdempotentMethods {
     }
 
     fn is_safe(&self, request: &http::Request<B>) -> bool {
-        self.contains(request.uri().path()) || KeyedWrite::is_on(request)
+        self.contains(request.uri().path()) || KeyedWrite::is_marked(request)
     }
 
     /// A call with an idempotency key is not hedged, because the hedge would be a duplicate.

@@ -125,7 +125,7 @@ impl<B: Default> Answer<B> for Code {
     ) -> Response<B> {
         let mut response = Response::new(B::default());
         *response.headers_mut() = match rejection {
-            None => head(Self::Unknown),
+            None => status_headers(Self::Unknown),
             Some(rejection) => {
                 let code = settings.code(rejection.kind());
                 let code = code.unwrap_or_else(|| default_code(rejection));
@@ -140,7 +140,7 @@ impl<B: Default> Answer<B> for Code {
     }
 }
 
-fn head(code: Code) -> HeaderMap {
+fn status_headers(code: Code) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(4);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert(GRPC_STATUS, status(code));
@@ -149,7 +149,7 @@ fn head(code: Code) -> HeaderMap {
 
 /// Returns the headers for a rejection.
 pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) -> HeaderMap {
-    let mut headers = head(code);
+    let mut headers = status_headers(code);
     if let Ok(message) = HeaderValue::try_from(message(rejection.kind().entry().detail, name)) {
         headers.insert(GRPC_MESSAGE, message);
     }

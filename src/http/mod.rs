@@ -327,9 +327,9 @@ pub(crate) use hold::limit_permits;
 #[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
-pub(crate) use idempotency::{Ending, Judge, Verdicts};
-#[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, RecordResponse, ResultPolicy, Verdict};
+#[cfg(feature = "idempotency")]
+pub(crate) use idempotency::{StatusClass, StoragePolicy, Verdicts};
 #[cfg(feature = "quota")]
 pub use quota::QuotaFields;
 #[cfg(feature = "rate")]
@@ -351,7 +351,7 @@ pub use reqwest::{ReqwestFuture, ReqwestService};
 pub(crate) use respond::Registries;
 #[cfg(feature = "shutdown")]
 pub(crate) use respond::ShutdownNotice;
-pub(crate) use respond::{Answer, RespondSettings, coordination_header};
+pub(crate) use respond::{Completed, RespondSettings, coordination_header};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
 #[cfg(all(feature = "breaker", feature = "grpc"))]

@@ -43,7 +43,7 @@ where
     let boxed = || boxed_rejection(&error).map(|found| found.clone().may_have_run());
     match error.rejection().cloned().or_else(boxed) {
         Some(rejection) => rejection.into(),
-        None => foreign(error.into()),
+        None => status_without_secrets(error.into()),
     }
 }
 
@@ -72,13 +72,13 @@ impl From<Rejection> for Status {
 fn status_of_body(error: BoxError) -> Status {
     match error.downcast::<Rejection>() {
         Ok(rejection) => (*rejection).into(),
-        Err(error) => foreign(error),
+        Err(error) => status_without_secrets(error),
     }
 }
 
 /// Converts an error as tonic does, but without the secrets of URLs: a handler may forward the
 /// status. A status that a service has sent stays as it is.
-fn foreign(error: BoxError) -> Status {
+fn status_without_secrets(error: BoxError) -> Status {
     let first: &(dyn std::error::Error + 'static) = &*error;
     let mut causes = std::iter::successors(Some(first), |&cause| cause.source());
     let is_status = causes.any(<dyn std::error::Error>::is::<Status>);

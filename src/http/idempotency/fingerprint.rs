@@ -9,13 +9,13 @@ use super::multipart::Multipart;
 
 /// The parts of a request's head that count.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Head<'a> {
+pub(super) struct RequestFields<'a> {
     method: &'a Method,
     uri: &'a Uri,
     headers: &'a HeaderMap,
 }
 
-impl<'a> Head<'a> {
+impl<'a> RequestFields<'a> {
     pub(super) fn of<B>(request: &'a Request<B>) -> Self {
         Self {
             method: request.method(),
@@ -68,9 +68,12 @@ mod tests {
     fn fingerprint_never_changes() {
         let request = Request::post("/charges?a=1").header(CONTENT_TYPE, "application/json");
         let request = request.body(()).unwrap();
-        let head = Head::of(&request);
-        let fingerprint = head.fingerprint(b"{\"cents\":500}");
-        assert_eq!(fingerprint, head.fingerprint_all_bytes(b"{\"cents\":500}"));
+        let fields = RequestFields::of(&request);
+        let fingerprint = fields.fingerprint(b"{\"cents\":500}");
+        assert_eq!(
+            fingerprint,
+            fields.fingerprint_all_bytes(b"{\"cents\":500}")
+        );
         let digits = fingerprint
             .as_bytes()
             .iter()

@@ -18,7 +18,7 @@ use crate::http::buffer::{BodyBuffer, ReadEnd};
 use crate::idempotency::{ClientKey, Execution, Fingerprint, Hasher, Prepare, Unfit, Which};
 
 use super::ReadBody;
-use super::fingerprint::Head;
+use super::fingerprint::RequestFields;
 use super::key::{self, KeyError};
 use super::recorder::MIB;
 
@@ -210,7 +210,7 @@ where
     }
 
     async fn fingerprint(&self, request: Request<B>) -> Result<(Self::Inner, Fingerprint), Unfit> {
-        let (head, mut body) = request.into_parts();
+        let (parts, mut body) = request.into_parts();
         if body.size_hint().lower() > self.body_max as u64 {
             return Err(Unfit::new(Kind::BodyTooLarge));
         }
@@ -225,9 +225,9 @@ where
         }
         let (data, trailers) = buffer.into_parts();
         let own = self.fingerprint.as_ref();
-        let own = own.map(|fingerprint| fingerprint(&head, &data));
-        let mut request = Request::from_parts(head, ReadBody::whole(data, trailers));
-        let by_default = || Head::of(&request).fingerprint(request.body().data());
+        let own = own.map(|fingerprint| fingerprint(&parts, &data));
+        let mut request = Request::from_parts(parts, ReadBody::whole(data, trailers));
+        let by_default = || RequestFields::of(&request).fingerprint(request.body().data());
         let fingerprint = own.unwrap_or_else(by_default);
         request.extensions_mut().remove::<Deadline>();
         Ok((request, fingerprint))
@@ -235,9 +235,9 @@ where
 
     /// Version 0.1.0 compared all bytes of all requests.
     fn former_fingerprint(&self, request: &Self::Inner) -> Option<Fingerprint> {
-        let head = Head::of(request);
-        let is_other = self.fingerprint.is_some() || head.is_multipart();
-        is_other.then(|| head.fingerprint_all_bytes(request.body().data()))
+        let parts = RequestFields::of(request);
+        let has_changed = self.fingerprint.is_some() || parts.is_multipart();
+        has_changed.then(|| parts.fingerprint_all_bytes(request.body().data()))
     }
 
     fn attach(&self, request: &mut Self::Inner, execution: &Execution) {

@@ -13,6 +13,6 @@ mod stored_headers;
 use crate::http::ReadBody;
 
 pub use key_header::{KeyHeader, PostAndPatch};
-pub(crate) use policy::{Ending, Judge, Verdicts};
 pub use policy::{ResultPolicy, Verdict};
+pub(crate) use policy::{StatusClass, StoragePolicy, Verdicts};
 pub use record_response::RecordResponse;

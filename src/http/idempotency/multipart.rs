@@ -140,7 +140,7 @@ mod tests {
         Some(String::from_utf8(read.boundary).unwrap())
     }
 
-    fn print(content_type: &str, body: &str) -> Option<Fingerprint> {
+    fn fingerprint(content_type: &str, body: &str) -> Option<Fingerprint> {
         let multipart = Multipart::read(content_type.as_bytes())?;
         let hash = multipart.hash(Hasher::new("t"), body.as_bytes())?;
         Some(Fingerprint::hashed(hash))
@@ -149,8 +149,8 @@ mod tests {
     /// A form as a client writes it.
     fn form(boundary: &str, fields: &[(&str, &str)]) -> String {
         let part = |(name, value): &(&str, &str)| {
-            let head = format!("content-disposition: form-data; name=\"{name}\"");
-            format!("--{boundary}\r\n{head}\r\n\r\n{value}\r\n")
+            let disposition = format!("content-disposition: form-data; name=\"{name}\"");
+            format!("--{boundary}\r\n{disposition}\r\n\r\n{value}\r\n")
         };
         let parts: String = fields.iter().map(part).collect();
         format!("{parts}--{boundary}--\r\n")
@@ -188,27 +188,28 @@ mod tests {
         let fields = [("a", "1"), ("file", "line\r\n--other\r\nline")];
         let of = |boundary: &str, fields: &[(&str, &str)]| {
             let kind = format!("multipart/form-data; boundary={boundary}");
-            print(&kind, &form(boundary, fields)).unwrap()
+            fingerprint(&kind, &form(boundary, fields)).unwrap()
         };
         assert_eq!(of("x1", &fields), of("another-2", &fields));
         assert_ne!(of("x1", &fields), of("x1", &fields[..1]));
         assert_ne!(of("x1", &fields), of("x1", &[fields[1], fields[0]]));
         assert_ne!(of("x1", &[("a", "1")]), of("x2", &[("a", "2")]));
         let body = form("b", &fields);
-        let mixed = print("multipart/mixed; boundary=b", &body);
-        assert_ne!(mixed, print("multipart/form-data; boundary=b", &body));
+        let mixed = fingerprint("multipart/mixed; boundary=b", &body);
+        assert_ne!(mixed, fingerprint("multipart/form-data; boundary=b", &body));
     }
 
     #[test]
     fn text_that_resembles_a_boundary_counts() {
         let kind = |boundary: &str| format!("multipart/form-data; boundary={boundary}");
-        let of =
-            |boundary: &str, text: &str| print(&kind(boundary), &form(boundary, &[("a", text)]));
+        let of = |boundary: &str, text: &str| {
+            fingerprint(&kind(boundary), &form(boundary, &[("a", text)]))
+        };
         // A longer line, and a boundary in the middle of a line.
         assert_ne!(of("x1", "\r\n--x12"), of("x3", "\r\n--x32"));
         assert_ne!(of("x1", "a--x1"), of("x3", "a--x3"));
-        assert_eq!(print(&kind("b"), "no boundary"), None);
-        assert_eq!(print(&kind("b"), ""), None);
+        assert_eq!(fingerprint(&kind("b"), "no boundary"), None);
+        assert_eq!(fingerprint(&kind("b"), ""), None);
     }
 
     proptest! {
@@ -217,8 +218,8 @@ mod tests {
             field in "multipart/x;[ -~]{0,40}",
             body in "(--|\r\n|a|b|\n|--a){0,30}",
         ) {
-            print(&field, &body);
-            print("multipart/x; boundary=a", &body);
+            fingerprint(&field, &body);
+            fingerprint("multipart/x; boundary=a", &body);
         }
     }
 }

@@ -123,21 +123,21 @@ impl ResultPolicy {
     }
 
     fn of_status(&self, status: StatusCode) -> Verdict {
-        let ending = match status.as_u16() {
-            408 | 425 | 429 | 503 => Ending::TryAgain,
-            500..=599 => Ending::Failure,
-            409 => Ending::Conflict,
-            _ => Ending::Answer,
+        let class = match status.as_u16() {
+            408 | 425 | 429 | 503 => StatusClass::TryAgain,
+            500..=599 => StatusClass::Failure,
+            409 => StatusClass::Conflict,
+            _ => StatusClass::Completed,
         };
-        self.0.decide(&status, ending)
+        self.0.decide(&status, class)
     }
 }
 
 /// The meaning of a status, in any protocol.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum StatusClass {
     /// The request is complete, whether it was granted or not.
-    Answer,
+    Completed,
     /// The handler rejected the request because of a state that may change.
     Conflict,
     /// The handler failed, after any part of its work.
@@ -153,7 +153,7 @@ pub(crate) enum Ending {
 pub(crate) struct Verdicts<C> {
     /// The effect of a failure. `None` means the setting of the layer.
     pub(crate) failure: Option<OnError>,
-    chosen: Vec<(C, Verdict)>,
+    overrides: Vec<(C, Verdict)>,
 }
 
 impl<C: PartialEq> Default for Verdicts<C> {
@@ -164,13 +164,13 @@ impl<C: PartialEq> Default for Verdicts<C> {
 
 impl<C: PartialEq> Verdicts<C> {
     pub(crate) const fn new(failure: Option<OnError>) -> Self {
-        let chosen = Vec::new();
-        Self { failure, chosen }
+        let overrides = Vec::new();
+        Self { failure, overrides }
     }
 
     pub(crate) fn set(&mut self, status: C, verdict: Verdict) {
-        self.chosen.retain(|(known, _)| *known != status);
-        self.chosen.push((status, verdict));
+        self.overrides.retain(|(known, _)| *known != status);
+        self.overrides.push((status, verdict));
     }
 
     pub(crate) fn on_error(&self) -> OnError {
@@ -178,43 +178,50 @@ impl<C: PartialEq> Verdicts<C> {
     }
 
     /// Returns the verdict that the user has set for this status.
-    pub(crate) fn chosen(&self, status: &C) -> Option<Verdict> {
-        let found = self.chosen.iter().find(|(known, _)| known == status);
+    pub(crate) fn user_verdict(&self, status: &C) -> Option<Verdict> {
+        let found = self.overrides.iter().find(|(known, _)| known == status);
         found.map(|(_, verdict)| *verdict)
     }
 
-    pub(crate) fn decide(&self, status: &C, ending: Ending) -> Verdict {
-        if let Some(verdict) = self.chosen(status) {
+    pub(crate) fn decide(&self, status: &C, class: StatusClass) -> Verdict {
+        if let Some(verdict) = self.user_verdict(status) {
             return verdict;
         }
-        match (ending, self.on_error()) {
-            (Ending::Conflict | Ending::Failure | Ending::TryAgain, OnError::Release) => {
-                Verdict::Release
-            }
+        match (class, self.on_error()) {
+            (
+                StatusClass::Conflict | StatusClass::Failure | StatusClass::TryAgain,
+                OnError::Release,
+            ) => Verdict::Release,
             // The layer takes an unknown outcome over, which this policy forbids.
-            (Ending::TryAgain, OnError::Tombstone) if OnError::configured() == OnError::Release => {
+            (StatusClass::TryAgain, OnError::Tombstone)
+                if OnError::configured() == OnError::Release =>
+            {
                 Verdict::Tombstone
             }
-            (Ending::Answer | Ending::Conflict, _)
-            | (Ending::Failure | Ending::Interrupted, OnError::Tombstone) => Verdict::Keep,
-            (Ending::Failure | Ending::TryAgain | Ending::Interrupted, _) => Verdict::Unknown,
+            (StatusClass::Completed | StatusClass::Conflict, _)
+            | (StatusClass::Failure | StatusClass::Interrupted, OnError::Tombstone) => {
+                Verdict::Keep
+            }
+            (StatusClass::Failure | StatusClass::TryAgain | StatusClass::Interrupted, _) => {
+                Verdict::Unknown
+            }
         }
     }
 }
 
 /// Decides by a protocol's status which responses are stored.
-pub(crate) trait Judge: Send + Sync + 'static {
+pub(crate) trait StoragePolicy: Send + Sync + 'static {
     /// Returns the effect of an error that is not a rejection.
     fn on_error(&self) -> OnError;
 
     /// Returns the verdict that the user has set for the status of this head.
-    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+    fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
     /// Asks the client not to retry, if this head would cause a retry.
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap);
 
     /// Decides by the response head. Returns `None` if the trailers decide.
-    fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
     /// Decides by the trailers, if any.
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict;
@@ -224,13 +231,13 @@ pub(crate) trait Judge: Send + Sync + 'static {
     fn server_error<'a>(&self, status: &'a StatusCode, fields: &HeaderMap) -> Option<&'a str>;
 }
 
-impl Judge for ResultPolicy {
+impl StoragePolicy for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
     }
 
-    fn chosen(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
-        self.0.chosen(&status)
+    fn user_verdict(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
+        self.0.user_verdict(&status)
     }
 
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
@@ -239,7 +246,7 @@ impl Judge for ResultPolicy {
         }
     }
 
-    fn of_head(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
+    fn of_headers(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
         Some(self.of_status(status))
     }
 
@@ -262,8 +269,8 @@ mod tests {
     }
 
     #[test]
-    fn every_status_has_the_documented_verdict_in_each_preset() {
-        let presets = [
+    fn every_status_has_the_documented_verdict_in_each_mode() {
+        let modes = [
             (ResultPolicy::default(), OnError::Tombstone),
             (ResultPolicy::at_most_once(), OnError::Tombstone),
             (ResultPolicy::at_least_once(), OnError::Release),
@@ -276,7 +283,7 @@ mod tests {
                 OnError::Release,
             ),
         ];
-        for (policy, failure) in presets {
+        for (policy, failure) in modes {
             let [conflict, broken, busy] = match failure {
                 OnError::Tombstone => [Keep, Keep, Unknown],
                 OnError::Release => [Release, Release, Release],

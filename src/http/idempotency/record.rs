@@ -31,9 +31,9 @@ const TRAILERS: u8 = 1;
 
 /// A record without its body.
 #[derive(Debug)]
-pub(crate) struct Draft(Vec<u8>);
+pub(crate) struct PartialRecord(Vec<u8>);
 
-impl Draft {
+impl PartialRecord {
     /// Starts a record with the response head. Returns `None` if a part is too long for a record.
     pub(super) fn begin<'a>(
         status: StatusCode,
@@ -191,8 +191,8 @@ mod tests {
 
     fn write(status: u16, headers: &HeaderMap, data: &[u8], trailers: Option<&HeaderMap>) -> Bytes {
         let status = StatusCode::from_u16(status).unwrap();
-        let draft = Draft::begin(status, headers.iter()).unwrap();
-        draft.finish(data, trailers).unwrap()
+        let partial = PartialRecord::begin(status, headers.iter()).unwrap();
+        partial.finish(data, trailers).unwrap()
     }
 
     fn fields() -> impl Strategy<Value = Fields> {
@@ -252,10 +252,10 @@ mod tests {
         #[test]
         fn corrupt_record_is_decoded_or_rejected_without_a_panic(
             record in records(),
-            spoils in vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
+            corruptions in vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
         ) {
             let mut record = record.to_vec();
-            for (at, byte) in spoils {
+            for (at, byte) in corruptions {
                 let at = at.index(record.len());
                 record[at] = byte;
             }
@@ -318,9 +318,9 @@ mod tests {
         headers.append("a", HeaderValue::from_static("b"));
         let record = write(200, &headers, b"data", Some(&headers));
         for at in 0..record.len() - b"data".len() {
-            let mut spoilt = record.to_vec();
-            spoilt[at..at + 4].fill(0xff);
-            assert!(Record::read(spoilt.into()).is_err(), "at {at}");
+            let mut corrupt = record.to_vec();
+            corrupt[at..at + 4].fill(0xff);
+            assert!(Record::read(corrupt.into()).is_err(), "at {at}");
         }
     }
 
@@ -334,7 +334,7 @@ mod tests {
             push_part(&mut record, b"").unwrap();
         }
         record.push(END);
-        let draft = Draft(record);
-        assert!(Record::read(draft.finish(b"", None).unwrap()).is_err());
+        let partial = PartialRecord(record);
+        assert!(Record::read(partial.finish(b"", None).unwrap()).is_err());
     }
 }

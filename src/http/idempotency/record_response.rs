@@ -14,8 +14,8 @@ use crate::http::respond::NotRun;
 use crate::idempotency::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
 use crate::telemetry::{Scope, warning};
 
-use super::policy::Judge;
-use super::recorder::{self, Extent, Recorder};
+use super::policy::StoragePolicy;
+use super::recorder::{self, ReadProgress, Recorder};
 use super::{ReadBody, ResultPolicy, Verdict};
 
 /// Stores responses, and replays them to duplicates.
@@ -128,8 +128,8 @@ impl<P> RecordResponse<P> {
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let (response, extent) = self.recorder.read(response).await;
-        let stored = match self.recorder.keep(&response, extent) {
+        let (response, progress) = self.recorder.read(response).await;
+        let stored = match self.recorder.keep(&response, progress) {
             Disposition::Keep(record) => Stored::Record(record),
             Disposition::Tombstone(reason) => Stored::Tombstone(reason),
             // The body has failed.
@@ -146,18 +146,19 @@ impl<P> RecordResponse<P> {
     /// user come first.
     fn verdict<B>(&self, response: &mut Response<B>) -> Option<Verdict>
     where
-        P: Judge,
+        P: StoragePolicy,
     {
         let has_not_run = take_not_run(response);
         let of_handler = take_verdict(response.extensions_mut());
         let (status, headers) = (response.status(), response.headers());
-        if let Some(chosen) = of_handler.or_else(|| self.policy.chosen(status, headers)) {
-            return Some(chosen);
+        if let Some(user_verdict) = of_handler.or_else(|| self.policy.user_verdict(status, headers))
+        {
+            return Some(user_verdict);
         }
         if has_not_run {
             return Some(Verdict::Release);
         }
-        let verdict = self.policy.of_head(status, headers);
+        let verdict = self.policy.of_headers(status, headers);
         if verdict != Some(Verdict::Release) {
             self.warn_of_rejection(response.extensions());
         }
@@ -187,7 +188,7 @@ impl<P> RecordResponse<P> {
 
 impl<P, B, E> Capture<Response<B>, E> for RecordResponse<P>
 where
-    P: Judge,
+    P: StoragePolicy,
     B: Body<Data = Bytes, Error: Send> + Unpin + Send,
     E: StackError + Send,
 {
@@ -213,18 +214,18 @@ where
             }
             return (Ok(response.map(ReadBody::new)), disposition);
         }
-        let (response, extent) = self.recorder.read(response).await;
+        let (response, progress) = self.recorder.read(response).await;
         if let Some(trailers) = response.body().trailers() {
             report_failure(&self.policy, response.status(), trailers);
         }
-        let disposition = match (verdict, &extent) {
-            (None, Extent::Whole(_)) => {
+        let disposition = match (verdict, &progress) {
+            (None, ReadProgress::Whole(_)) => {
                 let verdict = self.policy.of_trailers(response.body().trailers());
                 verdict.without_reading()
             }
             _ => None,
         };
-        let disposition = disposition.unwrap_or_else(|| self.recorder.keep(&response, extent));
+        let disposition = disposition.unwrap_or_else(|| self.recorder.keep(&response, progress));
         (Ok(response), disposition)
     }
 
@@ -268,7 +269,7 @@ fn take_not_run<B>(response: &mut Response<B>) -> bool {
 }
 
 /// Reports a fault of the server for the trace, because the caller may have left.
-fn report_failure(policy: &impl Judge, status: StatusCode, fields: &HeaderMap) {
+fn report_failure(policy: &impl StoragePolicy, status: StatusCode, fields: &HeaderMap) {
     let Some(error_type) = policy.server_error(&status, fields) else {
         return;
     };

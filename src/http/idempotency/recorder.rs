@@ -16,7 +16,7 @@ use crate::idempotency::{Disposition, Tombstone, Unreadable};
 use crate::time::{self, Timer};
 
 use super::ReadBody;
-use super::record::{Draft, Record};
+use super::record::{PartialRecord, Record};
 use super::stored_headers::StoredHeaders;
 
 /// The default maximum size of a record, and of a request body.
@@ -46,11 +46,11 @@ impl Default for Recorder {
 
 /// How much of a response was read.
 #[derive(Debug)]
-pub(crate) enum Extent {
+pub(crate) enum ReadProgress {
     /// The whole response. The record lacks only the body.
-    Whole(Draft),
+    Whole(PartialRecord),
     /// A part, because the response cannot be stored for this reason.
-    Part(Tombstone),
+    Incomplete(Tombstone),
     /// A part, because the body failed.
     Failed,
 }
@@ -78,50 +78,58 @@ impl Recorder {
 
     /// Reads the body to its end. Stops if the body is too long for a record, or takes longer than
     /// `stream_after`.
-    pub(crate) async fn read<B>(&self, response: Response<B>) -> (Response<ReadBody<B>>, Extent)
+    pub(crate) async fn read<B>(
+        &self,
+        response: Response<B>,
+    ) -> (Response<ReadBody<B>>, ReadProgress)
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let (head, mut body) = response.into_parts();
-        let untouched = |head, body, extent| {
+        let (parts, mut body) = response.into_parts();
+        let untouched = |parts, body, progress| {
             let body = ReadBody::new(body);
-            (Response::from_parts(head, body), extent)
+            (Response::from_parts(parts, body), progress)
         };
-        if head.status.is_informational() || is_event_stream(&head.headers) {
-            return untouched(head, body, Extent::Part(Tombstone::Streaming));
+        if parts.status.is_informational() || is_event_stream(&parts.headers) {
+            return untouched(parts, body, ReadProgress::Incomplete(Tombstone::Streaming));
         }
-        let Some(draft) = Draft::begin(head.status, self.headers.of(&head.headers)) else {
-            return untouched(head, body, Extent::Part(Tombstone::TooLarge));
+        let Some(partial) = PartialRecord::begin(parts.status, self.headers.of(&parts.headers))
+        else {
+            return untouched(parts, body, ReadProgress::Incomplete(Tombstone::TooLarge));
         };
         if matches!(
-            head.status,
+            parts.status,
             StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED
         ) {
             // These responses have no body (RFC 9110 §15.3.5, §15.4.5), even if the handler
             // supplied one.
-            return untouched(head, body, Extent::Whole(draft));
+            return untouched(parts, body, ReadProgress::Whole(partial));
         }
         let least = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-        let room = self.record_max.checked_sub(draft.len());
-        let Some(room) = room.filter(|room| least <= *room) else {
-            return untouched(head, body, Extent::Part(Tombstone::TooLarge));
+        let max_body_bytes = self.record_max.checked_sub(partial.len());
+        let Some(max_body_bytes) = max_body_bytes.filter(|max_body_bytes| least <= *max_body_bytes)
+        else {
+            return untouched(parts, body, ReadProgress::Incomplete(Tombstone::TooLarge));
         };
         let mut buffer = BodyBuffer::default();
-        let end = self.read_body(&mut buffer, &mut body, room).await;
+        let end = self.read_body(&mut buffer, &mut body, max_body_bytes).await;
         let (data, trailers) = buffer.into_parts();
-        let (body, extent) = match end {
-            Some(ReadEnd::Complete) => (ReadBody::whole(data, trailers), Extent::Whole(draft)),
+        let (body, progress) = match end {
+            Some(ReadEnd::Complete) => (
+                ReadBody::whole(data, trailers),
+                ReadProgress::Whole(partial),
+            ),
             Some(ReadEnd::LimitExceeded) => (
                 ReadBody::partly_read(data, body),
-                Extent::Part(Tombstone::TooLarge),
+                ReadProgress::Incomplete(Tombstone::TooLarge),
             ),
-            Some(ReadEnd::Failed(error)) => (ReadBody::failed(data, error), Extent::Failed),
+            Some(ReadEnd::Failed(error)) => (ReadBody::failed(data, error), ReadProgress::Failed),
             None => (
                 ReadBody::partly_read(data, body),
-                Extent::Part(Tombstone::Streaming),
+                ReadProgress::Incomplete(Tombstone::Streaming),
             ),
         };
-        (Response::from_parts(head, body), extent)
+        (Response::from_parts(parts, body), progress)
     }
 
     /// Returns `None` if `stream_after` passes.
@@ -129,14 +137,14 @@ impl Recorder {
         &self,
         buffer: &mut BodyBuffer,
         body: &mut B,
-        room: usize,
+        max_body_bytes: usize,
     ) -> Option<ReadEnd<B::Error>>
     where
         B: Body<Data = Bytes> + Unpin,
     {
         let mut timer = pin!(Timer::unarmed());
         poll_fn(|cx| {
-            if let Poll::Ready(end) = buffer.poll_read(Pin::new(body), room, cx) {
+            if let Poll::Ready(end) = buffer.poll_read(Pin::new(body), max_body_bytes, cx) {
                 return Poll::Ready(Some(end));
             }
             if !timer.is_armed() {
@@ -153,14 +161,14 @@ impl Recorder {
     pub(crate) fn keep<B: Body>(
         &self,
         response: &Response<ReadBody<B>>,
-        extent: Extent,
+        progress: ReadProgress,
     ) -> Disposition {
-        match extent {
-            Extent::Part(reason) => Disposition::Tombstone(reason),
-            Extent::Failed => Disposition::Unknown,
-            Extent::Whole(draft) => {
+        match progress {
+            ReadProgress::Incomplete(reason) => Disposition::Tombstone(reason),
+            ReadProgress::Failed => Disposition::Unknown,
+            ReadProgress::Whole(partial) => {
                 let body = response.body();
-                let record = draft.finish(body.data(), body.trailers());
+                let record = partial.finish(body.data(), body.trailers());
                 let fits = |record: &Bytes| record.len() <= self.record_max;
                 match record.filter(fits) {
                     Some(record) => Disposition::Keep(record),

@@ -91,9 +91,9 @@ impl StoredHeaders {
 
     /// Removes headers that an earlier version or another configuration has stored.
     pub(super) fn retain(&self, headers: &mut HeaderMap) {
-        let is_gone = |name: &&HeaderName| !self.keeps(name);
-        let gone: Vec<_> = headers.keys().filter(is_gone).cloned().collect();
-        for name in gone {
+        let is_omitted = |name: &&HeaderName| !self.keeps(name);
+        let removed: Vec<_> = headers.keys().filter(is_omitted).cloned().collect();
+        for name in removed {
             headers.remove(name);
         }
     }
