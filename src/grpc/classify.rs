@@ -22,7 +22,7 @@ use super::{Code, pushback};
 /// | `DEADLINE_EXCEEDED`, `UNKNOWN`, `INTERNAL`, `DATA_LOSS` | permanent failure: not retried | the service hangs or is broken, and may have run the call |
 /// | `CANCELLED` | ignored | usually the caller cancelled it |
 /// | `UNIMPLEMENTED` | success | the service is reachable and does not have the method |
-/// | `ABORTED` | success | the call lost a conflict; the caller must retry more than this call (`code.proto`) |
+/// | `ABORTED` | success | the call lost a conflict; the caller must retry at a higher level, such as the whole transaction (`code.proto`) |
 /// | `ABORTED` with a wait in `grpc-retry-pushback-ms` | transient failure, not counted by a breaker | the server allows a retry of this same call, for example a duplicate of a request that is still running |
 /// | `FAILED_PRECONDITION` with `idempotency-status` | transient failure, not retried; a breaker counts `outcome_unknown` only on a retry, and never `result_unavailable` | the first call with the key may have run, so this is not a decision of the handler |
 /// | `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `PERMISSION_DENIED`, `FAILED_PRECONDITION`, `OUT_OF_RANGE`, `UNAUTHENTICATED` | success | the service processed the request and rejected it, as with an HTTP 4xx |
@@ -36,15 +36,15 @@ use super::{Code, pushback};
 /// - Pushback on a permanent failure applies to a breaker, but causes no retry.
 ///
 /// # Where the code is
-/// A call that failed before it sent anything has its code in the head of the response
-/// (Trailers-Only). A head without a code belongs to a call that is still in progress: **it counts
-/// as success for layers that decide by the head.** A retry commits to it, as gRFC A6 specifies for
-/// Response-Headers. The final status is in the trailers, which this classifier does not wait for.
-/// A breaker reads them through `AtTrailers`.
+/// A call that failed before it sent anything has its code in the response headers (Trailers-Only).
+/// Headers without a code belong to a call that is still in progress: **it counts as a success for
+/// layers that decide by the headers.** The call is then no longer retried, as gRFC A6 specifies
+/// for Response-Headers. The final status is in the trailers, which this classifier does not wait
+/// for. A breaker reads them through `AtTrailers`.
 ///
-/// A head whose HTTP status is not 200 comes from an intermediary, and has the code of
-/// [`Code::of_http`]. If such a head has no gRPC pushback, `Retry-After` is used. A 429 means the
-/// quota of one caller, as `RESOURCE_EXHAUSTED` does.
+/// A response whose HTTP status is not 200 comes from an intermediary, and has the code of
+/// [`Code::of_http`]. If such a response has no gRPC pushback, `Retry-After` is used. A 429 means
+/// the quota of one caller, as `RESOURCE_EXHAUSTED` does.
 ///
 /// # Errors
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever the
@@ -168,7 +168,7 @@ impl ByCode {
         }
     }
 
-    /// Returns the outcome that the head of a response contains, or `None` if the call is still in
+    /// Returns the outcome that the response headers contain, or `None` if the call is still in
     /// progress.
     pub(super) fn of_head<B>(self, response: &http::Response<B>) -> Option<Outcome> {
         let headers = response.headers();

@@ -83,7 +83,7 @@ impl Code {
         code.copied().unwrap_or(Self::Unknown)
     }
 
-    /// Reads `grpc-status` from the trailers of a response, or from its head if the response is
+    /// Reads `grpc-status` from the trailers of a response, or from its headers if the response is
     /// Trailers-Only. Returns `None` if the field is missing.
     ///
     /// A valid value is a decimal number without sign, space or leading zero (gRPC over HTTP/2,

@@ -17,8 +17,8 @@ use crate::value::Name;
 
 use super::ByCode;
 
-/// Ends a response's body when its deadline passes, with the trailer `grpc-status: 4`
-/// (`DEADLINE_EXCEEDED`). The client then gets a status instead of a reset stream.
+/// A body deadline for gRPC: ends a response's body when its deadline passes, with the trailer
+/// `grpc-status: 4` (`DEADLINE_EXCEEDED`). The client then gets a status instead of a reset stream.
 ///
 /// Use it only for gRPC servers: a client that ignores trailers takes the truncated body for a
 /// complete one. If a server has both gRPC and HTTP clients, use
@@ -33,7 +33,8 @@ pub struct CoverStream {
 }
 
 impl CoverStream {
-    /// Creates a cover. Its metrics have the label `name`: use the name of the deadline layer.
+    /// Creates a `CoverStream`. Its metrics have the label `name`: use the name of the deadline
+    /// layer.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
             metrics: Arc::new(BodyMetrics::new("body_deadline", name.into())),
@@ -106,7 +107,8 @@ impl<B: Body> Body for CoveredStream<B> {
     }
 }
 
-/// The message reveals no internals, and needs no percent-encoding.
+/// Returns the trailers for a passed deadline. The message reveals no internals, and needs no
+/// percent-encoding.
 fn deadline_exceeded() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(2);
     for (name, value) in [

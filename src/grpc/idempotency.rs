@@ -8,8 +8,8 @@ use crate::idempotency::OnError;
 use super::Code;
 use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 
-/// Decides by status code, in the head or in the trailers, what the idempotency layer does with a
-/// result. For [`RecordResponse`](crate::http::RecordResponse).
+/// Decides by status code, in the headers or in the trailers, what the idempotency layer does with
+/// a result. For [`RecordResponse`](crate::http::RecordResponse).
 ///
 /// | Code | [`at_most_once`](Self::at_most_once) | [`at_least_once`](Self::at_least_once) |
 /// |---|---|---|
@@ -41,7 +41,8 @@ use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 /// Put authentication outside of the idempotency layer. `UNAUTHENTICATED` and `PERMISSION_DENIED`
 /// are stored like any other result, and would be replayed to a caller that has logged in since.
 ///
-/// The default follows the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
+/// The default is derived from the layer's
+/// [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
 #[derive(Clone, Debug, Default)]
 pub struct ResultPolicy(Verdicts<Code>);
 
@@ -155,7 +156,7 @@ mod tests {
     use super::*;
     use Verdict::{Keep, Release, Unknown};
 
-    /// Reads the verdict from the trailers and from the head, which must agree.
+    /// Reads the verdict from the trailers and from the headers, which must agree.
     fn of(policy: &ResultPolicy, code: Code) -> Verdict {
         let mut metadata = HeaderMap::new();
         metadata.insert("grpc-status", u16::from(code.number()).into());

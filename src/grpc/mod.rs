@@ -31,7 +31,7 @@
 //! # }
 //! ```
 //!
-//! The module reads response heads and trailers, never messages. It builds on
+//! The module reads response headers and trailers, never messages. It builds on
 //! [`http`](crate::http): [`Extensions`](crate::http::Extensions) and
 //! [`ReplayBodyLayer`](crate::http::ReplayBodyLayer) work for gRPC unchanged.
 //!
@@ -103,20 +103,21 @@
 //! | Response | Code |
 //! |---|---|
 //! | `grpc-status` is an unlisted number, or not a number | `UNKNOWN` |
-//! | no `grpc-status` in the head, and an HTTP status other than 200 | by gRPC's `http-grpc-status-mapping.md`, see [`Code::of_http`] |
+//! | no `grpc-status` in the headers, and an HTTP status other than 200 | by gRPC's `http-grpc-status-mapping.md`, see [`Code::of_http`] |
 //! | the stream ends without a status | `UNKNOWN` |
 //!
 //! # When the status arrives
-//! A call that fails before it sends anything has its status in the head (*Trailers-Only*). Any
-//! other call is still in progress when its head arrives, and has its status in the trailers.
-//! **Only the idempotency layer waits for the trailers:**
+//! A call that fails before it sends anything has its status in the response headers
+//! (*Trailers-Only*). Any other call is still in progress when its headers arrive, and has its
+//! status in the trailers. **Only the idempotency layer waits for the trailers:**
 //!
-//! - Retry commits to a head without a status, as gRFC A6 specifies for Response-Headers. It
-//!   forwards the response, even if trailers follow without a message between.
+//! - A call is no longer retried once headers without a status arrive, as gRFC A6 specifies for
+//!   Response-Headers. The retry layer forwards the response, even if trailers follow without a
+//!   message between.
 //! - The breaker forwards the response, and records the outcome when the trailers are read
 //!   (`AtTrailers`).
 //! - The bulkhead forwards the response, and keeps the permit until the trailers (`UntilBodyEnd`).
-//! - The timeout ends with the head.
+//! - The timeout ends when the headers arrive.
 //! - The idempotency layer handles only calls that have a key. It reads a response up to its
 //!   trailers before it forwards the response, for at most
 //!   [`RecordResponse::stream_after`](crate::http). The first message of a stream is delayed by
@@ -159,15 +160,15 @@
 //! |---|---|
 //! | `mainstay_respond_errors_total` | errors other than rejections, which were returned as `UNKNOWN`; labels `layer="respond"`, `name="grpc"`. Each also emits an event |
 //!
-//! The breaker's `mainstay_calls_total` counts a call when its head is forwarded, so a failure in
-//! the trailers counts as `ok`. Only the circuit uses the outcome in the trailers.
+//! The breaker's `mainstay_calls_total` counts a call when its headers are forwarded, so a failure
+//! in the trailers counts as `ok`. Only the circuit uses the outcome in the trailers.
 //!
 //! # Anti-patterns
 //! - **Holding a response without reading it.** Its outcome stays undecided and its permit stays in
 //!   use. A client that stops reading before the trailers has cancelled the call.
 //! - **Endless streams below `AtTrailers` or `UntilBodyEnd`.** The call lasts as long as the
-//!   stream: permits run out, and a probe outlasts its lease. Give such methods their own layers,
-//!   with `AtResponse` and `UntilResponse`.
+//!   stream: permits run out, and a probe exceeds its time limit. Give such methods their own
+//!   layers, with `AtResponse` and `UntilResponse`.
 //! - **Retrying a method that changes data** because `UNAVAILABLE` suggests that nothing happened.
 //! - **One circuit for callers with separate quotas.** `RESOURCE_EXHAUSTED` may concern a single
 //!   user, or a message that is too large. In that case, list it in [`ByCode::answers`].

@@ -13,7 +13,7 @@ use super::details;
 pub(super) const GRPC_RETRY_PUSHBACK_MS: HeaderName =
     HeaderName::from_static("grpc-retry-pushback-ms");
 
-/// Reads the requested wait before a retry, from the trailers of a call or from the head of a
+/// Reads the requested wait before a retry, from the trailers of a call or from the headers of a
 /// Trailers-Only response.
 ///
 /// | Metadata | Result |

@@ -7,7 +7,7 @@ use crate::quota::{QuotaReport, ReadQuota};
 
 use super::{ByCode, Code};
 
-/// `RESOURCE_EXHAUSTED` in the head of a response means that the quota is exceeded. All calls then
+/// `RESOURCE_EXHAUSTED` in the response headers means that the quota is exceeded. All calls then
 /// wait for its pushback.
 impl<B> ReadQuota<http::Response<B>> for ByCode {
     fn read(&self, response: &http::Response<B>) -> QuotaReport {

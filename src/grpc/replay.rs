@@ -42,7 +42,7 @@ pub struct IdempotentMethods {
 #[derive(Debug, Default)]
 struct MethodList {
     methods: HashSet<String>,
-    /// Each ends with a slash.
+    /// The services that are listed with a wildcard, as `/package.Service/`.
     services: HashSet<String>,
 }
 
@@ -93,7 +93,8 @@ impl IdempotentMethods {
     }
 }
 
-/// The mark of a call that the server runs once for each key, in the request's extensions.
+/// A request extension that marks a call to a method in `keyed_writes`. The server runs it once for
+/// each idempotency key, so it may be retried.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyedWrite;
 

@@ -95,7 +95,7 @@ impl RespondLayer {
     }
 
     /// Declares that **nothing between the idempotency layer and a rejection of this layer has an
-    /// effect,** also no interceptor. A rejection with [`Executed::No`] then frees the key.
+    /// effect,** including interceptors. A rejection with [`Executed::No`] then releases the key.
     /// [The method for HTTP](crate::http::RespondLayer::frees_key) lists the cases in which that is
     /// wrong.
     ///
@@ -116,7 +116,7 @@ impl<S> Layer<S> for RespondLayer {
 }
 
 impl<B: Default> Answer<B> for Code {
-    /// Not needed: every gRPC call is a POST.
+    /// The response does not depend on the method, because every gRPC call is a POST.
     type Reads = ();
 
     fn error_response(
@@ -157,7 +157,8 @@ pub(super) fn metadata(rejection: &Rejection, code: Code, name: Option<&str>) ->
         headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(wait));
     }
     if rejection.kind() == Kind::BodyTooLarge {
-        // Clients retry its code, and the same message would be rejected again.
+        // Forbid a retry: clients retry `RESOURCE_EXHAUSTED`, and the same message would be
+        // rejected again.
         headers.insert(GRPC_RETRY_PUSHBACK_MS, HeaderValue::from(-1));
     }
     key_status::write(rejection.kind(), &mut headers);

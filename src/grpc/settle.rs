@@ -13,7 +13,7 @@ use super::{ByCode, Code};
 ///
 /// | The response | Decided | Outcome |
 /// |---|---|---|
-/// | has a status in its head, or an HTTP status other than 200 | at the head | by the breaker's classifier |
+/// | has a status in its headers, or an HTTP status other than 200 | at the headers | by the breaker's classifier |
 /// | belongs to a probe, and delivers data | at the first data | success |
 /// | ends with trailers | at the trailers | by [`ByCode`] |
 /// | ends without trailers | at its end | `UNKNOWN` (gRPC's `http-grpc-status-mapping.md`) |
@@ -23,15 +23,15 @@ use super::{ByCode, Code};
 /// | panics | at the panic | transient failure |
 ///
 /// Frames are neither delayed nor read ahead. A response that is never read stays undecided, unless
-/// it is a probe: then the probe's lease ends it.
+/// it is a probe: then the probe's time limit ends it.
 ///
 /// A passed deadline is not a failure of the service. It is recognised by its
 /// [`Rejection`](crate::Rejection) in a `BoxError`, the error of
 /// [`http::TimedBody`](crate::http::TimedBody). If an error of another type wraps the rejection, it
 /// counts as a failure.
 ///
-/// A stream is one call. A probe that delivers nothing within its
-/// [lease](crate::breaker::BreakerConfig::probe_lease) counts as a failure. So for watches that are
+/// A stream is one call. A probe that delivers nothing within its [time
+/// limit](crate::breaker::BreakerConfig::probe_lease) counts as a failure. So for watches that are
 /// silent at first, use a separate breaker with [`AtResponse`](crate::breaker::AtResponse).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AtTrailers {
@@ -63,7 +63,7 @@ impl<B: Body> Settle<Response<B>> for AtTrailers {
 pub type SettledBody<B> = http::SettledBody<B, ByCode>;
 
 impl ClassifyEnd for ByCode {
-    /// The head of a stream does not contain its outcome.
+    /// The response headers of a stream do not contain its outcome.
     const UNREAD_IS_SUCCESS: bool = false;
 
     fn classify_end(&self, trailers: Option<&HeaderMap>) -> Outcome {

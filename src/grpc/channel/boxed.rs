@@ -55,7 +55,7 @@ where
     }
 }
 
-/// The response of a [`BoxedErrors`].
+/// The response future of a [`BoxedErrors`].
 #[pin_project]
 #[derive(Debug)]
 pub struct BoxedErrorsFuture<F> {

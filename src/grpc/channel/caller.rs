@@ -89,7 +89,7 @@ impl<S> StatusService<S> {
     crate::layer::accessors!();
 }
 
-/// Manual impl: the readiness of a new instance has not failed.
+/// Manual impl, because a clone must not inherit an error of `poll_ready`.
 impl<S: Clone> Clone for StatusService<S> {
     fn clone(&self) -> Self {
         Self {
@@ -125,7 +125,7 @@ where
     }
 }
 
-/// The response of a [`StatusService`].
+/// The response future of a [`StatusService`].
 #[pin_project]
 #[derive(Debug)]
 pub struct StatusFuture<F> {

@@ -7,7 +7,7 @@ use crate::idempotency::{Fingerprint, Hasher};
 
 use super::multipart::Multipart;
 
-/// The parts of a request's head that count.
+/// The method, URI and headers of a request, from which its fingerprint is computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestFields<'a> {
     method: &'a Method,
@@ -34,7 +34,7 @@ impl<'a> RequestFields<'a> {
     /// Returns the fingerprint of all bytes. It must never change, because stores contain such
     /// fingerprints.
     pub(super) fn fingerprint_all_bytes(self, body: &[u8]) -> Fingerprint {
-        // The body is the last part, so the parts before it are clearly content types.
+        // The body is hashed last, so any number of content types before it is unambiguous.
         let kinds = self.headers.get_all(CONTENT_TYPE).into_iter();
         let hash = kinds.fold(self.hash("http"), |hash, kind| hash.part(kind.as_bytes()));
         Fingerprint::hashed(hash.part(body))

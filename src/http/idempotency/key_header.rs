@@ -139,8 +139,8 @@ impl KeyHeader {
         self
     }
 
-    /// Compares requests by the result of `fingerprint`, which gets the head and the body. Two
-    /// requests with the same key and the same fingerprint are the same.
+    /// Compares requests by the result of `fingerprint`, which gets the request's `Parts` and its
+    /// body. Two requests with the same key and the same fingerprint are the same.
     ///
     /// Hash the data that the client means, and omit data that differs with each attempt:
     ///

@@ -146,7 +146,7 @@ mod tests {
         Some(Fingerprint::hashed(hash))
     }
 
-    /// A form as a client writes it.
+    /// Returns a multipart form body, as a client would send it.
     fn form(boundary: &str, fields: &[(&str, &str)]) -> String {
         let part = |(name, value): &(&str, &str)| {
             let disposition = format!("content-disposition: form-data; name=\"{name}\"");

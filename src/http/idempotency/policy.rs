@@ -6,7 +6,7 @@ use crate::idempotency::{Disposition, OnError, Tombstone};
 
 /// The decision about a key after its request got a response.
 ///
-/// A handler that knows more than the status shows can put a `Verdict` into the extensions of its
+/// To override the decision by status, a handler can put a `Verdict` into the extensions of its
 /// response. If nothing was done, [`Executed::No`](crate::Executed) works too. The layer removes
 /// both before it forwards the response.
 ///
@@ -39,8 +39,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the disposition for decisions that do not need the body. Returns `None` if the
-    /// response itself is stored.
+    /// Returns the disposition of a verdict that does not need the response body. Returns `None` if
+    /// the response itself is stored.
     pub(super) const fn without_reading(self) -> Option<Disposition> {
         match self {
             Self::Keep => None,
@@ -82,13 +82,14 @@ impl Verdict {
 /// - `Cache-Control: no-store` does not prevent storing, because it applies to caches only.
 /// - 1xx is never stored.
 ///
-/// The default follows the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
+/// The default is derived from the layer's
+/// [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
 #[derive(Clone, Debug, Default)]
 pub struct ResultPolicy(Verdicts<StatusCode>);
 
 impl ResultPolicy {
-    /// Never runs a request again after it has started. In a layer that takes lapsed keys over, a
-    /// status that asks for a retry therefore leaves a tombstone.
+    /// Never runs a request again after it has started. If the layer takes over keys whose lease
+    /// has expired, a status that asks for a retry therefore leaves a tombstone.
     pub const fn at_most_once() -> Self {
         Self(Verdicts::new(Some(OnError::Tombstone)))
     }
@@ -133,7 +134,7 @@ impl ResultPolicy {
     }
 }
 
-/// The meaning of a status, in any protocol.
+/// What an HTTP or gRPC status shows about the handler's work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StatusClass {
     /// The request is complete, whether it was granted or not.
@@ -142,13 +143,13 @@ pub(crate) enum StatusClass {
     Conflict,
     /// The handler failed, after any part of its work.
     Failure,
-    /// The same, and the status asks the client to send the request again.
+    /// Like `Failure`, but the status asks the client to send the request again.
     TryAgain,
     /// The handler stopped waiting for work that may still take effect.
     Interrupted,
 }
 
-/// The policy of HTTP and gRPC, for statuses of the type `C`.
+/// Maps statuses of type `C` to verdicts. The HTTP and gRPC result policies both use it.
 #[derive(Clone, Debug)]
 pub(crate) struct Verdicts<C> {
     /// The effect of a failure. `None` means the setting of the layer.
@@ -192,7 +193,8 @@ impl<C: PartialEq> Verdicts<C> {
                 StatusClass::Conflict | StatusClass::Failure | StatusClass::TryAgain,
                 OnError::Release,
             ) => Verdict::Release,
-            // The layer takes an unknown outcome over, which this policy forbids.
+            // This layer would run the request again after an unknown outcome. The policy forbids
+            // that, so it leaves a tombstone.
             (StatusClass::TryAgain, OnError::Tombstone)
                 if OnError::configured() == OnError::Release =>
             {
@@ -214,13 +216,13 @@ pub(crate) trait StoragePolicy: Send + Sync + 'static {
     /// Returns the effect of an error that is not a rejection.
     fn on_error(&self) -> OnError;
 
-    /// Returns the verdict that the user has set for the status of this head.
+    /// Returns the verdict that the user has set for the status of this response.
     fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
-    /// Asks the client not to retry, if this head would cause a retry.
+    /// Asks the client not to retry, if this response would cause a retry.
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap);
 
-    /// Decides by the response head. Returns `None` if the trailers decide.
+    /// Decides by the status and the headers. Returns `None` if the trailers decide.
     fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
     /// Decides by the trailers, if any.

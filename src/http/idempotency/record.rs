@@ -34,7 +34,8 @@ const TRAILERS: u8 = 1;
 pub(crate) struct PartialRecord(Vec<u8>);
 
 impl PartialRecord {
-    /// Starts a record with the response head. Returns `None` if a part is too long for a record.
+    /// Starts a record with the status and the headers. Returns `None` if a name or value is too
+    /// long for a record.
     pub(super) fn begin<'a>(
         status: StatusCode,
         headers: impl Iterator<Item = (&'a HeaderName, &'a HeaderValue)>,
@@ -50,7 +51,7 @@ impl PartialRecord {
         self.0.len()
     }
 
-    /// Adds the body and the trailers. Returns `None` if a part is too long for a record.
+    /// Adds the body and the trailers. Returns `None` if one of them is too long for a record.
     pub(super) fn finish(self, data: &[u8], trailers: Option<&HeaderMap>) -> Option<Bytes> {
         let Self(mut record) = self;
         if let Some(trailers) = trailers {
@@ -88,7 +89,7 @@ fn push_part(record: &mut Vec<u8>, part: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// A decoded record. Its parts share the memory of the record.
+/// A decoded record. Its fields share the memory of the record.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) status: StatusCode,

@@ -56,7 +56,7 @@ use super::{ReadBody, ResultPolicy, Verdict};
 pub struct RecordResponse<P = ResultPolicy> {
     policy: P,
     recorder: Recorder,
-    /// The warning about a rejection whose key stays claimed.
+    /// Ensures that the warning about a rejection whose key stays claimed is logged only once.
     warning: Arc<Once>,
 }
 
@@ -87,10 +87,10 @@ impl<P> RecordResponse<P> {
         self
     }
 
-    /// The maximum wait for the end of a body, counted from the response head. Default: 1 s.
+    /// The maximum wait for the end of a body, counted from the response headers. Default: 1 s.
     ///
     /// A body that takes longer is treated as a stream: it is forwarded and not stored. With zero,
-    /// only a body that is available together with its head is stored.
+    /// only a body that is available together with its headers is stored.
     #[must_use]
     pub const fn stream_after(mut self, wait: Duration) -> Self {
         self.recorder.stream_after(wait);
@@ -119,10 +119,10 @@ impl<P> RecordResponse<P> {
         self
     }
 
-    /// Returns a response with the record that this would store for it.
+    /// Reads a response, and returns it together with the record that the layer would store.
     ///
-    /// For handlers that finish their key themselves, in the transaction that has their other
-    /// effects: see [`Execution::claim`](crate::idempotency::Execution::claim). Call it on the same
+    /// For handlers that store the result themselves, in the same transaction as their other
+    /// writes: see [`Execution::claim`](crate::idempotency::Execution::claim). Call it on the same
     /// settings as those of the layer. A response that cannot be stored leaves a tombstone.
     pub async fn record<B>(&self, response: Response<B>) -> (Response<ReadBody<B>>, Stored)
     where
@@ -142,8 +142,8 @@ impl<P> RecordResponse<P> {
 }
 
 impl<P> RecordResponse<P> {
-    /// Returns the verdict for a response, or `None` if its trailers decide. The verdicts of the
-    /// user come first.
+    /// Returns the verdict for a response, or `None` if its trailers decide. A verdict that the
+    /// user has set takes precedence.
     fn verdict<B>(&self, response: &mut Response<B>) -> Option<Verdict>
     where
         P: StoragePolicy,
@@ -165,7 +165,8 @@ impl<P> RecordResponse<P> {
         verdict
     }
 
-    /// Logs one warning if a rejection that may have come before any effect keeps its key.
+    /// Warns once if a request keeps its key after a rejection with `Executed::No`, because its
+    /// retry will not run.
     fn warn_of_rejection(&self, extensions: &Extensions) {
         let Some(rejection) = extensions.get::<Rejection>() else {
             return;
@@ -260,15 +261,17 @@ fn blocks_duplicates(disposition: &Disposition) -> bool {
     is_final && keeps_key()
 }
 
-/// Removes the mark of `frees_key`, and returns true if the response is still that rejection. A
-/// middleware that turns it into a success has handled the request itself.
+/// Removes the `NotRun` marker that `frees_key` adds. Returns true if the response had it, and is
+/// still a rejection. A middleware that turned the rejection into a success has handled the request
+/// itself.
 fn take_not_run<B>(response: &mut Response<B>) -> bool {
     let status = response.status();
     let mark = response.extensions_mut().remove::<NotRun>();
     mark.is_some_and(|mark| status == mark.status || status.as_u16() >= 400)
 }
 
-/// Reports a fault of the server for the trace, because the caller may have left.
+/// Records a server error for the trace now, because the caller may disconnect before it gets the
+/// response.
 fn report_failure(policy: &impl StoragePolicy, status: StatusCode, fields: &HeaderMap) {
     let Some(error_type) = policy.server_error(&status, fields) else {
         return;

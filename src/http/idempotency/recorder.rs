@@ -49,9 +49,9 @@ impl Default for Recorder {
 pub(crate) enum ReadProgress {
     /// The whole response. The record lacks only the body.
     Whole(PartialRecord),
-    /// A part, because the response cannot be stored for this reason.
+    /// Reading stopped, because the response cannot be stored for this reason.
     Incomplete(Tombstone),
-    /// A part, because the body failed.
+    /// Reading stopped, because the body failed.
     Failed,
 }
 
@@ -192,7 +192,7 @@ impl Recorder {
     }
 }
 
-/// Marks a response that was created without a claim.
+/// Marks the response to a request that ran without claiming its idempotency key.
 pub(crate) fn mark_bypassed<B>(response: &mut Response<B>) {
     response.headers_mut().set(STATUS, b"bypassed");
 }

@@ -3,8 +3,8 @@
 use http::HeaderMap;
 use http::header::{CONNECTION, HeaderName, HeaderValue};
 
-/// Headers that are never stored: connection headers (RFC 9110 §7.6.1), the length, which follows
-/// from the body, and the marker of a replay.
+/// Headers that are never stored: connection headers (RFC 9110 §7.6.1), the length, which is
+/// computed from the body, and the marker of a replay.
 const NEVER_STORED: &[&str] = &[
     "connection",
     "content-length",
@@ -18,7 +18,8 @@ const NEVER_STORED: &[&str] = &[
     "upgrade",
 ];
 
-/// Headers that are stored only on request: values of one exchange, and secrets of one client.
+/// Headers that are stored only if the user lists them. They describe a single exchange, or hold
+/// one client's secrets.
 const OMITTED_BY_DEFAULT: &[&str] = &[
     "age",
     "alt-svc",
