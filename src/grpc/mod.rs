@@ -215,12 +215,14 @@
 //! Without the feature, [`RespondLayer`] can be outermost in a client's stack. An error of the
 //! channel is then `UNKNOWN` without a message.
 
+#[cfg(feature = "breaker")]
+mod at_trailers;
+#[cfg(feature = "deadline")]
+mod body_deadline;
 #[cfg(all(feature = "tonic", feature = "deadline"))]
 mod channel;
 mod classify;
 mod code;
-#[cfg(feature = "deadline")]
-mod cover;
 mod details;
 #[cfg(feature = "idempotency")]
 mod idempotency;
@@ -230,9 +232,11 @@ mod pushback;
 mod quota;
 mod replay;
 mod respond;
-#[cfg(feature = "breaker")]
-mod settle;
 
+#[cfg(feature = "breaker")]
+pub use at_trailers::{AtTrailers, SettledBody};
+#[cfg(feature = "deadline")]
+pub use body_deadline::{CoverStream, CoveredStream};
 #[cfg(all(feature = "tonic", feature = "stack"))]
 pub(crate) use channel::BoxedErrorsLayer;
 #[cfg(all(feature = "tonic", feature = "deadline"))]
@@ -242,13 +246,9 @@ pub use channel::{
 };
 pub use classify::ByCode;
 pub use code::Code;
-#[cfg(feature = "deadline")]
-pub use cover::{CoverStream, CoveredStream};
 #[cfg(feature = "idempotency")]
 pub use idempotency::ResultPolicy;
 pub use pushback::pushback;
 pub use replay::IdempotentMethods;
 pub(crate) use replay::KeyedWrite;
 pub use respond::RespondLayer;
-#[cfg(feature = "breaker")]
-pub use settle::{AtTrailers, SettledBody};

@@ -275,6 +275,8 @@
 //! a body that exceeds its limit releases its permit.
 
 mod advice;
+#[cfg(feature = "breaker")]
+mod at_body_end;
 mod body;
 mod buffer;
 #[cfg(feature = "cache")]
@@ -303,14 +305,16 @@ mod request_context;
 mod reqwest;
 mod respond;
 mod retry_after;
-#[cfg(feature = "breaker")]
-mod settle;
 mod timed;
 #[cfg(feature = "timeout")]
 mod upload;
 
 #[cfg(feature = "grpc")]
 pub(crate) use advice::is_replay;
+#[cfg(all(feature = "breaker", feature = "grpc"))]
+pub(crate) use at_body_end::ClassifyEnd;
+#[cfg(feature = "breaker")]
+pub use at_body_end::{AtBodyEnd, SettledBody};
 pub use body::{BodyLost, RecordBody, ReplayBody, ReplayBodyLayer};
 pub(crate) use buffer::BodyEnd;
 #[cfg(feature = "cache")]
@@ -351,13 +355,9 @@ pub use reqwest::{ReqwestFuture, ReqwestService};
 pub(crate) use respond::Registries;
 #[cfg(feature = "shutdown")]
 pub(crate) use respond::ShutdownNotice;
-pub(crate) use respond::{Completed, RespondSettings, coordination_header};
+pub(crate) use respond::{Answer, RespondSettings, coordination_header};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
-#[cfg(all(feature = "breaker", feature = "grpc"))]
-pub(crate) use settle::ClassifyEnd;
-#[cfg(feature = "breaker")]
-pub use settle::{AtBodyEnd, SettledBody};
 pub use timed::{
     BodyLimits, BodyTimeout, BodyTimeoutConfig, BodyTimeoutFuture, BodyTimeoutHandle,
     BodyTimeoutLayer, TimedBody,

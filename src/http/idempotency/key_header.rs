@@ -235,9 +235,9 @@ where
 
     /// Version 0.1.0 compared all bytes of all requests.
     fn former_fingerprint(&self, request: &Self::Inner) -> Option<Fingerprint> {
-        let parts = RequestFields::of(request);
-        let has_changed = self.fingerprint.is_some() || parts.is_multipart();
-        has_changed.then(|| parts.fingerprint_all_bytes(request.body().data()))
+        let fields = RequestFields::of(request);
+        let has_changed = self.fingerprint.is_some() || fields.is_multipart();
+        has_changed.then(|| fields.fingerprint_all_bytes(request.body().data()))
     }
 
     fn attach(&self, request: &mut Self::Inner, execution: &Execution) {

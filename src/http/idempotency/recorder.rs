@@ -107,8 +107,7 @@ impl Recorder {
         }
         let least = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
         let max_body_bytes = self.record_max.checked_sub(partial.len());
-        let Some(max_body_bytes) = max_body_bytes.filter(|max_body_bytes| least <= *max_body_bytes)
-        else {
+        let Some(max_body_bytes) = max_body_bytes.filter(|max| least <= *max) else {
             return untouched(parts, body, ReadProgress::Incomplete(Tombstone::TooLarge));
         };
         let mut buffer = BodyBuffer::default();

@@ -1,19 +1,19 @@
 //! Limits the time that a body may take.
 
 mod body;
+#[cfg(feature = "deadline")]
+mod body_deadline;
 mod body_metrics;
 mod config;
-#[cfg(feature = "deadline")]
-mod cover;
 mod layer;
 mod limited_body;
 mod policy;
 mod service;
 
 pub use body::TimedBody;
-pub use config::{BodyLimits, BodyTimeoutConfig};
 #[cfg(feature = "deadline")]
-pub use cover::{CoverBody, CoverSameBody};
+pub use body_deadline::{CoverBody, CoverSameBody};
+pub use config::{BodyLimits, BodyTimeoutConfig};
 pub use layer::{BodyTimeoutHandle, BodyTimeoutLayer};
 pub use service::{BodyTimeout, BodyTimeoutFuture};
 

@@ -39,7 +39,7 @@ impl CoverBody {
     /// this saves an allocation for each response.
     pub const fn same_type<B>(self, convert: fn(TimedBody<B>) -> B) -> CoverSameBody<B> {
         CoverSameBody {
-            cover: self,
+            inner: self,
             convert,
         }
     }
@@ -67,14 +67,14 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
 /// Created by [`CoverBody::same_type`].
 #[derive(Debug)]
 pub struct CoverSameBody<B> {
-    cover: CoverBody,
+    inner: CoverBody,
     convert: fn(TimedBody<B>) -> B,
 }
 
 /// Manual impl, because the body need not be `Clone`.
 impl<B> Clone for CoverSameBody<B> {
     fn clone(&self) -> Self {
-        self.cover.clone().same_type(self.convert)
+        self.inner.clone().same_type(self.convert)
     }
 }
 
@@ -85,10 +85,10 @@ impl<B: Body> Cover<http::Response<B>> for CoverSameBody<B> {
         if deadline == Deadline::NEVER {
             return response;
         }
-        self.cover.cover(response, deadline).map(self.convert)
+        self.inner.cover(response, deadline).map(self.convert)
     }
 
     fn judge(&self, response: &http::Response<B>) -> Outcome {
-        self.cover.judge(response)
+        self.inner.judge(response)
     }
 }

@@ -104,7 +104,7 @@ struct Call {
 }
 
 impl Call {
-    fn settle(&mut self, outcome: Outcome) {
+    fn record(&mut self, outcome: Outcome) {
         if let Some(call) = self.unsettled.take() {
             call.settle(outcome);
             if let (Some(report), Outcome::Failure(failure)) = (self.report.take(), outcome) {
@@ -119,7 +119,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if self.drop_is_success {
-            self.settle(Outcome::Success);
+            self.record(Outcome::Success);
         }
     }
 }
@@ -138,7 +138,7 @@ impl<B: Body, J: ClassifyEnd> SettledBody<B, J> {
             drop_is_success,
         };
         if inner.is_end_stream() {
-            call.settle(classifier.classify_end(None));
+            call.record(classifier.classify_end(None));
         }
         Self {
             inner,
@@ -207,7 +207,7 @@ where
         let item = ready!(unsettled.run(|| inner.as_mut().poll_frame(cx)));
         match BodyEnd::of(item.as_ref(), &*inner) {
             // A stream may go on for hours, and the circuit would stay half-open until then.
-            None if unsettled.is_probe() => call.settle(Outcome::Success),
+            None if unsettled.is_probe() => call.record(Outcome::Success),
             None => {}
             Some(BodyEnd::Complete(trailers)) => {
                 let outcome = this.classifier.classify_end(trailers);
@@ -216,13 +216,13 @@ where
                 if !has_failed && status.is_some_and(|status| status != "0") {
                     call.report.iter().for_each(BodyReport::error_status);
                 }
-                call.settle(outcome);
+                call.record(outcome);
             }
             // Dropping the call records it as cancelled.
             Some(BodyEnd::Failed(error)) if is_deadline_exceeded(error) => {
                 drop(call.unsettled.take());
             }
-            Some(BodyEnd::Failed(_)) => call.settle(Outcome::Failure(Failure::transient())),
+            Some(BodyEnd::Failed(_)) => call.record(Outcome::Failure(Failure::transient())),
         }
         Poll::Ready(item)
     }
