@@ -74,7 +74,7 @@ impl Call {
         Ok(row.try_get("result")?)
     }
 
-    /// The same in a transaction of `sqlx`.
+    /// Does the same as [`run`](Self::run) in a transaction of `sqlx`.
     #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
     pub(crate) async fn run_sqlx(
         &self,
@@ -85,7 +85,7 @@ impl Call {
         row.map_err(Error::raised)?.get("result")
     }
 
-    /// Runs a call that protects the whole transaction.
+    /// Runs the call. If it fails, aborts the outermost transaction, so that nothing can commit.
     pub(crate) async fn guard(
         &self,
         transaction: &tokio_postgres::Transaction<'_>,
@@ -97,7 +97,7 @@ impl Call {
         result
     }
 
-    /// The same in a transaction of `sqlx`.
+    /// Does the same as [`guard`](Self::guard) in a transaction of `sqlx`.
     #[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
     pub(crate) async fn guard_sqlx(
         &self,
@@ -129,7 +129,7 @@ impl Call {
     }
 }
 
-/// Manual impl: results and payloads do not belong into logs.
+/// Manual impl: results and payloads must not appear in logs.
 impl fmt::Debug for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut debug = f.debug_struct("Call");

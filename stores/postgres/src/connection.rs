@@ -11,12 +11,12 @@ use crate::driver::{ACCEPTS_WRITES, HAS_STATEMENTS, Link, Parameter, Request, Ro
 use crate::server::Server;
 use crate::{Error, telemetry};
 
-/// How long a connection may take to show that it still works.
+/// The timeout of the health check after a failed or cancelled operation.
 const CHECK: Duration = Duration::from_secs(1);
 /// Commits a transaction.
 const END: &str = "END";
-/// Precedes a rollback if the transaction may have ended. The server would warn of that, and the
-/// driver would log the warning.
+/// Suppresses the server's warning about a rollback outside a transaction. The driver would log
+/// that warning.
 const SILENTLY: &str = "SET LOCAL client_min_messages = error";
 
 /// A borrowed connection that returns to the pool only if it works.
@@ -70,8 +70,8 @@ impl<'a> Connection<'a> {
         Ok(rows)
     }
 
-    /// Returns false if `condition` is known not to hold. It takes one round trip, and needs a
-    /// connection without an open transaction. See [`lookout`](crate::lookout).
+    /// Polls the server for `condition` in one round trip. Returns false only if it certainly does
+    /// not hold. The connection must have no open transaction. See [`lookout`](crate::lookout).
     pub(crate) async fn may_find(&mut self, condition: &str) -> Result<bool, Error> {
         if !self.link().can_look() {
             return Ok(true);
@@ -79,7 +79,7 @@ impl<'a> Connection<'a> {
         let look = self.server.lookout.begin(condition, self.server.limit());
         self.is_open = true;
         let digits = self.link().last_text(&look.sql).await;
-        // A look that fails ends its own transaction, so it leaves no failed one.
+        // A failed poll ends its own implicit transaction, so it needs no rollback.
         let digits = digits.map_err(found_transaction)?;
         self.is_open = false;
         Ok(look.end(&digits.unwrap_or_default()))
@@ -133,7 +133,7 @@ impl<'a> Connection<'a> {
         (!was_open).then_some(self.server.begin())
     }
 
-    /// Returns the link, for a statement that is sent now.
+    /// Returns the driver's connection, and records that a statement is sent now.
     fn link(&mut self) -> &mut dyn Link {
         self.last_sent = Instant::now();
         match self.link.as_deref_mut() {
@@ -154,7 +154,7 @@ impl Drop for Connection<'_> {
             return;
         };
         if self.has_lost_statements {
-            // The driver would go on using them.
+            // The driver would keep using the lost statements, so the connection is closed.
             telemetry::closed();
             self.server.borrower.sweep(HAS_STATEMENTS);
         } else if !is_closed {
@@ -164,8 +164,8 @@ impl Drop for Connection<'_> {
     }
 }
 
-/// Reports that a transaction could not begin, because the pool has lent the connection inside
-/// another one. That one is rolled back like any transaction with an error.
+/// Logs a warning and returns `OpenTransaction` if `BEGIN` failed because the connection came from
+/// the pool with an open transaction. That transaction is then rolled back.
 fn found_transaction(error: Error) -> Error {
     let fate = if error.is(&SqlState::ACTIVE_SQL_TRANSACTION) {
         "is rolled back"
@@ -184,9 +184,9 @@ struct Suspect(Option<Box<dyn Link>>);
 impl Suspect {
     /// Returns the connection to the pool if it responds and accepts writes.
     ///
-    /// The connection keeps its place in the pool until the server has ended the statement, which
-    /// takes at most `left`. If it were closed sooner, the statement would continue, and the pool
-    /// would open one more.
+    /// The connection keeps its pool slot until the server has ended the statement, which takes at
+    /// most `left`. If it were closed earlier, the statement would continue, and the pool would
+    /// open an additional connection.
     async fn check(mut self, server: Server, left: Duration, has_failed: bool) {
         let Some(link) = self.0.as_deref_mut() else {
             return;
@@ -232,6 +232,6 @@ async fn accepts_writes(link: &mut dyn Link, has_failed: bool) -> Result<(), Err
     if link.batch(&first).await.is_ok() {
         return Ok(());
     }
-    // The statement that was given up may still fail. `sqlx` then first returns its error.
+    // The cancelled statement may still fail. `sqlx` then returns that error first, so try again.
     link.batch(&roll_back).await
 }

@@ -66,20 +66,21 @@ impl<P: Driver> Database<P> {
         self
     }
 
-    /// Prepares the statements of all parts once for each connection, so that the server need not
-    /// plan them again. Calls in your own transactions are not prepared, because those may come
-    /// from another pool.
+    /// Prepares this crate's statements once for each connection, so that the server need not plan
+    /// them again. Calls in your own transactions are not prepared, because those may come from
+    /// another pool.
     ///
-    /// Default: off, because it fails behind poolers that do not know prepared statements, such as
-    /// `PgBouncer` before 1.21.
+    /// Default: off, because it fails behind poolers that do not support prepared statements, such
+    /// as `PgBouncer` before 1.21.
     #[must_use]
     pub const fn prepared(mut self) -> Self {
         self.is_prepared = true;
         self
     }
 
-    /// Declares that any connection of the pool may serve any caller. Writes of sagas and results
-    /// of keys then share commits while the pool is busy, and an idle relay sends fewer statements.
+    /// Declares that any connection of the pool may serve any caller. While the pool is busy, saga
+    /// writes and the results of idempotency keys are then committed in batches. An idle relay also
+    /// sends fewer statements.
     ///
     /// **Do not call this if the pool [depends on its caller](crate#tenants)**: if a hook sets a
     /// tenant or a role from a task-local, or if a [`Pool`](crate::Pool) picks a database. One
@@ -129,7 +130,8 @@ impl<P: Driver> Database<P> {
         self.server_with(supply).with(limit, &[])
     }
 
-    /// Returns a server with a reserve, unless the pool may pick a database for each caller.
+    /// Returns a server that uses a dedicated connection, unless the pool may pick a database for
+    /// each caller.
     fn server_with(&self, reserve: Supply) -> Server {
         let has_one_database = self.is_shared || self.borrower.pool().usage().is_some();
         let supply = if has_one_database {
@@ -141,7 +143,7 @@ impl<P: Driver> Database<P> {
     }
 }
 
-// The erased pool hides these traits. A panic leaves nothing else half changed.
+// The type-erased pool hides these traits. A panic leaves no other field half changed.
 impl<P: UnwindSafe> UnwindSafe for Database<P> {}
 impl<P: RefUnwindSafe> RefUnwindSafe for Database<P> {}
 

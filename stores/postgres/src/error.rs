@@ -19,7 +19,7 @@ pub enum Error {
     Pool(BoxError),
     /// The server reported an error, or the connection broke.
     Postgres(tokio_postgres::Error),
-    /// The same, with a pool or a transaction of `sqlx` 0.8.
+    /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.8.
     #[cfg(feature = "sqlx")]
     Sqlx(sqlx::Error),
     /// The operation did not end within this time. A warning names the longer wait: for a
@@ -29,14 +29,14 @@ pub enum Error {
     Contended,
     /// Another execution has taken the idempotency key over. Roll the transaction back.
     Superseded,
-    /// The term has ended. Roll the transaction back.
+    /// The leader's term has ended, so its fencing token is stale. Roll the transaction back.
     Stale,
     /// An earlier transaction of this execution has committed. Roll this one back, and respond with
     /// the [`stored`](crate::PostgresStore::stored) result.
     AlreadyFinished,
-    /// The database already has a replica of registers with this id.
+    /// The database already has a register replica with this id.
     RegisterReplicaExists,
-    /// The database does not have this replica of registers: it was never created, or it is lost.
+    /// The database does not have this register replica: it was never created, or it is lost.
     RegisterReplicaMissing,
     /// A saga with this id was started with another input. Roll the transaction back.
     OtherInput,
@@ -46,8 +46,9 @@ pub enum Error {
     NotMigrated(Box<Self>),
     /// The primary's pool leads to a standby or to a former primary. The closure did not run there.
     NotPrimary,
-    /// A connection was left in a transaction. It is closed, which rolls the transaction back.
-    /// One that a pool of `sqlx` 0.8 has lent is committed first, and the closure does not run.
+    /// A connection was left in a transaction. It is closed, which rolls the transaction back. If
+    /// it came from a pool of `sqlx` 0.8 in that state, the transaction is committed first, and the
+    /// closure does not run.
     OpenTransaction,
     /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.9.
     #[cfg(feature = "sqlx-0_9")]
@@ -103,7 +104,7 @@ impl Error {
         }
     }
 
-    /// Replaces an error that a function of this crate raised by its variant.
+    /// Converts an error that one of this crate's SQL functions raised into its own variant.
     pub(crate) fn raised(self) -> Self {
         let variants = [
             ("MS001", Self::AlreadyFinished),

@@ -1,11 +1,12 @@
-//! Writes that wait for a connection at the same time share one statement and one commit.
+//! Batches writes that wait for a connection at the same time into one statement and one commit.
 //!
-//! The first write leads its group: it waits for a connection, and the others join meanwhile. So no
-//! write waits for company, and groups grow only when the pool is busy. The others use the
-//! leader's connection, so groups need [`shared_connections`](crate::Database::shared_connections).
+//! The first write is the batch's leader: it waits for a connection, and other writes join
+//! meanwhile. No write waits for a batch to fill, so batches grow only when the pool is busy. All
+//! writes use the leader's connection, so batching needs
+//! [`shared_connections`](crate::Database::shared_connections).
 //!
-//! A group is only a short cut. A write that its statement has not confirmed runs alone afterwards,
-//! whatever the cause. So each write must be safe to repeat, as after a lost reply.
+//! A batch is only an optimisation. A write that the batch has not confirmed is sent again
+//! separately, whatever the cause. So each write must be safe to retry, as after a lost reply.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -20,12 +21,12 @@ use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
 use crate::server::{Server, within};
 
-/// The most writes of a group, and the most bytes of each. So a statement has at most 1 MiB.
+/// The most writes in a batch, and the most bytes of each. So a statement has at most 1 MiB.
 const MEMBERS: usize = 64;
 const BYTES: usize = 16 * 1024;
-/// An older group gets no further members. They would gain little before its leader gives up.
+/// No write joins an older batch, because that batch's leader may soon time out.
 const OPEN: Duration = Duration::from_millis(100);
-/// How long a member waits for the server, which may be silent, before it writes alone.
+/// How long a member waits for the batch's response before it sends its write separately.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// A value of a write.
@@ -44,14 +45,14 @@ pub(crate) struct Written {
     pub(crate) took: Duration,
 }
 
-/// The groups of one kind of write.
+/// Forms the batches for one kind of write.
 #[derive(Debug)]
 pub(crate) struct Groups {
     operation: &'static str,
-    /// Takes an array for each value. Returns a row for each write that it has made, with the
-    /// write's `place` in the arrays, from 1.
+    /// Takes an array for each value. Returns a row for each applied write. The column `place` is
+    /// the write's position in the arrays, from 1.
     sql: String,
-    /// Only its leader keeps a group alive. If the leader gives up, the members write alone.
+    /// Only the leader keeps a batch alive. If it is cancelled, the members write separately.
     newest: Mutex<Weak<Group>>,
 }
 
@@ -67,7 +68,7 @@ struct Member {
     written: oneshot::Sender<Written>,
 }
 
-/// The other end of a [`Member`].
+/// The receiving ends of a [`Member`]'s channels.
 struct Seat {
     sent: oneshot::Receiver<()>,
     written: oneshot::Receiver<Written>,
@@ -82,8 +83,8 @@ impl Groups {
         }
     }
 
-    /// Writes `values` in a group, and returns the result of `confirmed`. Otherwise, runs `alone`.
-    /// Both ways together are one operation, with one time limit.
+    /// Writes `values` in a batch, and returns the result of `confirmed`. If the batch does not
+    /// confirm the write, runs `alone`. Both count as one operation, with one time limit.
     pub(crate) async fn write<'a, T, F>(
         &self,
         server: &'a Server,
@@ -102,7 +103,8 @@ impl Groups {
         let write = async {
             let (own_group, seat) = self.join(values);
             if let Some(group) = &own_group {
-                // Writes that are ready now can join, as those of the last group are.
+                // Lets other ready tasks join, such as those that the previous batch has just
+                // woken.
                 yield_now().await;
                 let lead = |connection| self.lead(group, connection, alone);
                 if let Some(result) = server.attempts(&operation, lead).await? {
@@ -114,7 +116,7 @@ impl Groups {
                 return Ok(confirmed(written));
             }
             match server.attempts(&operation, alone).await {
-                // `Stalled` promises that nothing was sent, but the group may still commit.
+                // `Stalled` promises that nothing was sent, but the batch may still commit.
                 Err(Error::Stalled) if was_sent => Err(Error::TimedOut(PATIENCE)),
                 result => result,
             }
@@ -124,7 +126,7 @@ impl Groups {
         result
     }
 
-    /// Adds a write to the newest group. Returns a new group if the caller must lead it.
+    /// Adds a write to the newest batch. Returns a new batch if the caller must lead it.
     fn join(&self, values: Vec<Value>) -> (Option<Arc<Group>>, Seat) {
         let (member, seat) = Member::new(values);
         let now = Instant::now();
@@ -145,7 +147,7 @@ impl Groups {
         (Some(group), seat)
     }
 
-    /// Closes a group and writes it. Returns the result of `alone` if the leader has no company.
+    /// Closes a batch and writes it. Returns the result of `alone` if no other write has joined.
     async fn lead<'a, T, F>(
         &self,
         group: &Group,
@@ -160,7 +162,8 @@ impl Groups {
         if members.len() <= 1 {
             return alone(connection).await.map(Some);
         }
-        // One bad value fails the statement. Each write then gets its own result alone.
+        // One bad value fails the statement. Each write is then sent separately, for its own
+        // result.
         self.write_all(connection, members).await.ok();
         Ok(None)
     }

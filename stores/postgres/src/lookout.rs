@@ -1,7 +1,8 @@
-//! Looks for work with two statements and one round trip, so that an idle process costs little.
+//! Polls for work with two statements and one round trip, so that an idle process costs little.
 //!
-//! A look only reads, and only spares an operation: if it finds work, or cannot be trusted, the
-//! usual transaction follows. Its statements form an implicit transaction with the usual timeouts.
+//! A poll only reads, and is only an optimisation. If it finds work, or its result cannot be
+//! trusted, the usual transaction follows. Its statements form an implicit transaction with the
+//! usual timeouts.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,17 +12,17 @@ use tokio::sync::oneshot;
 
 use crate::settings::{self, PLANS};
 
-/// True if only a transaction of our own gives the right result:
+/// True if a poll cannot be trusted, so that the usual transaction must run:
 ///
-/// - The connection was lent inside a transaction. Our `BEGIN` then reports that.
+/// - The connection came from the pool with an open transaction. Our `BEGIN` then reports that.
 /// - The server is read-only. Its rows may be old, and a write makes us close the connection.
 /// - The session is serializable. A read could then make a user's transaction fail.
 const UNUSUAL: &str = "now() <> statement_timestamp() \
     OR current_setting('transaction_read_only') = 'on' \
     OR current_setting('transaction_isolation') = 'serializable'";
 
-/// The conditions that wait for the next look of any part of a database. That look uses another
-/// caller's connection, so only parts with shared connections may ride.
+/// Collects conditions to add to the next poll on this database. That poll uses another caller's
+/// connection, so subscribing needs `shared_connections`.
 #[derive(Default)]
 pub(crate) struct Lookout {
     riders: Mutex<Vec<Rider>>,
@@ -32,15 +33,15 @@ struct Rider {
     found: oneshot::Sender<bool>,
 }
 
-/// One look, for the condition of its owner and for those of the riders.
+/// One poll, for the condition of its caller and for those of the subscribers.
 pub(crate) struct Look {
     pub(crate) sql: String,
     riders: Vec<Rider>,
 }
 
 impl Lookout {
-    /// Waits until another part looks, and returns true if `condition` may hold. It also returns
-    /// true if that look fails.
+    /// Adds `condition` to the next poll of any caller, and waits for it. Returns true if
+    /// `condition` may hold, or if that poll fails.
     pub(crate) async fn ride(&self, condition: Arc<str>) -> bool {
         let (found, result) = oneshot::channel();
         {
@@ -51,7 +52,7 @@ impl Lookout {
         result.await.unwrap_or(true)
     }
 
-    /// Begins a look. The riders leave the lookout, so a locked table of theirs delays one look.
+    /// Begins a poll. It removes the subscribers, so a lock on their tables delays only one poll.
     pub(crate) fn begin(&self, condition: &str, limit: Duration) -> Look {
         let mut riders = std::mem::take(&mut *self.riders());
         riders.retain(Rider::waits);
@@ -77,8 +78,8 @@ impl Rider {
 }
 
 impl Look {
-    /// Passes on the result, which has a digit for each condition. Returns true if the owner's
-    /// condition may hold. Only a zero rules that out.
+    /// Sends each subscriber its digit of the result. Returns true if the caller's own condition
+    /// may hold, which only the digit 0 rules out.
     pub(crate) fn end(self, digits: &str) -> bool {
         let mut digits = digits.chars();
         let may_hold = digits.next() != Some('0');

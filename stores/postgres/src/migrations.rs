@@ -19,7 +19,7 @@ pub(crate) struct Migrations {
     pub(crate) tables: &'static [&'static str],
 }
 
-/// The set of keys, leases and the outbox.
+/// The migrations for idempotency keys, leases and the outbox.
 pub(crate) const BASE: Migrations = Migrations {
     files: &MIGRATIONS,
     tables: &TABLES,
@@ -28,13 +28,13 @@ pub(crate) const BASE: Migrations = Migrations {
 /// A file of SQL that is run once. A published file never changes; a change of a table is a new
 /// file, and must leave the statements of all earlier versions working.
 pub(crate) struct Migration {
-    /// The part of the crate that owns the tables.
+    /// The feature that owns the tables, such as `outbox`.
     pub(crate) part: &'static str,
-    /// The number of the file within its part, from 1.
+    /// The number of the file within its `part`, from 1.
     pub(crate) version: u32,
     /// Statements without parameters. Names of tables and functions begin with `mainstay.`.
     pub(crate) sql: &'static str,
-    /// The last thing that the file creates. It shows that the file was applied, also by hand.
+    /// The last object that the file creates. If it exists, the file was applied, perhaps by hand.
     pub(crate) last: Object,
 }
 
@@ -134,8 +134,8 @@ pub(crate) async fn apply(server: &Server, tables: &Tables, set: &Migrations) ->
     Ok(())
 }
 
-/// Returns a block that creates all missing things. A role without the right to create them can run
-/// it if all is there.
+/// Returns a block of SQL that creates all missing objects. If none is missing, a role without the
+/// right to create them can run it too.
 pub(crate) fn script(tables: &Tables, set: &Migrations) -> String {
     let unless = |found: String, sql: &str| format!("IF {found} IS NULL THEN\n{sql}END IF;\n\n");
     let found = |object: &Object| match object {

@@ -12,11 +12,11 @@ use crate::telemetry::{self, Waited, Warnings};
 #[derive(Default)]
 pub(crate) struct PoolWatch {
     warnings: Warnings,
-    /// The starts of the logins, and of the pool's tests of connections, that are under way.
+    /// The start times of the pool's running connection attempts and health checks.
     connecting: Arc<Mutex<Vec<Instant>>>,
 }
 
-/// A login or a test that is under way.
+/// A running connection attempt or health check.
 pub(crate) struct Connecting {
     starts: Arc<Mutex<Vec<Instant>>>,
     since: Instant,
@@ -68,7 +68,7 @@ struct Waits {
 
 impl PoolTime {
     pub(crate) fn total(&self, watch: &PoolWatch) -> Duration {
-        // While the pool itself waits for the server, the server is the cause.
+        // Time in which the pool itself waits for the server counts as a wait for the server.
         let connecting = watch.longest_connecting();
         let waits = lock(&self.0);
         let waiting = waits.waiting_since.map(|since| since.elapsed());
@@ -113,7 +113,7 @@ impl<'a> Operation<'a> {
         }
     }
 
-    /// Logs and counts the longer wait.
+    /// Logs and counts a timeout, labelled by the longer wait: for the pool or for the server.
     pub(crate) fn timed_out(&self) {
         let pool = self.pool_time.total(self.watch);
         let server = self.started.elapsed().saturating_sub(pool);

@@ -49,7 +49,7 @@ const OPEN: &str = "
 SELECT incarnation, mainstay.register_rebuild($1)::text FROM mainstay.register_replicas
 WHERE replica = $1";
 
-/// The least time limit of `open`, which reads all entries.
+/// The shortest time limit of `open`, which reads all entries.
 const OPEN_LIMIT: Duration = Duration::from_secs(60);
 
 /// Begins each of the following statements. They return no row if the replica is gone, because an

@@ -38,7 +38,7 @@ pub(crate) struct Server {
     /// Set if the caller reads how long its operation waits for the pool.
     pub(crate) pool_time: Option<PoolTime>,
     limit: Duration,
-    /// Keeps the user's time limit in effect for connection attempts.
+    /// Keeps the extended timeout of connection attempts at least as long as the user's time limit.
     _patience: Option<Arc<Duration>>,
     begin: Arc<str>,
     stall: Stall,
@@ -54,10 +54,11 @@ pub(crate) enum Supply {
     PoolOrReserve(Arc<Reserve>),
 }
 
-/// True if a connection did not respond, until the server has no stalled commit.
+/// True after a connection did not respond, until a query finds no stalled commit.
 pub(crate) type Stall = Arc<Mutex<bool>>;
 
-// As for `Database`. A store that names its pool's type has these traits only if the pool has them.
+// The type-erased pool hides these traits, as in `Database`. A store that names its pool's type has
+// them only if the pool has them.
 impl UnwindSafe for Server {}
 impl RefUnwindSafe for Server {}
 
@@ -101,7 +102,7 @@ impl Server {
         }
     }
 
-    /// The same for transactions that a standby must reject, even if they only read.
+    /// Like `with`, but a standby rejects the transactions, even if they only read.
     pub(crate) fn writable_with(&self, limit: Duration, settings: &[&str]) -> Self {
         let settings = settings::statement(limit, settings);
         Self {
@@ -161,7 +162,7 @@ impl Server {
         self.run_with_pauses(operation, PAUSE, attempt).await
     }
 
-    /// The same with another pause between two attempts.
+    /// Like `run`, with a custom longest pause between two attempts.
     pub(crate) async fn run_with_pauses<'a, T, F>(
         &'a self,
         operation: &'static str,
@@ -234,14 +235,15 @@ impl Server {
         result
     }
 
-    /// Looks for the cause of a connection's silence. The next operations look for stalled commits
-    /// before they write, and the idle connections are tested.
+    /// Records that a connection did not respond. The next operations check for stalled commits
+    /// before they write, and the idle connections get a health check.
     pub(crate) fn suspect_silence(&self) {
         *self.may_be_stalled() = true;
         self.borrower.sweep(RESPONDS);
     }
 
-    /// Borrows a connection, unless its commit would only join others that wait for a standby.
+    /// Checks out a connection. Returns `Stalled` if earlier commits are stuck waiting for a
+    /// standby, because this commit would wait too.
     async fn connect(&self, operation: &Operation<'_>) -> Result<Connection<'_>, Error> {
         let mut connection = Connection::new(operation.in_pool(self.lend()).await?, self);
         let may_be_stalled = *self.may_be_stalled();
@@ -283,8 +285,8 @@ pub(crate) fn millis(time: Duration) -> i64 {
     millis.unwrap_or(i32::MAX).max(1).into()
 }
 
-/// Rounds up, so that no lease is too short. Times are limited to a hundred years, because the
-/// server's calendar ends.
+/// Converts to microseconds, rounding up so that no lease is too short. The result is at most a
+/// hundred years, because the server's timestamps have a limited range.
 pub(crate) fn micros(duration: Duration) -> i64 {
     const LONGEST: i64 = 100 * 365 * 86_400 * 1_000_000;
     let micros = duration.as_nanos().div_ceil(1_000);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::server::millis;
 
 /// How long a statement waits for a lock. It is sent again if its caller still waits, so a
-/// statement that was given up soon leaves the server.
+/// cancelled statement soon leaves the server.
 const LOCK_WAIT: Duration = Duration::from_millis(500);
 
-/// Leaves the planner only index scans in the order of the index. The few sorts that remain get a
-/// huge estimated cost, which would start the compiler.
+/// Allows the planner only index scans in the order of the index. The few remaining sorts get a
+/// huge estimated cost, which would trigger JIT compilation, so that is off too.
 pub(crate) const PLANS: &str = "set_config('enable_seqscan', 'off', true), \
     set_config('enable_bitmapscan', 'off', true), \
     set_config('enable_sort', 'off', true), \

@@ -10,7 +10,7 @@ use crate::migrations;
 const SCHEMA: &str = "mainstay.";
 /// PostgreSQL cuts longer names off.
 const LONGEST: usize = 63;
-/// The space that a prefix leaves for the name of a table.
+/// The longest prefix, which leaves enough bytes for the name of a table.
 const LONGEST_PREFIX: usize = 32;
 
 /// The schema of this crate's tables, and a prefix of their names.
@@ -108,7 +108,7 @@ fn identifier(name: &str) -> String {
     }
 }
 
-/// Quotes a text, with the same care.
+/// Quotes a string literal. A dollar sign is escaped, as in [`identifier`].
 pub(crate) fn literal(text: &str) -> String {
     let escaped = text.replace('\\', r"\\").replace('$', r"\044");
     format!("E'{}'", escaped.replace('\'', "''"))

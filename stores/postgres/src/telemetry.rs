@@ -28,7 +28,7 @@ pub(crate) struct Warnings {
 }
 
 impl Warnings {
-    /// Counts a timeout by its longer wait, and logs it unless that is a repetition.
+    /// Counts a timeout, labelled by its longer wait. Logs it unless the same warning is recent.
     pub(crate) fn timed_out(&self, operation: &'static str, waited: Waited) {
         let (waited_for, last, message, help) = if waited.pool > waited.server {
             let message = "an operation timed out while it waited for a connection of the pool";

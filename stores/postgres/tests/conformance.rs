@@ -16,9 +16,9 @@ use tokio_postgres::NoTls;
 
 #[derive(Clone, Copy)]
 enum Leases {
-    /// For every machine.
+    /// Long leases, which work on a busy machine too.
     Long,
-    /// For idle cores. The server's own clock ends the leases of the idempotency keys.
+    /// Short leases, which need idle cores. The server's own clock ends those of idempotency keys.
     Short,
 }
 
@@ -44,7 +44,7 @@ async fn both_meet_the_contract_with_short_leases_at_each_isolation_level() {
     Box::pin(at_each_isolation_level(Leases::Short)).await;
 }
 
-/// pgbouncer gives each transaction any of its few connections, and knows no prepared statements.
+/// pgbouncer gives each transaction any of its few connections, without prepared statements.
 async fn behind_a_pooler(length: Leases) {
     let Some(postgres) = Postgres::start().await else {
         return;

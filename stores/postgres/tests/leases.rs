@@ -134,7 +134,7 @@ async fn released_lease_is_taken_over_soon() {
         return;
     };
     let database = postgres.database().await;
-    // The polls follow the ttl. With a long one, the bound leaves 6 s for a busy machine.
+    // The poll interval is derived from the ttl. With a long one, the bound leaves 6 s to spare.
     let ttl = if is_thorough() { TTL } else { 40 * TTL };
     let timing = Timing::new(TimingConfig::default().ttl(ttl)).unwrap();
     let mut first = lease(&database, "a").timing(timing);

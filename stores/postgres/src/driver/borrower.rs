@@ -1,11 +1,11 @@
-//! Borrows connections from the user's pool.
+//! Checks connections out of the user's pool.
 //!
-//! 1. The caller's own task asks the pool, and only that caller gets the result. So the pool's
-//!    hooks see the caller's task-locals, and the pool's order holds.
-//! 2. A login outlasts its caller, and its connection goes to the pool. Otherwise, callers with a
-//!    short timeout would throw each slow login away.
-//! 3. A request that has gone silent is cut, and frees its place in the pool. One login at a time
-//!    may wait longer, because the pool may be on its way to a second host.
+//! 1. The checkout runs in the caller's own task, and only that caller gets the connection. So the
+//!    pool's hooks see the caller's task-locals, and the pool's queue keeps its order.
+//! 2. A connection attempt continues after its caller has left, and the connection goes to the
+//!    pool. Otherwise, callers with a short timeout would cancel every slow attempt.
+//! 3. A stalled checkout is cancelled, which frees its slot in the pool. One connection attempt at
+//!    a time gets an extended timeout, because the pool may be about to try a second host.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -29,31 +29,31 @@ use super::{Link, RESPONDS, SILENCE, Source, Usage};
 /// The size that is assumed for a pool of unknown size. It is twice the default size of the pools
 /// of `sqlx` and `bb8`.
 const PLACES: usize = 20;
-/// How long a login, or the pool's test of a connection, may make no progress. It is five times a
-/// slow login. A login that has vanished keeps its place for this long, and a busy pool must still
-/// recover within 10 s.
+/// How long a connection attempt, or the pool's health check, may make no progress. It is five
+/// times a slow attempt. A stalled attempt keeps its pool slot for this long, and a busy pool must
+/// still recover within 10 s.
 const LOGIN: Duration = Duration::from_millis(2_500);
-/// The same for a patient login, if the pool has no shorter timeout. It is just above the common
-/// `connect_timeout` of 10 s. A longer `Database::time_limit` replaces it.
+/// The extended timeout of a connection attempt, if the pool has no shorter timeout. It is just
+/// above the common `connect_timeout` of 10 s. A longer `Database::time_limit` replaces it.
 const PATIENT: Duration = Duration::from_secs(12);
-/// How often a patient login checks whether another login has overtaken it.
+/// How often an attempt with the extended timeout checks whether another attempt has succeeded.
 const RECHECK: Duration = Duration::from_millis(250);
 
-/// A pool, and the state that its requests share.
+/// A pool, and the state that its checkouts share.
 pub(crate) struct Borrower {
     pub(super) pool: Arc<dyn Source>,
-    /// Limits the requests that continue without their callers to the size of the pool.
+    /// Limits the checkouts that continue without their callers to the size of the pool.
     orphans: Arc<Semaphore>,
-    /// The patient login holds this.
+    /// Held by the one connection attempt that has the extended timeout.
     patient: Arc<tokio::sync::Mutex<()>>,
-    /// The time limits of the pool's current users. They share the patient login.
+    /// The time limits of the pool's current users. The longest one is the extended timeout.
     limits: Mutex<Vec<Weak<Duration>>>,
     last_login: Mutex<Option<Login>>,
     pub(super) sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) watch: PoolWatch,
 }
 
-/// The end of a login that has succeeded.
+/// The time at which a connection attempt succeeded, with or without the extended timeout.
 #[derive(Clone, Copy)]
 enum Login {
     Quick(Instant),
@@ -78,7 +78,7 @@ impl Borrower {
         &*self.pool
     }
 
-    /// Gives a patient login at least `limit`, until the result is dropped.
+    /// Raises the extended timeout to at least `limit`, until the result is dropped.
     pub(crate) fn extend_patience(&self, limit: Duration) -> Option<Arc<Duration>> {
         let limit = (limit > PATIENT).then(|| Arc::new(limit))?;
         let mut limits = self.limits();
@@ -96,7 +96,7 @@ impl Borrower {
         .await
     }
 
-    /// The same for a connection of another type. `ask` must use the same pool.
+    /// Waits for a connection of any type. `ask` must check it out of the same pool.
     pub(crate) async fn lend_with<T: Send + 'static>(
         self: &Arc<Self>,
         ask: impl Fn() -> BoxFuture<'static, Result<T, Error>>,
@@ -125,12 +125,12 @@ impl Borrower {
     }
 }
 
-/// A request whose caller waits. Dropping it lets a login continue in a task of its own.
+/// A checkout whose caller is waiting. On drop, a connection attempt continues in its own task.
 struct Attended<T: Send + 'static>(Option<Request<T>>);
 
 impl<T: Send + 'static> Attended<T> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
-        // Taken out, so that a request whose hook panics does not continue.
+        // Taken out, so that the checkout does not continue if a hook of the pool panics.
         let Some(mut request) = self.0.take() else {
             unreachable!("a future is not polled after completion");
         };
@@ -162,21 +162,21 @@ impl<T: Send + 'static> Drop for Attended<T> {
     }
 }
 
-/// One call of the pool.
+/// One attempt to get a connection from the pool.
 ///
-/// No pool reports whether a request still waits for a place. But a waiting request is woken when
-/// it gets one, and then with each step of a login. So silence counts from the last wake.
+/// No pool reports whether a checkout is still queued. But the future is woken when it gets a slot,
+/// and then at each step of connecting. So a stall is timed from the last wake-up.
 struct Request<T> {
     borrower: Arc<Borrower>,
     future: BoxFuture<'static, Result<T, Error>>,
     wakes: Arc<Wakes>,
     stage: Stage,
-    /// The time of the last wake.
+    /// The time of the last wake-up.
     progress: Instant,
     silence: Pin<Box<Sleep>>,
-    /// True if this request has made the pool grow.
+    /// True if this checkout has made the pool grow.
     is_login: bool,
-    /// True if this request has outlasted [`LOGIN`].
+    /// True if this checkout has stalled for longer than [`LOGIN`], and may keep waiting.
     is_patient: bool,
     patience: Duration,
     patient: Option<OwnedMutexGuard<()>>,
@@ -186,11 +186,11 @@ struct Request<T> {
 #[derive(Clone, Copy)]
 enum Stage {
     New,
-    /// Waits for a place in the pool, for as long as its caller does.
+    /// Waits for a slot in the pool, for as long as its caller does.
     Queued,
-    /// The pool is of the user's own type, so silence may be a wait for a place.
+    /// The pool is a custom type, so a stall cannot be distinguished from a wait for a slot.
     Unknown,
-    /// Waits for the server. `may_log_in` is false if the pool had an idle connection to test.
+    /// Waits for the server. `may_log_in` is false if the pool had an idle connection to check.
     Placed {
         may_log_in: bool,
     },
@@ -201,7 +201,7 @@ impl<T: 'static> Request<T> {
         Self {
             patience: borrower.patience(),
             borrower,
-            // A yield for the runtime's budget would look like progress.
+            // A yield forced by tokio's cooperative budget would look like progress.
             future: Box::pin(unconstrained(future)),
             wakes: Arc::new(Wakes {
                 is_woken: AtomicBool::new(true),
@@ -217,7 +217,7 @@ impl<T: 'static> Request<T> {
         }
     }
 
-    /// Returns `None` if the request has gone silent.
+    /// Returns `None` if the checkout has stalled.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
         self.wakes.task.register(cx.waker());
         // Ordering: pairs with the store in `wake`.
@@ -231,7 +231,7 @@ impl<T: 'static> Request<T> {
         };
         while self.silence.as_mut().poll(cx).is_ready() {
             if !(may_log_in && self.stays_patient()) {
-                // The pool may have tested a dead connection.
+                // The pool's health check may have hung on a dead connection.
                 self.borrower.sweep(RESPONDS);
                 return Poll::Ready(None);
             }
@@ -268,16 +268,17 @@ impl<T: 'static> Request<T> {
         polled
     }
 
-    /// Returns true if a silent login may go on waiting.
+    /// Returns true if a stalled connection attempt may keep waiting.
     fn stays_patient(&mut self) -> bool {
         if self.progress.elapsed() >= self.patience {
             return false;
         }
         let last_login = *self.borrower.last_login();
         match last_login {
-            // The server is reached quickly, so this login has vanished.
+            // Another attempt has connected quickly meanwhile, so this one is lost.
             Some(Login::Quick(ended)) if ended > self.progress => return false,
-            // Patience has just paid. Otherwise the pool would fill by one login at a time.
+            // An attempt with the extended timeout has just succeeded, so this one gets it too.
+            // Otherwise the pool would refill by one slow connection at a time.
             Some(Login::Patient(ended)) if ended.elapsed() < SILENCE => self.is_patient = true,
             _ if self.is_patient => {}
             _ => {
@@ -303,7 +304,7 @@ impl Stage {
     }
 }
 
-/// Separates the wakes of the pool's future from the other wakes of its caller's task.
+/// Distinguishes wake-ups of the pool's future from other wake-ups of the caller's task.
 struct Wakes {
     is_woken: AtomicBool,
     task: AtomicWaker,

@@ -24,8 +24,8 @@ pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
 pub(crate) use sweep::{ACCEPTS_WRITES, HAS_STATEMENTS, RESPONDS};
 
-/// The longest wait for a login or a test of a connection, before the connection counts as dead. It
-/// is ten times a slow login, and leaves time to recover within 10 s.
+/// The longest wait for a connection attempt or a health check, before the connection counts as
+/// dead. It is ten times a slow attempt, and leaves time to recover within 10 s.
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
 
 /// Begins a transaction, and fails if the connection is inside one that has run a query. The server
@@ -45,7 +45,7 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 pub(crate) trait Source: Send + Sync + 'static {
     fn lend(&self) -> BoxFuture<'_, Result<Box<dyn Link>, Error>>;
 
-    /// Opens a connection beside the pool, without the pool's hooks. `None` if that is impossible.
+    /// Opens a connection outside the pool, without the pool's hooks. `None` if that is impossible.
     fn open(&self) -> Option<BoxFuture<'_, Result<Box<dyn Link>, Error>>>;
 
     /// Returns the most connections that the pool opens, if that is known.
@@ -60,9 +60,9 @@ pub(crate) trait Source: Send + Sync + 'static {
 pub(crate) struct Usage {
     /// The number of connections that are open and not in use.
     pub(crate) idle: usize,
-    /// The number of places that no request has taken.
+    /// The number of slots that no checkout has taken.
     pub(crate) free: usize,
-    /// The number of connections. It grows at the beginning or at the end of a login.
+    /// The number of connections. It grows at the start or at the end of a connection attempt.
     pub(crate) size: usize,
 }
 
@@ -74,7 +74,7 @@ pub(crate) trait Link: Send + 'static {
     /// Runs statements without parameters, and returns the first column of the last row.
     fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
 
-    /// Returns false if the driver may have leaked a transaction, which a failed look would abort.
+    /// Returns false if the driver may have leaked a transaction, which a failed poll would abort.
     fn can_look(&self) -> bool;
 
     /// Runs the parts of `request` in order, and returns the first error.

@@ -14,7 +14,7 @@ use super::{Link, Request, Row, Source, Usage};
 /// Lends connections of `tokio-postgres`. A pool of `deadpool-postgres` 0.14 does, and with the
 /// feature `deadpool-postgres-0_15` one of 0.15. Implement it for other pools.
 ///
-/// No connection is held while a handler or a job runs.
+/// No connection is held while a handler or a leader's task runs.
 pub trait Pool: Clone + Send + Sync + 'static {
     /// A borrowed connection. Dropping it returns it to the pool.
     type Connection: Borrowed;
@@ -142,7 +142,7 @@ macro_rules! deadpool_driver {
             /// Returns `None` if the pool has another type.
             pub(super) fn usage(pool: &dyn Any) -> Option<Usage> {
                 let status = pool.downcast_ref::<$deadpool::Pool>()?.status();
-                // A login counts as a waiter, and not for the size.
+                // A connection attempt counts in `waiting`, and not in `size`.
                 let lent = status.size.saturating_sub(status.available);
                 let taken = lent.saturating_add(status.waiting);
                 Some(Usage {
@@ -167,7 +167,7 @@ deadpool_driver!(v0_14, deadpool_postgres);
 #[cfg(feature = "deadpool-postgres-0_15")]
 deadpool_driver!(v0_15, deadpool_postgres_0_15);
 
-// Without the feature, the second look at a type repeats the first.
+// Without the feature, `v0_15` is an alias, so the second downcast repeats the first.
 #[cfg(not(feature = "deadpool-postgres-0_15"))]
 use v0_14 as v0_15;
 

@@ -1,4 +1,5 @@
-//! A connection beside the pool, so that leases are renewed while other work uses the whole pool.
+//! A dedicated connection outside the pool, called the reserve. It lets leases be renewed while
+//! other work uses the whole pool.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +22,13 @@ const POOL_WAIT: Duration = Duration::from_millis(100);
 #[derive(Default)]
 struct Slot {
     link: Option<Box<dyn Link>>,
-    /// Waits for a connection of the pool, while `link` is one that the pool's hooks have not set
-    /// up.
+    /// Waits for a pool connection to replace `link`, if `link` was opened without the pool's
+    /// hooks.
     successor: JoinSet<Box<dyn Link>>,
 }
 
-/// Keeps the first connection that the pool lends, until that connection breaks. It is borrowed for
-/// no caller, so it serves only work that belongs to the whole process.
+/// Keeps the first connection that it gets from the pool, until that connection breaks. The
+/// connection belongs to no caller, so it serves only work of the whole process.
 pub(crate) struct Reserve {
     pool: Arc<Borrower>,
     slot: Arc<Mutex<Slot>>,
@@ -43,7 +44,7 @@ impl Reserve {
 
     /// Lends the reserve, or a connection of the pool if the reserve is in use.
     pub(crate) async fn lend(&self) -> Result<Box<dyn Link>, Error> {
-        // Another lease may wait for a lock with the connection.
+        // Another lease may be using the reserve, and waiting for a lock.
         let pooled = async {
             sleep(PATIENCE).await;
             self.pool.lend().await
@@ -73,7 +74,8 @@ impl Reserve {
     #[cfg(feature = "saga")]
     pub(crate) async fn lend_after_pool(&self) -> Result<Box<dyn Link>, Error> {
         let reserved = async {
-            // Longer than most logins, so that a cold pool does not cause one more.
+            // Longer than most connection attempts, so that a cold pool does not cause an extra
+            // one.
             sleep(POOL_WAIT.saturating_mul(2)).await;
             let slot = Arc::clone(&self.slot).lock_owned().await;
             self.lend_from(slot).await
@@ -96,7 +98,7 @@ async fn fill(
         None => within(SILENCE, pooled).await?,
         Some(open) => match timeout(POOL_WAIT, pooled).await {
             Ok(Ok(lent)) => lent,
-            // The pool's login has failed, and a second one would only double the work.
+            // The pool has failed to connect, and a second attempt would only double the work.
             Ok(Err(error)) if !is_full => return Err(error),
             Ok(Err(_)) | Err(_) => {
                 let opened = within(SILENCE, open).await?;

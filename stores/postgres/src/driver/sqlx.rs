@@ -22,11 +22,11 @@ use crate::{Error, telemetry};
 
 use super::{AnyRow, LEAKS_TRANSACTIONS, sqlx, statement};
 
-/// Commits a transaction that began before this batch, and then returns a row without columns. Its
-/// statements have reported success, so they must not depend on the operation that follows.
+/// Commits a transaction that was already open, and returns a row without columns if there was one.
+/// Its statements have reported success, so they must not depend on the next operation.
 const END_OPEN: &str = "BEGIN; SELECT WHERE now() <> statement_timestamp(); END";
 
-/// A connection of the pool. Dropping it returns it to the pool, or closes it if it is silent.
+/// A pool connection. On drop, it returns to the pool, or is closed if it does not respond.
 pub(crate) struct Pooled(Option<PoolConnection<Postgres>>);
 
 impl Pooled {
@@ -53,8 +53,8 @@ impl Pooled {
     }
 }
 
-/// `sqlx` tests a connection that returns, with no time limit. A connection that has just gone
-/// silent would keep its place in the pool for as long as its socket is open.
+/// `sqlx` pings a returned connection without a timeout. An unresponsive connection would keep its
+/// pool slot for as long as its socket is open.
 impl Drop for Pooled {
     fn drop(&mut self) {
         if let (Some(mut connection), Ok(runtime)) = (self.0.take(), Handle::try_current()) {

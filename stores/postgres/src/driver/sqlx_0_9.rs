@@ -14,7 +14,7 @@ use super::Row::Sqlx0_9 as AnyRow;
 pub(crate) use shared::Pooled;
 pub(super) use shared::decode;
 
-/// An open transaction is the unfinished work of a user.
+/// This version leaks no transaction, so an open one is the user's unfinished work.
 pub(crate) const LEAKS_TRANSACTIONS: bool = false;
 
 /// The only variable parts of our statements are the quoted names of [`Tables`](crate::Tables).

@@ -1,4 +1,4 @@
-//! Sweeps: tests of all idle connections, after one connection has shown a fault.
+//! Health checks of all idle connections, after one connection has shown a fault.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use crate::telemetry;
 
 use super::{Borrower, Source};
 
-/// How long an idle connection may take to respond in a sweep, and the least time between sweeps.
+/// The timeout of one health check, and the shortest time between two rounds of checks.
 const SWEEP: Duration = Duration::from_secs(2);
 
-/// The test of a sweep for silent connections.
+/// Detects unresponsive connections.
 pub(crate) const RESPONDS: &str = "SELECT 1";
-/// The test of a sweep for connections to a standby. It raises the SQLSTATE `P0001`.
+/// Detects connections to a standby. It raises the SQLSTATE `P0001`.
 pub(crate) const ACCEPTS_WRITES: &str = "DO $$ BEGIN
     IF current_setting('transaction_read_only') = 'on' THEN RAISE 'mainstay: read-only'; END IF;
 END $$";
-/// The test of a sweep for connections that may have lost their prepared statements.
+/// Detects connections that may have lost their prepared statements.
 pub(crate) const HAS_STATEMENTS: &str = "DO $$ BEGIN
     IF NOT EXISTS (TABLE pg_prepared_statements) THEN RAISE 'mainstay: no statements'; END IF;
 END $$";

@@ -34,7 +34,7 @@ impl<P: Driver> PostgresStore<P> {
         Ok(removed)
     }
 
-    /// Removes expired keys at this interval on average, for ever. Spawn it as a task:
+    /// Removes expired keys at this interval on average, indefinitely. Spawn it as a task:
     ///
     /// ```
     /// # use std::time::Duration;

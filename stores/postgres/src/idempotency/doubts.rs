@@ -1,4 +1,4 @@
-//! The claims whose commit was sent and got no response. No other failed claim needs a release.
+//! Tracks claims whose commit was sent but not confirmed. No other failed claim needs a release.
 
 use mainstay::idempotency::Claim;
 
@@ -7,7 +7,7 @@ use crate::connection::Connection;
 
 use super::recent::Recent;
 
-/// The layer asks for a claim seconds after its commit, long before its generation is dropped.
+/// The layer looks a claim up within seconds of its commit, long before the entry is evicted.
 static DOUBTS: Recent<()> = Recent::new();
 
 /// Commits a claim, and remembers the claim if the commit fails or is dropped.

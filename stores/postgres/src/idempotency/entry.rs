@@ -1,4 +1,4 @@
-//! A stored key, and what a claim or another operation finds in it.
+//! A stored idempotency key, and the response that each operation derives from it.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::driver::Row;
 #[derive(Debug)]
 pub(super) struct Entry {
     fingerprint: Vec<u8>,
-    /// `None` after the release of a claim that had taken over.
+    /// `None` if the last owner took over an expired claim and then released it.
     owner: Option<Vec<u8>>,
     attempt: u64,
     state: State,
@@ -29,7 +29,7 @@ enum State {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Respond(Claimed),
-    /// Take the key, if it still is as it was found.
+    /// Take the key, unless it has changed since it was read.
     Take,
 }
 

@@ -1,4 +1,4 @@
-//! The end of a key in the transaction of its handler.
+//! Stores the result of an idempotency key in its handler's transaction.
 
 use mainstay::idempotency::{Claim, Stored};
 use tokio_postgres::Transaction;
@@ -18,7 +18,8 @@ impl<P: Driver> PostgresStore<P> {
     /// Call this last: until you commit, duplicate requests find the first one in flight. The layer
     /// keeps the committed result. If no transaction has committed, and the handler still returns
     /// this result or an HTTP status below 400, the layer stores nothing. It rejects the request
-    /// with `outcome_unknown`, and its `on_lapse` decides about the next one.
+    /// with `outcome_unknown`. Its `on_lapse`, the setting for expired leases, then applies to the
+    /// next duplicate.
     ///
     /// # Errors
     /// - [`Error::AlreadyFinished`] if an earlier transaction of this execution has committed.

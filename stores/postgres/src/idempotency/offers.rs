@@ -1,7 +1,7 @@
-//! The results that handlers have given to their transactions.
+//! Remembers the results that handlers have passed to `finish_in`.
 //!
 //! A transaction can roll back although its commit returns `Ok`. The layer must not store a success
-//! for it, and only this process knows that the transaction was meant to finish the key.
+//! for it. Only this process has a record that the transaction was meant to finish the key.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -10,8 +10,8 @@ use mainstay::idempotency::{Claim, Stored};
 use super::recent::Recent;
 use super::store::columns;
 
-/// The hash of the last result of each execution that runs, or that has stored nothing. One for the
-/// process, because the handler and the layer may each have made their own store.
+/// The hash of the last result of each execution that is running or has stored nothing. It is
+/// global, because the handler and the layer may each have created their own store.
 static OFFERS: Recent<u64> = Recent::new();
 
 /// Records that a transaction is to finish the key with `result`.
@@ -23,7 +23,7 @@ pub(super) fn forget(claim: &Claim) {
     OFFERS.remove(claim);
 }
 
-/// Returns true if `result` is true only after the commit of the handler's transaction.
+/// Returns true if `result` is valid only after the handler's transaction has committed.
 pub(super) fn needs_commit(claim: &Claim, result: &Stored) -> bool {
     let offered = OFFERS.get(claim);
     offered.is_some_and(|offered| is_success(result) || offered == hash(result))

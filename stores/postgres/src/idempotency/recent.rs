@@ -1,4 +1,4 @@
-//! Facts about claims that only this process knows.
+//! A bounded map in this process, with a value for each recent claim.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -6,8 +6,8 @@
 //!   of an `INSERT` are computed before it waits, so no lease of a known row comes from them.
 //! - A row is claimed and read by two statements, because a single one would not see a row that was
 //!   inserted after it began.
-//! - A renewal has a row of its own, and the later of both times counts. A trigger keeps statements
-//!   from taking a key away if they have missed a renewal; they then change no row.
+//! - A renewal has its own row, and the later expiry of the two rows counts. If a statement would
+//!   take over a key without having seen its renewal, a trigger makes it change no row.
 //! - A claim locks its owner until its commit is visible, and a release waits for that lock. A
 //!   `DELETE` alone neither sees nor waits for an insert that waits for a standby.
 
@@ -73,17 +73,18 @@ FROM mainstay.idempotency k LEFT JOIN mainstay.idempotency_renewals r
     ON r.key = $1 AND r.owner = k.owner AND k.lease_until IS NOT NULL
 WHERE k.key = $1 AND greatest(k.expires_at, r.expires_at) > clock_timestamp()";
 
-/// Follows [`FIND`], so that its commit waits until the synchronous standbys have a finished key.
+/// Appended to [`FIND`], so that its commit waits until the synchronous standbys have the result.
 ///
-/// A result is visible without them if its own wait was ended, by an operator or by a restart. The
-/// lock on the row is a write to the log after that result. The condition is always true.
+/// A result can be visible before the standbys have it, if an operator or a restart ended its
+/// commit's wait. Locking the row writes to the WAL after that result. The condition is always
+/// true.
 const AWAIT_STANDBY: &str = "
     AND 0 <= (SELECT count(*) FROM (
         SELECT FROM mainstay.idempotency WHERE key = $1 AND lease_until IS NULL
             AND current_setting('synchronous_standby_names') <> '' FOR KEY SHARE
     ) locked)";
 
-/// Claims a known key that has expired, that has the same owner, or whose lease has lapsed.
+/// Claims a known key that has expired, that has the same owner, or whose lease has expired.
 const TAKE: &str = "
 UPDATE mainstay.idempotency SET
     attempt = CASE
@@ -114,7 +115,7 @@ ON CONFLICT (key) DO UPDATE SET
     owner = $2, lease_until = excluded.lease_until, expires_at = excluded.expires_at
 RETURNING 1";
 
-/// Follows a renewal of zero, because the later of the two leases counts.
+/// Runs after a renewal with a lease of zero. Otherwise the longer lease in the key's row counts.
 const END_LEASE: &str = "
 UPDATE mainstay.idempotency SET lease_until = least(lease_until, clock_timestamp())
 WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL RETURNING 1";
@@ -125,7 +126,7 @@ UPDATE mainstay.idempotency SET
     expires_at = clock_timestamp() + $5 * interval '1 microsecond'
 WHERE key = $1 AND owner = $2 AND lease_until IS NOT NULL RETURNING 1";
 
-/// Does [`FINISH`] for a group. It leaves out a key that a transaction has locked.
+/// Does [`FINISH`] for a batch. It skips a key that a transaction has locked.
 const FINISH_MANY: &str = "
 WITH held AS MATERIALIZED (
     SELECT w.* FROM unnest($1, $2, $3, $4, $5) WITH ORDINALITY
@@ -163,7 +164,7 @@ ON CONFLICT (key) DO UPDATE SET
 WHERE known.owner = $2 AND known.lease_until IS NOT NULL
 RETURNING 1";
 
-/// Waits for the unanswered claims of an owner.
+/// Waits until the claims of an owner that are still in flight have committed or rolled back.
 pub(super) const AWAIT_CLAIMS: &str = "SELECT 1 FROM pg_advisory_xact_lock($1)";
 
 /// Frees the key of a first claim. After a takeover, the key stays without an owner, because an

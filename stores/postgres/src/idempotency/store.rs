@@ -21,7 +21,7 @@ use super::statements::{AWAIT_CLAIMS, Statements};
 use super::updates::Updates;
 use super::{doubts, offers};
 
-/// How often an operation is tried if others change the key meanwhile.
+/// The most attempts of an operation while other operations keep changing the key.
 const TRIES: usize = 30;
 
 /// Stores idempotency keys in PostgreSQL, for all replicas of a service.
@@ -60,14 +60,14 @@ impl<P: Driver> PostgresStore<P> {
 
     /// Returns the last instant at which a claim can get its connection and still end in time.
     ///
-    /// A later claim would use a connection in vain. After a surge, every claim in the pool's queue
-    /// would do so, and that waste would keep the queue full.
+    /// A later claim would waste a connection. After a surge, every claim in the pool's queue would
+    /// do so, and that waste would keep the queue full.
     fn last_start(&self) -> Deadline {
         let Some(left) = Deadline::current().map(Deadline::time_left) else {
             return Deadline::NEVER;
         };
-        // Twice, because a pool may test the connection first. At most half of the time, so that
-        // one slow claim cannot keep all others from their connections.
+        // Twice the last claim's time, because a pool may check the connection first. At most half
+        // of the remaining time, so that one slow claim cannot make all later ones give up at once.
         let half = left.checked_div(2).unwrap_or_default();
         let needed = self.claim_time().saturating_mul(2).min(half);
         Deadline::within(left.saturating_sub(needed))
@@ -82,7 +82,8 @@ impl<P: Driver> PostgresStore<P> {
         read(connection, &self.statements.find, key).await
     }
 
-    /// The same for a result that a client may get. No failover to a synchronous standby loses it.
+    /// Reads a key whose result may be replayed to a client, and ends the transaction. It waits for
+    /// the synchronous standbys, so that a failover cannot lose the result.
     pub(super) async fn find_to_replay(
         &self,
         connection: &mut Connection<'_>,
@@ -91,8 +92,8 @@ impl<P: Driver> PostgresStore<P> {
         read(connection, &self.statements.find_to_replay, key).await
     }
 
-    /// The commit of a claim is sent only after the response to its statement. So a claim that was
-    /// given up either never commits, or holds the lock that its release waits for.
+    /// Runs a claim. Its commit is sent only after the response to its statement. So a cancelled
+    /// claim either never commits, or holds the lock that its release waits for.
     async fn claim_on(
         &self,
         mut connection: Connection<'_>,
@@ -152,7 +153,7 @@ impl<P: Driver> PostgresStore<P> {
             if !finished.await?.is_empty() {
                 return Ok(Fenced::Applied);
             }
-            // An earlier call may have committed without its standby.
+            // An earlier call may have committed before the standby had confirmed it.
             let found = self.find_to_replay(&mut connection, &claim.key).await?;
             if let Some(response) = found.and_then(|entry| entry.finish(claim)) {
                 return Ok(response);
@@ -165,8 +166,9 @@ impl<P: Driver> PostgresStore<P> {
         Err(Error::Contended)
     }
 
-    /// Stores nothing, because only the handler's transaction may finish the key. If that has not
-    /// committed, the layer finds a key without an owner, and rejects the request.
+    /// Checks that the handler's transaction has finished the key, and stores no result itself. If
+    /// that transaction has not committed, the key loses its owner, and the layer rejects the
+    /// request.
     async fn confirm_on(
         &self,
         mut connection: Connection<'_>,
@@ -352,7 +354,7 @@ fn owner_lock(claim: &Claim) -> i64 {
     i64::from_be_bytes(half)
 }
 
-/// Returns the values that finish a key in a group.
+/// Returns the values that finish a key in a batch.
 fn finish_values(claim: &Claim, result: &Stored) -> Vec<Value> {
     let (record, tombstone) = columns(result);
     vec![

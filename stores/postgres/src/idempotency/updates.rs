@@ -1,4 +1,4 @@
-//! The updates of claims that are under way, and their waits for the pool.
+//! Tracks how long each running renewal, finish or release has waited for the pool.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,8 @@ use super::recent::{Id, id};
 
 /// The running update of each claim.
 ///
-/// Two updates of one claim share an entry. The slower one then ends at the `store_timeout`.
+/// Two updates of one claim share an entry. The slower one then gets no extra time for its wait,
+/// and ends at the `store_timeout`.
 #[derive(Debug, Default)]
 pub(super) struct Updates(Mutex<BTreeMap<Id, PoolTime>>);
 

@@ -1,4 +1,4 @@
-//! The comparison of tokens in a transaction.
+//! Checks a fencing token inside a transaction.
 
 use std::time::Duration;
 
@@ -66,8 +66,8 @@ impl Fence {
     /// begun. Any error aborts the outermost transaction.
     ///
     /// Above READ COMMITTED, the transaction cannot read changes after its first statement:
-    /// - If the term was released or followed since then, the error is a serialization failure
-    ///   (`40001`). A retry of the transaction gets `Stale`.
+    /// - If the term was released or a newer one has begun since then, the error is a serialization
+    ///   failure (`40001`). A retry of the transaction gets `Stale`.
     /// - If the lease was renewed since then, the check passes until a release or the next term.
     pub async fn check(
         &self,

@@ -13,7 +13,7 @@ use crate::{Database, Driver, Error};
 
 use super::statements::Statements;
 
-/// How often a release is sent if the server does not respond.
+/// The most attempts to send a release.
 const RELEASES: usize = 3;
 
 #[derive(Clone, Debug)]

@@ -30,7 +30,7 @@ impl Statements {
     }
 }
 
-/// The condition of a look. The name and a parenthesis follow.
+/// The condition that an idle candidate polls for. The name and a parenthesis are appended.
 const IS_FREE: &str = "NOT EXISTS (SELECT FROM mainstay.leases
     WHERE holder IS NOT NULL AND expires_at > clock_timestamp() AND name =";
 
@@ -56,8 +56,8 @@ WHERE name = $1 AND token = $2 AND (holder IS NULL OR expires_at <= clock_timest
     AND name = (SELECT name FROM mainstay.leases WHERE name = $1 FOR UPDATE SKIP LOCKED)
 RETURNING token";
 
-/// Closes the connections of the fenced transactions of a term, if its lease has been over for a
-/// time. The server does not notice a client that hangs, or whose host has failed.
+/// Closes the connections of a term's fenced transactions, if its lease expired more than `$3`
+/// microseconds ago. The server does not notice a client that hangs, or whose host has failed.
 const EVICT: &str = "
 SELECT pid, pg_terminate_backend(pid) FROM mainstay.leases l JOIN pg_locks
     ON locktype = 'advisory' AND classid = l.tableoid AND objsubid = 2
@@ -65,7 +65,7 @@ SELECT pid, pg_terminate_backend(pid) FROM mainstay.leases l JOIN pg_locks
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
 WHERE name = $1 AND token = $2 AND expires_at < clock_timestamp() - $3 * interval '1 microsecond'";
 
-/// Renews the lease, even after its time, if no other term has begun.
+/// Renews the lease, even after it has expired, if no other term has begun.
 const RENEW: &str = "
 UPDATE mainstay.leases SET expires_at = clock_timestamp() + $4 * interval '1 microsecond'
 WHERE name = $1 AND token = $2 AND holder = $3 RETURNING 1";

@@ -36,9 +36,9 @@ pub struct PostgresLease<P: Driver = deadpool_postgres::Pool> {
     attempt: Option<Attempt>,
     /// True if the last attempt found another holder.
     found_leader: bool,
-    /// True if the last attempt, or the last look at the row, has failed.
+    /// True if the last attempt, or the last poll of the row, has failed.
     is_failing: bool,
-    /// The token of the last term that could not be followed, and the number of such attempts.
+    /// The token of the last term that blocked a takeover, and the number of blocked attempts.
     blocked: (i64, u32),
     releasing: Option<JoinHandle<()>>,
 }
@@ -155,7 +155,7 @@ impl<P: Driver> PostgresLease<P> {
         Rng::thread().duration(most.checked_div(4).unwrap_or_default()..=most)
     }
 
-    /// Returns the wait after a failure. It is longer, because each attempt may cost a login.
+    /// Returns the wait after a failure. It is longer, because each attempt may have to connect.
     fn later(&self) -> Duration {
         self.soon().saturating_mul(5)
     }
@@ -270,7 +270,7 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
         }
     }
 
-    /// Looks at the row at short intervals, because notifications do not pass a pooler.
+    /// Polls the row at short intervals, because `LISTEN` does not work through a pooler.
     async fn freed(&mut self) {
         loop {
             let pause = if self.is_failing {

@@ -22,7 +22,7 @@ use super::{Delivery, Message};
 const ARRIVALS: i64 = 1000;
 /// The number of messages of a key that are claimed at once. Each claim costs three statements.
 const MESSAGES: i64 = 16;
-/// A claim gets no further message when it has as many bytes.
+/// No further message is added to a claim that has this many bytes.
 const BYTES: i64 = 64 * 1024;
 /// A larger payload is read by a statement of its own, so that it cannot make a claim time out.
 const LARGE: i64 = 256 * 1024;
@@ -68,7 +68,7 @@ pub(super) enum Content {
     Invalid(&'static str),
 }
 
-/// The result of a claim.
+/// The result of delivering the messages of one claim.
 #[derive(Clone, Debug)]
 pub(super) struct Settled {
     pub(super) claim: Claim,
@@ -86,13 +86,13 @@ impl Settled {
     }
 }
 
-/// A message that was not delivered: the one after those that were.
+/// The first message of a claim that was not delivered.
 #[derive(Clone, Debug)]
 pub(super) struct Failed {
     pub(super) id: String,
     pub(super) attempt: u32,
     pub(super) verdict: Verdict,
-    /// The service has asked for a wait.
+    /// True if the service has requested a delay before the next attempt.
     pub(super) has_pushback: bool,
     pub(super) error: String,
 }
@@ -107,7 +107,7 @@ impl Queues {
     }
 
     /// Adds the keys of new messages to the queues, and claims up to `limit` queues. If the relay
-    /// `is_idle`, a look comes first.
+    /// `is_idle`, a read-only poll comes first.
     pub(super) async fn claim(
         &self,
         limit: usize,
@@ -137,7 +137,8 @@ impl Queues {
             }
             if let (Some((claim, messages)), Some(number)) = (claims.last_mut(), row.get("number")?)
             {
-                // After a claim without a result, only the message that it tried is claimed.
+                // After a claim that recorded no result, only that claim's first message is
+                // claimed.
                 messages.push(self.read(&row, number, claim.lost)?);
                 claim.numbers.push(number);
             }
@@ -156,14 +157,14 @@ impl Queues {
         }
         let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
         connection.query(&self.statements.admit, &arrivals).await?;
-        // Committed only after the response, so that a claim that was given up takes no queue.
+        // Committed only after the response, so that a cancelled claim takes no queue.
         let rows = connection.query(&self.statements.claim, parameters).await?;
         connection.commit().await?;
         Ok(rows)
     }
 
-    /// Waits until another part of the database looks for work. Returns true if a message may be
-    /// due. Without shared connections it never returns, because that part may see other rows.
+    /// Waits for the next poll of a saga runner or an election. Returns true if a message may be
+    /// due. Without shared connections it never returns, because that poll may see other rows.
     pub(super) async fn ride(&self) -> bool {
         if !self.server.is_shared {
             return std::future::pending().await;
@@ -184,7 +185,7 @@ impl Queues {
         row.get("payload").map(Bytes::copy_from_slice)
     }
 
-    /// Records results and releases the queues. It may be repeated.
+    /// Records results and releases the queues. It is safe to retry.
     pub(super) async fn settle(&self, results: &[Settled]) -> Result<(), Error> {
         if results.is_empty() {
             return Ok(());
@@ -259,7 +260,7 @@ impl Queues {
         Ok(())
     }
 
-    /// Ends the waits of these keys. It may be repeated.
+    /// Ends the backoff of these message keys. It is safe to retry.
     pub(super) async fn hasten(&self, keys: &[Vec<u8>]) -> Result<(), Error> {
         let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         let parameters: [Parameter<'_>; 1] = [(&keys, Type::BYTEA_ARRAY)];
@@ -270,7 +271,7 @@ impl Queues {
         Ok(())
     }
 
-    /// Deletes up to `limit` messages that were delivered before `retention`. Returns their number.
+    /// Deletes up to `limit` messages that were delivered over `retention` ago. Returns the count.
     pub(super) async fn clean_up(&self, retention: Duration, limit: u32) -> Result<u32, Error> {
         let (retention, limit) = (retention.as_secs_f64(), i64::from(limit));
         let parameters: [Parameter<'_>; 2] = [(&retention, Type::FLOAT8), (&limit, Type::INT8)];

@@ -19,7 +19,7 @@ pub(super) struct Ended<E> {
     pub(super) claim: Claim,
     pub(super) began: Instant,
     pub(super) delivered: usize,
-    /// The id, the attempt and the end of the delivery that failed.
+    /// The message id, the attempt number and the error of the delivery that failed.
     pub(super) failed: Option<(String, u32, Unsent<E>)>,
 }
 
@@ -49,8 +49,8 @@ impl<E> Unsent<E> {
 
 /// Delivers the messages of a claim one after another, until one fails.
 ///
-/// Each has half of the lease. None begins after a quarter of it, so that the results are recorded
-/// before the lease ends.
+/// Each delivery may take half of the lease. None begins after a quarter of the lease, so that the
+/// results are recorded before the lease expires.
 pub(super) async fn deliver<S>(
     service: S,
     queues: Queues,

@@ -1,4 +1,4 @@
-//! The outbox as the program uses it: stages messages.
+//! The public handle of an outbox, which stages messages.
 
 use std::fmt;
 use std::sync::Arc;
@@ -115,9 +115,9 @@ impl<P: Driver> Outbox<P> {
         self.call(message)
     }
 
-    /// Makes a relay of this process look for messages now.
+    /// Makes a relay of this process poll for messages now.
     ///
-    /// It is not needed: after [`stage`](Self::stage), relays look more often for a while. Call it
+    /// It is optional: after [`stage`](Self::stage), relays poll more often for a while. Call it
     /// after a commit to save a few milliseconds.
     pub fn wake(&self) {
         self.staged.expect_others();

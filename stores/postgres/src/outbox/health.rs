@@ -1,11 +1,11 @@
 //! Distinguishes an outage of the service from a message that the service cannot deliver.
 //!
 //! # Invariants
-//! - H1: a failure counts against a message only if another claim was delivered that began with the
-//!   message's first failed attempt or later, and no other message has failed since the last
-//!   delivery.
-//! - H2: a message that fails while others are delivered keeps its waits. Only the end of an outage
-//!   ends a wait early, and never one that the service has asked for.
+//! - H1: a failure counts against a message only under two conditions. Another claim was delivered
+//!   that began no earlier than the message's first failed attempt. And no other message has failed
+//!   since the last delivery.
+//! - H2: a message that fails while others are delivered keeps its backoff. Only the end of an
+//!   outage ends a backoff early, and never a delay that the service has requested.
 
 use std::collections::{HashMap, HashSet};
 
@@ -25,11 +25,11 @@ pub(super) struct Health {
     /// The beginning of the first failed claim, by the id of the message.
     first_failures: HashMap<String, Instant>,
     failing: Failing,
-    /// The keys that back off, and have seen no delivery since their first failures.
+    /// The message keys that are in backoff, with no successful delivery since their first failure.
     backlog: HashSet<Vec<u8>>,
     /// The time of the last delivery that ended an outage.
     recovered_at: Option<Instant>,
-    /// The keys of outages that have ended. The database still has their waits.
+    /// The message keys whose outage is over, but whose backoff is still stored in the database.
     pub(super) overdue: Vec<Vec<u8>>,
 }
 
@@ -43,7 +43,7 @@ enum Failing {
 }
 
 impl Health {
-    /// Returns true if a failure of the message `id` would not show a fault of that message.
+    /// Returns true if a failure of the message `id` could be caused by an outage of the service.
     pub(super) fn is_outage(&self, id: &str) -> bool {
         let are_others_failing = match &self.failing {
             Failing::None => false,
@@ -82,8 +82,8 @@ impl Health {
         }
     }
 
-    /// Returns true if the next delivery should end the wait of this message. The wait after a
-    /// first attempt is short anyway.
+    /// Returns true if the next successful delivery should end this message's backoff. The backoff
+    /// after a first attempt is short anyway.
     fn is_backlog(&self, failed: &Failed, began: Instant) -> bool {
         let first_failure = self.first_failures.get(&failed.id).copied();
         let is_of_outage = self.last_delivery < first_failure || Some(began) < self.recovered_at;

@@ -104,7 +104,7 @@ impl Message {
     }
 }
 
-/// Manual impl: headers and payloads do not belong into logs.
+/// Manual impl: headers and payloads must not appear in logs.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut debug = f.debug_struct("Message");

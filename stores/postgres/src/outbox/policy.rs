@@ -1,9 +1,8 @@
 //! Decides about the next step of a message after an attempt to deliver it.
 //!
 //! # Invariants
-//! - O1: a message is set aside only after a failure that a retry does not cure, or after
-//!   `attempts` attempts while the service works. A rejection by a layer of the service is not an
-//!   attempt.
+//! - O1: a message is set aside only after a permanent failure, or after `attempts` attempts while
+//!   the service works. A rejection by a layer of the service is not an attempt.
 //! - O2: no wait is above `max_delay`, unless the service asked for a longer one.
 
 use std::time::Duration;
@@ -53,21 +52,21 @@ pub(super) fn decide(
             let delay = draw(config, attempt, rng).max(asked);
             Verdict::Failed { delay }
         }
-        // `Ignored`: the result says nothing about the message.
+        // `Ignored`: the service did not try to deliver the message.
         _ => Verdict::Rejected {
             delay: draw(config, 1, rng),
         },
     }
 }
 
-/// Returns the next step of a message without further attempts.
+/// Returns the decision for a message that gets no further attempts.
 pub(super) fn set_aside(config: &RelayConfig) -> Verdict {
     Verdict::SetAside {
         stops: config.poisoned == Poisoned::StopKey,
     }
 }
 
-/// Draws the wait after attempt number `attempt`.
+/// Returns the backoff after attempt number `attempt`, with jitter.
 fn draw(config: &RelayConfig, attempt: u32, rng: &Rng) -> Duration {
     let growth = 2_u32.saturating_pow(attempt.saturating_sub(1));
     let delay = config.base_delay.saturating_mul(growth);

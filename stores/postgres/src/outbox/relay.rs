@@ -94,7 +94,7 @@ impl<S, P: Driver, C> Relay<S, P, C> {
     }
 }
 
-/// Deletes old messages, for ever.
+/// Deletes old messages, indefinitely.
 async fn upkeep(queues: Queues, retention: Duration) {
     loop {
         // The worker reports errors, and the next round tries again.

@@ -1,8 +1,8 @@
 //! The messages that this process has staged, until its relay has claimed them.
 //!
-//! A relay cannot see a commit, so it looks often after a message was staged. It also does so after
-//! a message of another process, because more may follow. If it has claimed exactly the messages of
-//! its own process, neither reason is left.
+//! A relay cannot see a commit, so it polls often after a message was staged. It also does so after
+//! a message of another process, because more may follow. It stops once it has claimed exactly the
+//! messages of its own process.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -3,9 +3,9 @@
 //! Statements that wait for rows of queues lock them in the order of their keys, so that relays do
 //! not deadlock.
 //!
-//! The statistics of a queue are usually those of an empty table, so the planner must have no
-//! choice. Rows are reached by `= ANY` or by a subquery, never by a join alone. Conditions that
-//! would fit a second index are written so that they do not: `NOT IN`, `IS NOT DISTINCT FROM`.
+//! The planner's statistics for a queue are usually those of an empty table, so each statement
+//! allows only one plan. Rows are reached by `= ANY` or by a subquery, never by a join alone. `NOT
+//! IN` and `IS NOT DISTINCT FROM` keep a condition from matching a second index.
 //!
 //! # Invariants
 //! - Q1: a key with waiting messages has a queue or an arrival. So no message is forgotten, however
@@ -84,7 +84,7 @@ impl Statements {
     }
 }
 
-/// The condition of a look: [`ADMIT`] or [`CLAIM`] would find a row.
+/// The condition that an idle relay polls for: [`ADMIT`] or [`CLAIM`] would find a row.
 const IS_DUE: &str = "
 (SELECT number FROM mainstay.outbox_arrivals WHERE {mine} ORDER BY number LIMIT 1) IS NOT NULL
 OR (SELECT due FROM mainstay.outbox_queues WHERE {mine} AND due <= statement_timestamp()
@@ -109,8 +109,8 @@ ON CONFLICT (key) DO UPDATE SET has_more = true";
 /// - `statement_timestamp()` can use the index, unlike `clock_timestamp()`.
 /// - The comparisons make the planner use the index on key and number. With an equal key, it may
 ///   read all messages in the order of their numbers.
-/// - After a claim without a result, only one message is claimed, so that only the message that
-///   ends its relays uses up its attempts. The `size` of the first message is 1.
+/// - After a claim that recorded no result, only one message is claimed. So a message that crashes
+///   its relay uses up only its own attempts. The `size` of the first message is 1.
 const CLAIM: &str = "
 WITH claimed AS (
     UPDATE mainstay.outbox_queues
@@ -137,8 +137,8 @@ const PAYLOAD: &str = "SELECT payload FROM mainstay.outbox_messages WHERE number
 
 /// Marks messages as delivered. Deletes the queues that are empty, and releases the others.
 ///
-/// A queue whose lease has ended may belong to another relay: its end, `due`, has then changed. An
-/// arrival that this statement cannot see yet has set `has_more` when the queue is locked.
+/// A queue whose lease has expired may belong to another relay, and its `due` has then changed. If
+/// a new message is not yet visible to this statement, the locked queue has `has_more` set.
 const FINISH: &str = r#"
 WITH delivered AS (
     UPDATE mainstay.outbox_messages SET state = 1, settled_at = clock_timestamp()
@@ -194,7 +194,8 @@ UPDATE mainstay.outbox_queues q SET lost = 0, due = (
     END FROM held h WHERE h.key = q.key)
 WHERE key = ANY (ARRAY(SELECT key FROM held))"#;
 
-/// Makes waiting queues due. A claimed queue has a `lost` above zero, and a stopped one no end.
+/// Makes queues in backoff due now. It skips claimed queues (`lost` above zero) and stopped queues
+/// (`due` is infinite).
 const HASTEN: &str = r#"
 UPDATE mainstay.outbox_queues SET due = least(due, clock_timestamp()) WHERE key = ANY (ARRAY(
     SELECT key FROM mainstay.outbox_queues

@@ -49,8 +49,8 @@ impl<P: Driver> Outbox<P> {
         read(&self.queues).await
     }
 
-    /// Sets the gauges of a relay until the last clone of this outbox is dropped. A task of the
-    /// relay would leave them unchanged when they matter most: after the relay has ended.
+    /// Updates a relay's gauges until the last clone of this outbox is dropped. The task outlives
+    /// the relay, because the gauges matter most after the relay has ended.
     pub(super) fn measure(&self, telemetry: &Telemetry, poisoned: Poisoned) {
         let mut task = JoinSet::new();
         task.spawn(measure(self.queues.clone(), telemetry.clone(), poisoned));

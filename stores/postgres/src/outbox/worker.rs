@@ -17,21 +17,21 @@ use super::health::Health;
 use super::policy::{self, Verdict};
 use super::{Delivery, Outbox, Relay};
 
-/// The shortest wait between two looks for messages.
+/// The shortest wait between two polls for messages.
 const SHORTEST: Duration = Duration::from_millis(5);
 /// The longest wait after errors of the database, unless `poll_interval` is longer.
 const LONGEST: Duration = Duration::from_secs(2);
-/// The most keys of one statement that ends their waits.
+/// The most message keys whose backoff one statement ends.
 const HASTENED: usize = 1000;
 
 pub(super) struct Worker<S: Service<Delivery>, P, C> {
     relay: Relay<S, P, C>,
     rng: Rng,
-    /// Each with the result of [`Health::is_outage`] at its start.
+    /// The running deliveries, each with the result of [`Health::is_outage`] at its start.
     running: JoinSet<(Ended<S::Error>, bool)>,
     /// Results that are not in the database yet.
     results: Vec<Settled>,
-    /// The wait until the next look for messages.
+    /// The wait until the next poll for messages.
     pause: Duration,
     /// The last claim took exactly the messages that this process had staged, so no other message
     /// is expected.
@@ -111,7 +111,8 @@ where
         self.is_quiet = false;
     }
 
-    /// Returns the pause after a further error. Several fit into a lease, so results are in time.
+    /// Returns the pause after another database error. Several such pauses fit into a lease, so
+    /// results can still be recorded before it expires.
     fn longer_pause(&self) -> Duration {
         let config = &self.relay.config;
         let longest = LONGEST.min(config.lease.div_f64(8.0));
@@ -188,7 +189,7 @@ where
             .spawn(async move { (deliveries.await, is_outage) });
     }
 
-    /// Decides about a claim that has ended, and about all others that have.
+    /// Records the result of a finished claim, and of all other claims that have finished.
     fn record(&mut self, ended: Result<(Ended<S::Error>, bool), JoinError>) {
         let mut next = Some(ended);
         while let Some(ended) = next {
@@ -288,7 +289,7 @@ where
         }
     }
 
-    /// Ends the waits of some messages that failed in an outage of the service, which is over.
+    /// Ends the backoff of one batch of messages that failed during an outage that is now over.
     async fn hasten(&mut self) -> Result<(), Error> {
         let overdue = &mut self.health.overdue;
         let (kept, last) = overdue.split_at(overdue.len().saturating_sub(HASTENED));
@@ -312,10 +313,10 @@ where
     }
 }
 
-/// Waits while the looks of other parts find no message. Returns true if one of them may have found
-/// a message, and false if none has looked for a whole `interval`.
+/// Waits while the polls of other callers find no message. Returns true if such a poll may have
+/// found a message, and false if there was no poll in the second half of an `interval`.
 async fn rest<P: Driver>(outbox: &Outbox<P>, interval: Duration) -> bool {
-    // The first half is a plain pause, because each ride makes a look dearer.
+    // Only sleeps in the first half, because each added condition makes a poll more expensive.
     let half = interval.div_f64(2.0);
     loop {
         sleep(half).await;

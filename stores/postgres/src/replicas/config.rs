@@ -48,8 +48,8 @@ impl ReplicasConfig {
         self
     }
 
-    /// The longest time that a replica may lack a commit, and still serve users who have not seen
-    /// that commit. Default: 10 s. Range: from 100 ms; `Duration::MAX` means no limit.
+    /// The longest replication lag at which a replica still serves users who have not seen the
+    /// missing commits. Default: 10 s. Range: from 100 ms; `Duration::MAX` means no limit.
     ///
     /// **A limit that you set also holds while the primary does not respond**: reads fail after
     /// that time. With the default, replicas then continue to serve, with an unknown lag.

@@ -24,8 +24,8 @@ use super::telemetry;
 
 /// How long the check after a closure may take.
 const LAST_CHECK: Duration = Duration::from_secs(1);
-/// The first and the longest pause between searches for a replica, while the primary has no room
-/// for a read.
+/// The first and the longest pause between searches for a replica, while all of the primary's read
+/// slots are in use.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Classes and codes of errors: a feature that a standby lacks, an object in the wrong state, a
@@ -47,7 +47,7 @@ enum Route<C: 'static> {
     Primary(Detour),
 }
 
-/// The reason and the right of a read to use the primary.
+/// A read that uses the primary: the reason, and its permit for one of the read slots.
 struct Detour(Reason, OwnedSemaphorePermit);
 
 impl<P: ReplicaDriver> Replicas<P> {
@@ -116,8 +116,8 @@ impl<P: ReplicaDriver> Replicas<P> {
         self.on_primary(seen, Some(detour), started, read).await
     }
 
-    /// Returns a replica, or else the first server that has room. Sets `started` when the wait for
-    /// the primary begins.
+    /// Returns a suitable replica. If there is none, waits for a read slot on the primary or for a
+    /// replica, whichever comes first. Sets `started` when that wait begins.
     async fn route(
         &self,
         seen: Position,
@@ -187,7 +187,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         Ok(result)
     }
 
-    /// Runs a write, or a read that makes a `detour`. Its time has run since `started`.
+    /// Runs a write, or a read if `detour` is set. The time limit counts from `started`.
     async fn on_primary<T, E: Into<Error>>(
         &self,
         seen: &mut Position,
@@ -209,7 +209,8 @@ impl<P: ReplicaDriver> Replicas<P> {
             let is_outside = seen.is_outside(before.history);
             telemetry::primary_read(if is_outside { Reason::Timeline } else { reason });
         }
-        // Replaces a forged position too. This one remains if the call does not reach its end.
+        // Also replaces a forged position. If the call is cancelled or fails early, this position
+        // remains, and sends the next read to the primary.
         *seen = before.merge(Position::PRIMARY);
         let asked = Instant::now();
         let (result, status) = run(loan, left(), closure).await.map_err(timed_out)?;
@@ -241,11 +242,11 @@ async fn run<C, T, E: Into<Error>>(
     Ok((result, within(LAST_CHECK, loan.status()).await))
 }
 
-/// Returns a reason if the primary may not have this error of a replica. A write and a query that
-/// was too slow or too large are not among these errors.
+/// Returns a reason if a read that failed on a replica may succeed on the primary. That excludes a
+/// write, and a query that was too slow or too large.
 fn reason_to_run_again(error: &Error) -> Option<Reason> {
     match error {
-        // The query held up the replay.
+        // The query conflicted with the replica's WAL replay.
         _ if error.has_code("40") => Some(Reason::Interrupted),
         _ if UNSUPPORTED.iter().any(|code| error.has_code(code)) => Some(Reason::Unsupported),
         #[cfg(feature = "sqlx")]

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 use super::position::History;
 use super::status::{Progress, Status};
 
-/// The longest time between two positions, while there are calls.
+/// The longest time between two samples of the primary's position, while there are calls.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The least number of positions within the limit. The limit is up to one interval too strict.
+/// The fewest samples within `max_lag`. The limit can be too strict by up to one interval.
 const MARKS_IN_LIMIT: u32 = 8;
-/// The most positions: over an hour. A longer lag is measured as too short.
+/// The most samples that are kept: over an hour. A longer lag is underestimated.
 const MARKS: usize = 4096;
 
 /// The recent positions of the primary.
@@ -57,12 +57,12 @@ impl Marks {
         part.unwrap_or(INTERVAL).min(INTERVAL)
     }
 
-    /// Returns true if it is time for another position.
+    /// Returns true if the next sample is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.age(now).is_none_or(|age| age >= self.interval())
     }
 
-    /// Returns true if no position is within the limit.
+    /// Returns true if no sample is as recent as `max_lag`.
     pub(super) fn is_outdated(&self, now: Instant) -> bool {
         self.age(now).is_none_or(|age| age > self.max_lag)
     }
@@ -92,7 +92,8 @@ impl Marks {
         let Some((at, least)) = least.filter(|_| replica.position.history == self.history) else {
             return true;
         };
-        // The time of a replayed commit is proof too. After a quiet time, it is the only one.
+        // The time of the last replayed commit also shows that the replica is fresh. After a period
+        // without calls, it is the only way to show that.
         let primary_clock = least.time.saturating_add(now.duration_since(*at));
         replica.progress.lsn >= least.lsn
             || primary_clock.saturating_sub(replica.progress.time) <= self.max_lag

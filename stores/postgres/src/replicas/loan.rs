@@ -1,4 +1,4 @@
-//! A borrowed connection, and its way back to the pool.
+//! A checked-out connection, and the checks before it returns to the pool.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::driver::{Lent, ReplicaDriver};
 use super::orphans::{Orphans, WATCH_CONNECTION};
 use super::status::{QUERY, Status};
 
-/// How long a statement that was given up may take to end by itself.
+/// How long a cancelled statement may take to end by itself.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// The pool of one server.
@@ -52,13 +52,13 @@ impl<P: ReplicaDriver> Lender<P> {
     }
 }
 
-/// A borrowed connection that returns to its pool only after a good check.
+/// A borrowed connection that returns to its pool only after a successful status check.
 pub(super) struct Loan<C: 'static> {
     /// `None` only while this is dropped.
     lent: Option<Box<dyn Lent<C>>>,
     state: State,
     watch: Watch,
-    /// The right of a read to use the primary. It lasts as long as the read's statement.
+    /// The permit of a read on the primary. It is held as long as the read's statement runs.
     pub(super) slot: Option<OwnedSemaphorePermit>,
     orphans: Arc<Orphans>,
 }
@@ -102,7 +102,7 @@ impl<C> Loan<C> {
         Ok(status)
     }
 
-    /// Returns the connection for a closure. A good check must come first.
+    /// Returns the connection for a closure. A status check must have succeeded first.
     pub(super) async fn client(&mut self) -> &mut C {
         self.state = State::InUse;
         if self.watch == Watch::Off {
@@ -115,7 +115,7 @@ impl<C> Loan<C> {
         self.lent().connection()
     }
 
-    /// Ends a transaction in which the pool has lent this connection, and returns its fate.
+    /// Ends a transaction that was open at the checkout. Returns its outcome as text for the log.
     pub(super) async fn end_found_transaction(mut self) -> &'static str {
         self.state = State::Unfit;
         if !self.lent().leaks_transactions() {
@@ -132,9 +132,9 @@ impl<C> Loan<C> {
         self.state = State::Unfit;
     }
 
-    /// Waits for the statement of a closure that was given up, or closes the connection to end it.
-    /// Until then, the connection keeps its place in the pool. Otherwise each such call would add a
-    /// running statement to the server.
+    /// Waits for the statement of a cancelled closure, or closes the connection to end it. Until
+    /// then, the connection keeps its pool slot. Otherwise each cancelled call would add a running
+    /// statement to the server.
     async fn settle(mut self) {
         let (orphans, is_watched) = (Arc::clone(&self.orphans), self.watch == Watch::On);
         let mut check = pin!(self.status());

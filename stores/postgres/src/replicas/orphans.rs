@@ -1,8 +1,8 @@
-//! Decides when to close the connection of a statement whose call was given up.
+//! Decides when to close the connection of a statement whose call was cancelled.
 //!
-//! A closure has its own transactions, so a local `statement_timeout` cannot cover it. The server
-//! ends the statement when it finds the connection closed. No session is ended by its id, because
-//! behind a pooler it may serve another client.
+//! A closure has its own transactions, so a local `statement_timeout` does not apply to it. The
+//! server ends the statement when it finds the connection closed. No session is terminated by its
+//! id, because behind a pooler it may serve another client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::Error;
 use crate::driver::{BEGIN, Request, Source};
 use crate::server::within;
 
-/// How long a statement keeps its place in the pool if closing the connection would not end it.
+/// How long a statement keeps its pool slot if closing the connection would not end it.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The limit of one look for stalled commits, and the pause before the next.
+/// The timeout of one query for stalled commits, and the pause before the next.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Makes the session notice a closed connection during a statement, and returns the setting. Some
@@ -31,10 +31,10 @@ const STALLED: &str = "
 SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'SyncRep'
     AND query_start < clock_timestamp() - interval '100 ms' LIMIT 1";
 
-/// Watches the statements of one pool.
+/// Handles the cancelled statements of one pool.
 pub(super) struct Orphans {
     source: Arc<dyn Source>,
-    /// A busy server gets only one more connection.
+    /// Allows one query for stalled commits at a time, so a busy server gets one extra connection.
     looking: Mutex<()>,
 }
 

@@ -1,10 +1,10 @@
 //! Decides which server may serve a position.
 //!
 //! 1. A replica serves a position only in the same history, and only after it has replayed it.
-//! 2. A replica that the primary has left behind serves nothing.
+//! 2. A replica on an earlier timeline than the primary, or in another cluster, serves no reads.
 //! 3. A former primary is rejected only if a server has shown a later timeline. A position alone is
 //!    no proof, because it may be forged.
-//! 4. No rejection and no pause lasts for ever.
+//! 4. Every rejection and every pause expires.
 //! 5. A replica serves a new user only after this process has seen the primary's cluster.
 
 use std::time::Duration;
@@ -19,12 +19,13 @@ use super::status::{Role, Status};
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time for a check of a replica, including a new connection.
 pub(super) const CHECK: Duration = Duration::from_secs(10);
-/// How long a timeline of the primary excludes earlier ones. An operator may return to an earlier
-/// one on purpose.
+/// How long servers on an earlier timeline than the last known primary are rejected as primary.
+/// This expires, because an operator may return to an earlier timeline on purpose.
 const MEMORY: Duration = Duration::from_secs(60);
 /// How long reads wait for the primary's position, if no recent one is known.
 const SAMPLE_WAIT: Duration = Duration::from_secs(1);
-/// How long they do not wait after a failure. It covers the next attempt.
+/// After a failed query for the primary's position, reads do not wait for one for this long. It
+/// includes the time of the next attempt.
 const SAMPLE_FAILURE: Duration = CHECK.saturating_mul(2);
 
 /// The results of the last checks of all servers.
@@ -58,7 +59,7 @@ struct Replica {
     health: Health,
 }
 
-/// Why a read uses the primary. Of the reasons of several replicas, the greatest is counted.
+/// Why a read uses the primary. If replicas have different reasons, the latest variant counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     Unavailable,
@@ -140,7 +141,7 @@ impl Policy {
         }
     }
 
-    /// The same for a read that begins at `now`, so that the lag counts too.
+    /// Does the same as `admit_replica`, and also checks the lag for a read that begins at `now`.
     pub(super) fn admit_read(
         &self,
         status: Status,
@@ -156,7 +157,7 @@ impl Policy {
         }
     }
 
-    /// Returns true if a position of the primary is within the limit of the lag.
+    /// Returns true if the primary's position was sampled within `max_lag`.
     pub(super) fn knows_lag(&self, now: Instant) -> bool {
         !self.marks.is_outdated(now)
     }

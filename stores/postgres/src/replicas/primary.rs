@@ -1,4 +1,4 @@
-//! Lends connections to the primary, and keeps its position recent.
+//! Checks out connections to the primary, and samples its position.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl<P: ReplicaDriver> Primary<P> {
         }
     }
 
-    /// Waits for the right to read on the primary.
+    /// Waits for a permit to read on the primary.
     pub(super) async fn read_slot(&self) -> OwnedSemaphorePermit {
         match Arc::clone(&self.read_slots).acquire_owned().await {
             Ok(slot) => slot,
@@ -71,7 +71,8 @@ impl<P: ReplicaDriver> Primary<P> {
             let mut loan = operation.in_pool(self.pool.lend()).await?;
             let asked = Instant::now();
             let Ok(status) = timeout(SILENCE, loan.status()).await else {
-                // A silent connection does not count, because the caller may outwait a hang.
+                // An unresponsive connection does not count as a try, because the hang may end
+                // before the caller's timeout.
                 loan.close();
                 self.pool.borrower.sweep(RESPONDS);
                 continue;

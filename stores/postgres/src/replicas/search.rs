@@ -1,4 +1,4 @@
-//! Looks for a replica that has replayed a position.
+//! Searches for a replica that has replayed a position.
 
 use std::iter;
 use std::pin::{Pin, pin};
@@ -67,8 +67,8 @@ impl<P: ReplicaDriver> Search<P> {
         found.ok().flatten().ok_or(reason)
     }
 
-    /// Adds one replica after the other, whenever a check fails or is slow. Ends early if waiting
-    /// cannot help.
+    /// Checks the replicas, starting the next one whenever a check fails or is slow. Ends early if
+    /// waiting cannot help.
     async fn poll_replicas(
         self: &Arc<Self>,
         seen: Position,
@@ -123,7 +123,8 @@ impl<P: ReplicaDriver> Search<P> {
 
     async fn check(self: Arc<Self>, index: usize) -> Option<(Loan<P::Client>, Status)> {
         let (pool, began) = (self.pools.get(index)?, Instant::now());
-        // A later check would use its connection in vain, and delay the checks behind it.
+        // After `wait`, the read has left. A later check would waste a connection, and delay
+        // others.
         let Ok(lent) = timeout(self.wait, pool.lend()).await else {
             self.pause_and_probe(index);
             return None;
@@ -153,8 +154,8 @@ impl<P: ReplicaDriver> Search<P> {
         }
     }
 
-    /// Tries one connection after the other while a check is overdue, and closes the silent ones.
-    /// A firewall may have dropped all idle connections to a healthy replica.
+    /// Tries one connection after the other while a check is overdue, and closes the unresponsive
+    /// ones. A firewall may have dropped all idle connections to a healthy replica.
     async fn probe(self: Arc<Self>, index: usize, since: Instant) -> Option<()> {
         let (pool, limit) = (self.pools.get(index)?, self.wait.clamp(PROBE, REPLY));
         let is_needed = || self.policy().is_overdue(index, since).then_some(());

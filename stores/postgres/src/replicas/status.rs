@@ -1,4 +1,4 @@
-//! The role of a server, and its place in the log.
+//! The role of a server, and its position in the write-ahead log (WAL).
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ END";
 
 /// The bytes of the header of a WAL page, before alignment.
 const PAGE_HEADER: u64 = 20;
-/// The same for the first page of a segment.
+/// The bytes of the header of a segment's first page, before alignment.
 const SEGMENT_HEADER: u64 = 36;
 
 /// The state of a server at one moment.
@@ -57,7 +57,7 @@ pub(super) struct Status {
     pub(super) progress: Progress,
 }
 
-/// The place in the log that a primary has flushed, or that a replica has replayed.
+/// The WAL position that a primary has flushed, or that a replica has replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) lsn: u64,

@@ -24,12 +24,12 @@ const SLOW: Duration = Duration::from_millis(100);
 /// The log for a [`Runner`](mainstay_saga::Runner). All replicas share it.
 #[derive(Clone, Debug)]
 pub struct PostgresLog {
-    /// For the work of the runner. It has a reserve.
+    /// For the runner's own work. It may use a dedicated connection.
     server: Server,
     /// For reads and repairs that a caller asks for. It uses only that caller's connection.
     for_callers: Server,
     statements: Arc<Statements>,
-    /// True if the last claim of the oldest sagas found none. The next one then looks first.
+    /// True if the last claim of the oldest sagas found none. The next one then polls first.
     is_idle: Arc<Mutex<bool>>,
 }
 
@@ -119,7 +119,7 @@ impl PostgresLog {
         Call::new(&self.statements.stage, arguments)
     }
 
-    /// Writes a whole record, in a group or with the statement `alone`. Returns the written row.
+    /// Writes a whole record, in a batch or with the statement `alone`. Returns the written row.
     async fn write(
         &self,
         groups: &Groups,
@@ -166,7 +166,7 @@ impl PostgresLog {
     }
 
     /// Runs a claim. `among` selects the sagas, unless the statement takes the oldest of all. With
-    /// a `condition`, the claim follows only if a look finds that it may hold.
+    /// a `condition`, the claim runs only if a read-only poll finds that the condition may hold.
     async fn take(
         &self,
         sql: &str,
@@ -400,7 +400,7 @@ async fn write_on(
     commit(connection, sql, &parameters).await
 }
 
-/// Returns the parameters of [`write_on`] as the values of a group's member.
+/// Returns the parameters of [`write_on`] as the values for a batch.
 fn values(record: &Record, due_in: Duration) -> Vec<Value> {
     let text = |text: &str| Value::Text(Some(text.to_owned()));
     let bytes = |bytes: &[u8]| Value::Bytes(Some(bytes.to_vec()));
@@ -451,7 +451,7 @@ const fn label(status: Status) -> &'static str {
     }
 }
 
-/// No value fails this, so a row that was changed by hand stops no other saga.
+/// Accepts any value in a column, so a row that was changed by hand stops no other saga.
 fn read_row(row: &Row) -> Result<Record, Error> {
     let number = |column| Ok::<u32, Error>(row.get::<i64>(column)?.try_into().unwrap_or(u32::MAX));
     let stored: &str = row.get("status")?;

@@ -1,7 +1,8 @@
 //! The SQL of sagas and barriers.
 //!
-//! The planner has no choice, whatever its statistics say. A statement about one saga has no
-//! condition on the status, so only the primary key fits. The others need the order of their index.
+//! Each statement allows only one plan, whatever the planner's statistics are. A statement about
+//! one saga has no condition on the status, so only the primary key fits. The others need the order
+//! of their index.
 
 use std::time::Duration;
 
@@ -81,7 +82,7 @@ impl Statements {
         }
     }
 
-    /// Returns the condition of a look: [`OLDEST`] would find a saga.
+    /// Returns the condition that an idle runner polls for: [`OLDEST`] would find a saga.
     pub(super) fn is_due(&self, name: &str, version: u32) -> String {
         let sagas = &self.sagas;
         let name = literal(name);
@@ -93,8 +94,8 @@ impl Statements {
     }
 }
 
-/// Writes a known row again. A transaction that writes nothing waits for no standby, and the row
-/// may be from a commit that the standby has never confirmed.
+/// Creates a saga, or rewrites its existing row unchanged. A transaction that writes nothing waits
+/// for no standby, and the row may be from a commit that the standby has never confirmed.
 const CREATE: &str = "
 INSERT INTO mainstay.sagas AS known ({columns}, data, due)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, clock_timestamp() + $11 * interval '1 microsecond')
@@ -108,11 +109,11 @@ UPDATE mainstay.sagas SET revision = $5 + 1, status = $6, claims = $7, step = $8
 WHERE name = $1 AND id = $2 AND version = $3 AND fingerprint = $4 AND revision IN ($5, $5 + 1)
 RETURNING name, id, revision, {standby}";
 
-/// The records of a group. Each parameter of [`CREATE`] is an array.
+/// The records of a batch. Each parameter of [`CREATE`] is an array.
 const RECORDS: &str = "unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) WITH ORDINALITY
     AS w ({columns}, data, due_in, place)";
 
-/// Creates the new sagas of a group. The order keeps two groups from a deadlock.
+/// Creates the new sagas of a batch. The sorting prevents a deadlock between two batches.
 const CREATE_MANY: &str = "
 WITH wanted AS MATERIALIZED (
     SELECT * FROM {records}
@@ -126,7 +127,7 @@ WITH wanted AS MATERIALIZED (
 SELECT w.place, c.*, 0::float8 AS overdue, {standby}
 FROM created c JOIN wanted w ON w.id = c.id AND w.name = c.name";
 
-/// Does [`SAVE`] for a group. It leaves out a saga that a transaction has locked.
+/// Does [`SAVE`] for a batch. It skips a saga that a transaction has locked.
 const SAVE_MANY: &str = "
 WITH held AS MATERIALIZED (
     SELECT w.* FROM {records}, LATERAL (

@@ -65,7 +65,7 @@ async fn message_arrives_as_it_was_staged() {
     assert_eq!(found.unwrap().message(), &Message::new("", ""));
 }
 
-/// The number of a message is drawn before its transaction commits. A cursor would skip it.
+/// A message gets its number before its transaction commits. A cursor would skip it.
 #[tokio::test]
 async fn message_that_commits_late_is_not_skipped() {
     let Some(fixture) = Fixture::new().await else {
@@ -104,7 +104,7 @@ async fn staging_wakes_the_relay_of_the_same_process() {
     let received = Received::default();
     let config = quick().poll_interval(Duration::from_secs(3600));
     let _relay = received.accepting(&fixture.outbox, config);
-    // Until the relay waits for the whole interval, which takes 20 empty looks.
+    // Until the relay waits for the whole interval, which takes 20 empty polls.
     for count in 1..=3 {
         a_while().await;
         let began = Stopwatch::start();

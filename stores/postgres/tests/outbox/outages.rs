@@ -56,7 +56,7 @@ async fn first_delivery_ends_the_waits_of_an_outage() {
         fixture.commit([Message::new("t", "new")]).await;
         eventually(async || fixture.count("messages", "state = 1").await == delivered).await;
     }
-    // A message that fails for itself gets one early attempt.
+    // A message that fails for its own reason gets one early attempt.
     let poisoned = async || {
         fixture
             .count("messages", "payload = 'poison' AND attempts = 7")

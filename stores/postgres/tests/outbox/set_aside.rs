@@ -109,7 +109,7 @@ async fn permanent_failure_sets_aside_at_once() {
     assert_eq!(bad[0].attempts(), 1);
 }
 
-/// An open circuit says nothing about the message.
+/// An open circuit is not a fault of the message.
 #[tokio::test]
 async fn rejections_of_layers_are_not_attempts() {
     let Some(fixture) = Fixture::new().await else {
@@ -132,8 +132,8 @@ async fn rejections_of_layers_are_not_attempts() {
     assert_eq!(attempts, Some(1));
 }
 
-/// An attempt counts when it begins, because a relay that ends cannot count it. Messages that were
-/// claimed together with the guilty one do not use up theirs.
+/// An attempt counts when it begins, because a relay that crashes cannot count it. Other messages
+/// of the same claim do not use up their attempts.
 #[tokio::test]
 async fn only_the_message_that_ends_relays_is_set_aside() {
     let Some(fixture) = Fixture::new().await else {

@@ -1,4 +1,4 @@
-//! Statements whose call was given up.
+//! Statements whose call was cancelled.
 
 use std::net::SocketAddr;
 use std::time::Duration;

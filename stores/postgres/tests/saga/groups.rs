@@ -1,6 +1,6 @@
-//! Writes that wait for a connection together share a commit, and each gets its own result.
+//! Writes that wait for a connection together form a batch, and each gets its own result.
 //!
-//! `join_all` polls all writes before the first asks for its connection, so they form one group.
+//! `join_all` polls all writes before the first asks for its connection, so they form one batch.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ async fn sagas_of_a_group_share_commits_and_keep_their_values() {
         ("sqlx", PostgresLog::new(&sqlx)),
     ] {
         let commits = commits("sagas", &format!("id LIKE '{prefix}%'"));
-        // More than fit into one group, and one record that is too large for any.
+        // More than fit into one batch, and one record that is too large for any.
         let mut records = records(&log, prefix, 70);
         records[3].data = vec![7; 20_000];
         for (created, record) in create_all(&log, &records).await.into_iter().zip(&records) {
@@ -95,7 +95,7 @@ async fn known_stale_and_invalid_records_affect_only_themselves() {
     let log = PostgresLog::new(&database);
     let first = records(&log, "order", 4);
     log.create(&first[0], HOUR).await.unwrap();
-    // The same ids with other revisions: one saga exists, and the others start twice in the group.
+    // The same ids with other revisions: one saga exists, and the others start twice in the batch.
     let twice = [&first[1..], &records(&log, "order", 4)].concat();
     for (created, record) in create_all(&log, &twice).await.into_iter().zip(&twice) {
         let stored = log.get("checkout", &record.id).await.unwrap();
@@ -171,7 +171,7 @@ async fn member_whose_group_waits_for_a_standby_times_out() {
     let mut member = Box::pin(log.create(&records[1], HOUR));
     assert!(poll!(&mut leader).is_pending());
     assert!(poll!(&mut member).is_pending());
-    // A write that is given up lets the log notice the stall.
+    // A cancelled write lets the log notice the stall.
     let given_up = async {
         eventually(async || count(&admin, WAITING).await == 1).await;
         tokio::select! {

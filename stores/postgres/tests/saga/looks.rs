@@ -1,4 +1,4 @@
-//! A look for work keeps the promises of the transaction that it spares.
+//! An idle poll has the same guarantees as the transaction that it replaces.
 
 use std::future::{pending, ready};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::{LEVELS, config, count, empty, eventually, server, spawn, sqlx_pool};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Returns a log whose next claim looks first.
+/// Returns a log whose next claim polls first.
 async fn idle_log(pool: impl Driver) -> PostgresLog {
     let log = PostgresLog::new(&Database::new(pool));
     assert_eq!(claim(&log).await.unwrap(), 0);
@@ -55,7 +55,7 @@ async fn look_finds_work_at_each_level_and_leaves_no_setting() {
         }
         assert_eq!(count(&pool.get().await.unwrap(), CHANGED).await, changed);
     }
-    // The name is a literal of the look.
+    // The name is a literal in the poll's SQL.
     let odd = log.claim("it's \\ $1 mainstay.sagas", 1, HOUR, 1).await;
     assert!(odd.unwrap().is_empty());
 }
@@ -162,7 +162,7 @@ async fn looks_of_a_runner_find_the_messages_of_a_resting_relay() {
     }
 }
 
-/// A healthy service drops operations too: a renewal whose handler has ended, or a look at a lease.
+/// A healthy service drops operations too: a renewal whose handler has ended, or a lease's poll.
 #[tokio::test]
 async fn dropped_operations_cause_no_warning_of_sqlx() {
     let Some((postgres, _)) = server(&[]).await else {

@@ -1,4 +1,4 @@
-//! Operations that were given up do not pile up on the server, and block no key.
+//! Cancelled operations do not pile up on the server, and block no key.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{claim, count, duplicate, eventually, sqlx_pool, stall};
 const WAITING: &str = "pg_stat_activity WHERE wait_event_type = 'Lock'";
 const STALLED: &str = "pg_stat_activity WHERE wait_event = 'SyncRep'";
 
-/// Gives up claims for three seconds. Returns the largest number of `rows` meanwhile.
+/// Starts and cancels claims for three seconds. Returns the largest number of `rows` meanwhile.
 async fn give_up<P: Driver>(store: &PostgresStore<P>, admin: &Client, rows: &str) -> i64 {
     let mut most = 0;
     for _ in 0..20 {

@@ -1,4 +1,4 @@
-//! A pool comes back after slow logins and silent connections, and a timeout names its cause.
+//! A pool recovers from slow connection attempts and dead connections. A timeout names its cause.
 
 use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -53,7 +53,7 @@ async fn login_outlasts_its_caller_and_joins_the_pool() {
     check(sqlx_pool(route.address(), 1), &route).await;
 }
 
-/// Otherwise each claim of a full queue would use its connection in vain, and the queue would stay.
+/// Otherwise each claim of a full queue would waste its connection, and the queue would stay full.
 #[tokio::test]
 async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
     let Some(postgres) = Postgres::start().await else {
@@ -137,7 +137,7 @@ async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
     .await;
 }
 
-/// The wait is longer than the limit for a silent login, and the user's queue never gets shorter.
+/// The wait is longer than the timeout of a stalled checkout, and the queue never gets shorter.
 #[tokio::test]
 async fn operations_keep_their_place_among_the_users_queries() {
     async fn check<F>(pool: impl Driver, query: impl Fn() -> F)

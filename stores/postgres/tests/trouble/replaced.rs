@@ -53,7 +53,7 @@ async fn second_host_is_reached_if_the_first_is_lost() {
     join_all([1, 8].map(async |size| {
         let pool = patient_pool(hosts.parse().unwrap(), size);
         let store = PostgresStore::new(&Database::new(pool.clone()));
-        // One login after the other would take 48 s.
+        // One connection attempt after the other would take 48 s.
         eventually(async || serves(&store, 2 * size).await && pool.status().size == size).await;
     }))
     .await;

@@ -115,7 +115,7 @@ async fn keys_leases_and_messages_stay_with_their_tenant() {
     assert_eq!(delivery.unwrap().unwrap().id(), staged.unwrap());
 }
 
-/// The reserve of the log has not passed the caller's hooks.
+/// The log's dedicated connection was not set up by the caller's hooks.
 #[tokio::test]
 async fn caller_reads_sagas_only_on_a_connection_of_the_pool() {
     let Some(postgres) = Postgres::start().await else {

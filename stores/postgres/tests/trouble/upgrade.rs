@@ -76,7 +76,7 @@ async fn share_keys(old: &Client, database: &Database) {
         (&HOUR as _, Type::INT8),
         (&true as _, Type::BOOL),
     ];
-    // The row of the key has lapsed and expired, and only the renewal is alive.
+    // The lease and the retention in the key's row have expired. Only the renewal is valid.
     store.claim(&claim).await.unwrap();
     assert_eq!(store.renew(&claim).await.unwrap(), Fenced::Applied);
     let lapse = "UPDATE mainstay.idempotency SET lease_until = now(), expires_at = now()";
