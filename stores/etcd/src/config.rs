@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay::ConfigError;
 use mainstay::coordination::{BootClock, Clock, NodeId, Timing, TimingConfig};
 
-/// The shortest ttl. etcd counts whole seconds and looks for expired leases twice a second.
+/// The shortest ttl. etcd counts whole seconds and checks for expired leases twice a second.
 const LEAST_TTL: Duration = Duration::from_secs(1);
 
 /// Settings of a lock in etcd. All its nodes, fences and observers must use the same prefix.

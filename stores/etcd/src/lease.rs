@@ -87,7 +87,8 @@ impl EtcdLease {
         let floor = floor.max(self.high);
         let offset = raised(found.offset.value, found.revision, floor);
         self.record.offset = offset.ok_or(AcquireError::Exhausted)?;
-        // An id of its own makes each request repeatable, and the lease can always be revoked.
+        // With an id that the client chose, each request is safe to retry, and the lease can always
+        // be revoked.
         let lease = i64::try_from(Rng::thread().bits() >> 1u32)
             .unwrap_or(1)
             .max(1);
@@ -102,7 +103,7 @@ impl EtcdLease {
                 term.map(|(token, _)| *token).ok_or(AcquireError::Exhausted)
             }
             _ => {
-                // If this fails, the next attempt repeats it.
+                // If this fails, the next attempt revokes the lease.
                 self.revoke().await.ok();
                 Err(self.taken(&state))
             }

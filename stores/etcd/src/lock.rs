@@ -79,7 +79,7 @@ impl Lock {
         self.state(&self.requests.repeat("read", send).await?)
     }
 
-    /// Creates an etcd lease with this id. Repetitions find the lease of the first request.
+    /// Creates an etcd lease with this id. A duplicate request finds the lease of the first one.
     pub(crate) async fn grant(&self, lease: i64, seconds: i64) -> Result<(), Error> {
         let send = move |mut client: Client| async move {
             let options = LeaseGrantOptions::new().with_id(lease);
@@ -91,8 +91,8 @@ impl Lock {
         self.requests.repeat("grant", send).await
     }
 
-    /// Takes the lock if it is free and if `seen` is still the offset. Returns the state after
-    /// that. It has this lease if the lock was taken, even if an earlier request has done it.
+    /// Takes the lock if it is free and if `seen` is still the offset. Returns the resulting state.
+    /// Its holder has `lease` if this request or an earlier duplicate has taken the lock.
     pub(crate) async fn take(
         &self,
         lease: i64,
@@ -118,7 +118,7 @@ impl Lock {
         self.state(&self.requests.repeat("take", send).await?)
     }
 
-    /// Keeps the lease, and returns true if the lock still belongs to this term.
+    /// Renews the lease, and returns true if the lock still belongs to this term.
     pub(crate) async fn keep(&self, lease: i64, token: FencingToken) -> Result<bool, Error> {
         let send = |mut client: Client| {
             let key = Arc::clone(&self.key);

@@ -1,4 +1,4 @@
-//! Gets a new token when etcd rejects the old one, or does not respond to it.
+//! Gets a new auth token when etcd rejects the old one, or does not respond.
 //!
 //! The client does this only for an invalid token, and only with `with_auto_token_refresh`. But any
 //! change of a user or a role also outdates all JSON web tokens. And a simple token contains an
@@ -13,34 +13,34 @@ use tokio::time::{Instant, timeout};
 
 use crate::error::is;
 
-/// The limit of a login. etcd needs about a tenth of a second to check a password.
+/// The timeout of an authentication. etcd needs about a tenth of a second to check a password.
 const LIMIT: Duration = Duration::from_secs(5);
-/// After a failed login, requests fail for this long without another one.
+/// After a failed authentication, requests fail for this long without a new one.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The first and the longest pause between two logins that silence has caused. The pause doubles
-/// while etcd stays silent, because logins add to the load of a server that is only slow.
+/// The first and the longest pause between two authentications that timeouts have triggered. It
+/// doubles while etcd does not respond, because they add to the load of a server that is only slow.
 const SILENT_PAUSE: Duration = Duration::from_secs(3);
 const SILENT_PAUSE_MAX: Duration = Duration::from_secs(48);
 
-/// The logins of one lock. Clones share them.
+/// Renews the auth token of one lock's client. Clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct Login {
-    /// Requests that were sent before this time need no further login.
+    /// Requests that were sent before this time trigger no further authentication.
     covers: Arc<Mutex<Option<Instant>>>,
     silence: Arc<std::sync::Mutex<Silence>>,
 }
 
-/// The logins that silence has caused.
+/// The backoff between authentications that timeouts have triggered.
 #[derive(Debug, Default)]
 struct Silence {
-    /// The end of the last login, or its latest end while it runs.
+    /// The end of the last authentication, or its deadline while it runs.
     last_login: Option<Instant>,
-    /// `None` after a response or an error. A restore causes one, because it restarts etcd.
+    /// `None` after a response or an error. A restore causes an error, because it restarts etcd.
     pause: Option<Duration>,
 }
 
 impl Silence {
-    /// Returns true if a login is due, and records its start.
+    /// Returns true if an authentication is due, and records its start.
     fn starts_login(&mut self, now: Instant) -> bool {
         let pause = self.pause.unwrap_or(SILENT_PAUSE);
         let is_over = |last| now.saturating_duration_since(last) >= pause;
@@ -55,8 +55,8 @@ impl Silence {
 }
 
 impl Login {
-    /// Returns the response to `request`. If etcd rejects the token, logs in and sends `again`.
-    /// This is safe for any request, because a rejected request has no effect.
+    /// Returns the response to `request`. If etcd rejects the token, authenticates and sends
+    /// `again`. This is safe for any request, because a rejected request has no effect.
     pub(crate) async fn around<T, F>(self, client: Client, request: F, again: F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -68,7 +68,7 @@ impl Login {
         }
         match response {
             Err(error) if is_outdated(&error) => {
-                // In a task, so that the login ends even if it takes longer than a request may.
+                // In a task, so that the authentication completes even if the request times out.
                 let login = tokio::spawn(self.log_in(client, sent_at));
                 login.await.unwrap_or(Err(error))?;
                 again.await
@@ -77,7 +77,7 @@ impl Login {
         }
     }
 
-    /// Logs in after a request got no response. Without a user, the client sends nothing for this.
+    /// Authenticates again after a request got no response. Without a user, this sends nothing.
     pub(crate) fn after_silence(&self, client: &Client) {
         let now = Instant::now();
         if self.silence().starts_login(now) {
@@ -95,7 +95,7 @@ impl Login {
     }
 
     async fn log_in(self, client: Client, sent_at: Instant) -> Result<(), Error> {
-        // The lock makes concurrent requests wait for one login. `LIMIT` bounds their wait.
+        // Concurrent requests wait here for one authentication. `LIMIT` bounds their wait.
         let mut covers = self.covers.lock().await;
         if covers.is_some_and(|covers| sent_at <= covers) {
             return Ok(());

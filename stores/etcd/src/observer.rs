@@ -47,7 +47,7 @@ impl Leader {
 #[derive(Debug)]
 pub struct Observer {
     lock: Lock,
-    /// How long to trust a silent watch. Its member of the cluster may hang.
+    /// How long to trust a watch without events. Its member of the cluster may hang.
     recheck: Duration,
     leader: Option<Leader>,
     /// False before the first response.

@@ -24,8 +24,8 @@ pub(crate) struct Requests {
     login: Login,
     name: Name,
     ttl: Duration,
-    /// Replaces a shorter [`patience`](Self::patience), so that a slow or failing etcd gets fewer
-    /// duplicates.
+    /// The adaptive delay before a hedged request. It replaces a shorter
+    /// [`patience`](Self::patience), so that a slow or failing etcd gets fewer duplicates.
     backoff: Arc<Mutex<Duration>>,
     /// The longest backoff after a failed request.
     backoff_max: Duration,
@@ -52,18 +52,18 @@ impl Requests {
         self
     }
 
-    /// How long a request may take that can be repeated. Several of them fit into a lease.
+    /// Returns the timeout of a hedged request. Several of them fit into a lease.
     fn limit(&self) -> Duration {
         self.ttl.checked_div(4).unwrap_or_default()
     }
 
-    /// How long to wait for a healthy etcd before a request is sent again.
+    /// Returns how long to wait for a healthy etcd before a request is sent again.
     pub(crate) fn patience(&self) -> Duration {
         self.ttl.checked_div(20).unwrap_or_default()
     }
 
-    /// Sends a request that may take effect twice. If no response arrives soon, sends it again,
-    /// possibly to another member of the cluster, and still accepts a response to the first one.
+    /// Sends a request that is safe to apply twice, with hedging. If no response arrives soon,
+    /// sends it again, possibly to another member of the cluster, and takes the first success.
     pub(crate) async fn repeat<T, F>(
         &self,
         kind: &'static str,
@@ -93,7 +93,7 @@ impl Requests {
             *self.backoff() = took.saturating_mul(2).min(limit);
             return Ok(response);
         }
-        // It grows slowly, because a term depends on the duplicates if one member hangs.
+        // The backoff grows slowly, because renewals depend on hedged requests if one member hangs.
         let is_silent = !running.is_empty();
         let longest = if is_silent {
             limit.mul_f32(0.55)

@@ -1,8 +1,8 @@
 //! A key as a source of the settings of a registry.
 //!
 //! Values come only from linearizable reads, one after another. The watch only starts a read early.
-//! So a stale member cannot bring an old value back, and no revision is kept that a compaction or a
-//! restore could make wrong.
+//! So a lagging member cannot bring an old value back, and no revision is kept that a compaction or
+//! a restore could make wrong.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,15 +24,15 @@ const PERIOD: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_millis(400);
 /// The longest time between two attempts in an outage. The first success comes within one period.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
-/// The longest pause before another attempt at the first login.
+/// The longest pause between two attempts to create the client.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The lease for which [`Requests`] has this patience. A read may then take 2 s.
+/// The ttl from which [`Requests`] derives the delay [`PATIENCE`]. A read may then take 2 s.
 const TTL: Duration = PATIENCE.saturating_mul(20);
 /// The limit of a TCP connect. The kernel would send a lost SYN again only after 1 s, then 2 s.
 const CONNECT: Duration = Duration::from_millis(750);
-/// The silence before a ping, and the wait for its response. Then the connection is replaced.
+/// The idle time before a keep-alive ping, and its timeout. Then the connection is replaced.
 const SILENCE: Duration = Duration::from_secs(1);
-/// The limit of the first login, as for later ones.
+/// The timeout of the first authentication. Later ones have the same.
 const LOGIN: Duration = Duration::from_secs(5);
 /// The start waits this long for etcd.
 const START: Duration = Duration::from_secs(2);
@@ -53,8 +53,8 @@ pub struct SettingsWatch {
 impl SettingsWatch {
     /// Applies the value of `key`, and watches it until the result is dropped.
     ///
-    /// It waits up to 2 s for the first value, or up to 7 s with a password. If etcd is away or the
-    /// value is wrong, it logs a warning and still returns the watch.
+    /// It waits up to 2 s for the first value, or up to 7 s with a password. If etcd is unreachable
+    /// or the value is invalid, it logs a warning and still returns the watch.
     ///
     /// The watch has a client of its own. It takes TLS and the user from `options`, and replaces
     /// their connect timeout, keep-alive and `require_leader`.

@@ -19,7 +19,7 @@ use crate::rival::Rival;
 use crate::{Error, KubernetesConfig};
 
 /// The most writes of one operation. One may conflict with a late write of this store, and one with
-/// a new label.
+/// another program's change of a label.
 const WRITES: usize = 3;
 
 /// The lease of one resource, kept in a Lease of Kubernetes.
@@ -34,7 +34,7 @@ pub struct KubernetesLease {
     /// The last Lease with this store's identity that was sent or received. If the response was
     /// lost, this has the version that the write replaces.
     written: Option<Lease>,
-    /// The highest token that this store has seen. A deleted Lease loses its own.
+    /// The highest token that this store has seen. Deleting the Lease loses the token stored in it.
     high: Option<FencingToken>,
     /// True if the last attempt to acquire the lease ended with an error.
     is_failing: bool,
@@ -135,7 +135,7 @@ impl KubernetesLease {
 
     /// Returns the time for which another holder still blocks `lease`.
     fn observe(&mut self, lease: &Lease) -> Option<Duration> {
-        // The last token is not kept, so that an operator can repair the annotation.
+        // The largest possible token is not remembered, so an operator can repair the annotation.
         let token = record::token(lease)
             .unwrap_or_default()
             .filter(|token| token.next().is_some());
@@ -191,7 +191,7 @@ impl KubernetesLease {
     }
 
     /// Returns the time until the next attempt, after one that began at `requested` has failed. A
-    /// failing server gets half of the usual attempts, and then a quarter.
+    /// failing server gets half of the usual rate of attempts, and then a quarter.
     fn back_off(&mut self, requested: Moment) -> Duration {
         let intervals = if self.is_failing { 4 } else { 2 };
         self.is_failing = true;
@@ -280,7 +280,7 @@ impl LeaseStore for KubernetesLease {
         }
     }
 
-    /// A name in the Lease is not enough, because the Lease keeps the name of a dead holder.
+    /// Returns true only if the holder was seen to write. The Lease keeps a dead holder's name.
     fn found_leader(&self) -> bool {
         self.rival.is_alive()
     }

@@ -79,7 +79,7 @@ impl Requests {
         }
     }
 
-    /// Sends each request that a term needs, and stores nothing.
+    /// Sends each request that a term needs as a dry run, which stores nothing.
     pub(crate) async fn rehearse(&self) -> Result<(), Error> {
         let params = PostParams {
             dry_run: true,

@@ -7,9 +7,9 @@
 //! - I3: a deletion is not a release. The holder may have renewed the Lease just before, and still
 //!   leads. So the deletion counts as one last renewal. A release keeps the token, so a free Lease
 //!   with a smaller token was replaced or restored. That counts as a deletion.
-//! - I4: a holder is alive only if this process has watched it write. A campaign that does not wait
-//!   ends then. If it ended at the first read, short-lived processes would never replace a dead
-//!   holder.
+//! - I4: a holder counts as alive only if this process has seen it write. A campaign that does not
+//!   wait ends only then. If it ended at the first read, short-lived processes would never replace
+//!   a dead holder.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Rival {
         };
         let until = match &self.state {
             State::None => return None,
-            // Blocks one attempt. A job that the holder has just finished must not run again.
+            // Blocks one attempt. A task that the holder has just finished must not run again.
             State::Released => return Some(Duration::ZERO),
             State::Holding(seen) => seen.since.after(seen.duration),
             State::Deleted { until } => *until,
@@ -78,7 +78,7 @@ impl Rival {
         (now < until).then(|| until.since(now))
     }
 
-    /// I4.
+    /// Returns true if this process has seen the holder write (I4).
     pub(crate) fn is_alive(&self) -> bool {
         match &self.state {
             State::Holding(seen) => seen.is_alive,
@@ -94,7 +94,7 @@ impl Rival {
 }
 
 impl State {
-    /// I2.
+    /// Returns the state after reading a Lease that another process holds (I2).
     fn held(self, found: &Lease, settings: &Settings, now: Moment, is_watching: bool) -> Self {
         match self {
             Self::Holding(seen) if seen.uid == found.metadata.uid && seen.spec == found.spec => {
@@ -111,7 +111,7 @@ impl State {
         }
     }
 
-    /// I3, I4.
+    /// Returns the state after reading a free Lease (I3, I4).
     fn freed(self, found: &Lease, now: Moment, is_watching: bool) -> Self {
         match self {
             Self::Holding(seen) if seen.is_erased_in(found) => Self::Deleted {
@@ -125,7 +125,7 @@ impl State {
 }
 
 impl Sighting {
-    /// I3.
+    /// Returns true if `found` shows that this Lease was deleted, replaced or restored (I3).
     fn is_erased_in(&self, found: &Lease) -> bool {
         self.uid != found.metadata.uid || record::token(found).is_ok_and(|token| token < self.token)
     }

@@ -2,7 +2,7 @@
 //!
 //! `WAIT` blocks its connection until the replicas have confirmed all earlier writes of that
 //! connection. With one for each write, a connection would carry one write for each round trip to
-//! the replicas. So writes collect in a lane while its last batch is waiting.
+//! the replicas. So writes collect in a queue, called a lane, while its last batch is waiting.
 //!
 //! A batch is one pipeline, so its writes and its `WAIT` use the same connection to the same node.
 
@@ -164,7 +164,7 @@ impl Batches {
     ) -> Result<Vec<Value>, RedisError> {
         let count = pipeline.len();
         if let (Some(slots), Some(slot)) = (&self.slots, lane) {
-            // The usual way rejects a pipeline with several slots, even if one node has them all.
+            // `req_packed_commands` rejects a pipeline with several slots, even on one node.
             let node = slots::primary_of(slot);
             let mut cluster = slots.cluster.clone();
             return cluster.route_pipeline(pipeline, 0, count, node).await;
@@ -214,7 +214,7 @@ impl LaneSender {
     }
 }
 
-/// A task that ends with its runtime must not leave a lane behind that no task sends.
+/// Removes the lane if the task ends with its runtime. No task would send that lane's writes.
 impl Drop for LaneSender {
     fn drop(&mut self) {
         if !self.is_done {

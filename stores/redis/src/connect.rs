@@ -30,7 +30,7 @@ pub async fn connect(server: impl IntoConnectionInfo) -> RedisResult<ConnectionM
     client
         .get_connection_manager_with_config(config.clone())
         .await?;
-    // A manager that gives up after a rejected login never connects again.
+    // A manager that has used up its retries on a rejected password never connects again.
     let config = config
         .set_number_of_retries(usize::MAX)
         .set_response_timeout(None);

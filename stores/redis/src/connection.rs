@@ -1,4 +1,4 @@
-//! A connection that finds its server again.
+//! A connection that reconnects after a failure or a failover.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -31,7 +31,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 ///
 /// It looks the server up and connects again:
 ///
-/// - if the connection breaks, until a login succeeds;
+/// - if the connection breaks, until an attempt to connect succeeds;
 /// - if the server has become a replica;
 /// - if the server has not responded to any request for 3 s.
 ///
@@ -93,7 +93,7 @@ impl RedisConnection {
     /// Connects to the primary that the Sentinels return, and follows its failovers. Requests wait
     /// while a replica is being promoted.
     ///
-    /// `primary` has the login and the database, and its host is the name of the primary in
+    /// `primary` has the credentials and the database, and its host is the name of the primary in
     /// Sentinel: `redis://billing:password@keys/2`. List all Sentinels, because each can start a
     /// failover.
     ///
@@ -164,7 +164,7 @@ impl RedisConnection {
                     return Ok(link);
                 }
                 State::Down(error) => return Err(error),
-                // The limit is for a task that has ended with its runtime.
+                // The timeout applies if the connecting task has ended with its runtime.
                 State::Connecting => match timeout(ATTEMPT, changes.changed()).await {
                     Ok(_) => {}
                     Err(_) => return Err(timed_out()),
@@ -178,7 +178,7 @@ impl RedisConnection {
         sentinels.is_some_and(|sentinels| !sentinels.is_primary(&link.address))
     }
 
-    /// Fails `request` as soon as Sentinel replaces its server, whose confirmation is then void.
+    /// Fails `request` as soon as Sentinel replaces its server, because a write there may be lost.
     async fn unless_deposed<T>(
         &self,
         link: &Link,
@@ -202,7 +202,8 @@ impl RedisConnection {
         .await
     }
 
-    /// Replaces the link if the response shows that it is of no more use.
+    /// Replaces the connection if the response shows that it is broken, is not authenticated, or
+    /// leads to a replica.
     fn observe(&self, link: &Arc<Link>, response: Result<&[Value], &RedisError>) {
         *link.silence() = None;
         let is_lost = match response {
@@ -307,7 +308,7 @@ impl Drop for Task {
     }
 }
 
-/// Replaces each link that has failed or is silent.
+/// Replaces the connection whenever it has failed or is unresponsive.
 async fn keep_connected<R>(
     state: watch::Sender<State>,
     mut address: ConnectionAddr,
@@ -329,7 +330,7 @@ async fn keep_connected<R>(
                     let old = std::mem::replace(&mut address, link.address.clone());
                     tracing::warn!(target: "mainstay", %old, new = %address, "the Redis primary has changed");
                 }
-                // Requests on a silent link go on waiting, because its server may only be slow.
+                // Requests on the old connection keep waiting, because its server may only be slow.
                 state.send_replace(State::Up(link));
                 pause = PAUSE_MIN;
             }

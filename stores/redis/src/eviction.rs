@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(300);
 /// The limit of a check, and the time until the next one if it has not found the policy.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Checks the server with the first request, and later now and then.
+/// Checks the server's eviction policy at the first request, and then periodically.
 #[derive(Debug)]
 pub(crate) struct EvictionWatch {
     prefix: Arc<str>,

@@ -1,18 +1,18 @@
-//! Limits how often some work starts.
+//! Enforces a minimum time between two starts of a background action.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time before which some work must not start again.
+/// The time before which the action must not start again.
 #[derive(Debug, Default)]
 pub(crate) struct Interval(Mutex<Option<Instant>>);
 
 impl Interval {
-    /// Starts an interval of this length, and returns true, if the last one is over.
+    /// If the last interval is over, starts one of this length and returns true.
     pub(crate) fn start(&self, now: Instant, length: Duration) -> bool {
-        // Another request is looking at the same time.
+        // Another request is checking at the same time.
         let Ok(mut ends) = self.0.try_lock() else {
             return false;
         };

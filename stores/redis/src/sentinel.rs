@@ -1,4 +1,4 @@
-//! Asks each Sentinel for the primary, again and again.
+//! Polls each Sentinel for the address of the primary.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,7 +17,7 @@ use crate::connect::{timed_out, tuned};
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(250);
-/// The limit of one request, with its login.
+/// The timeout of one request, including the time to connect.
 const REQUEST: Duration = Duration::from_secs(3);
 
 /// The Sentinels of one primary. Their tasks end when this is dropped.
@@ -119,7 +119,8 @@ impl Watcher {
                 let sentinel = self.client.get_connection_info().addr();
                 let error = mainstay::telemetry::without_secrets(error);
                 tracing::warn!(target: "mainstay", %sentinel, %error, "a Sentinel does not return the primary");
-                // Its epoch stays, so that a Sentinel that lags cannot lead back to an old primary.
+                // The last epoch is kept, so that a lagging Sentinel cannot bring back an old
+                // primary.
                 if let Some(report) = &mut last {
                     report.is_promoting = false;
                 }
@@ -169,7 +170,7 @@ impl Watcher {
         (*host, *port) = address;
         let field = |name: &str| fields.get(name).map_or("", String::as_str);
         let is_promoting = match field("failover-state") {
-            // A Sentinel that still needs votes may be the only one that misses the primary.
+            // A Sentinel that still needs votes may be the only one that cannot reach the primary.
             "wait_start" => !field("flags").contains("o_down"),
             "select_slave" | "send_slaveof_noone" | "wait_promotion" => true,
             _ => false,

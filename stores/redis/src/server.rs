@@ -20,7 +20,7 @@ use crate::silence::SilenceWatch;
 use crate::slots::Slots;
 use crate::{Error, RedisConfig};
 
-/// The limit of the requests that no layer limits.
+/// The timeout of requests that do not run under a layer's own timeout.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The shortest time between two attempts to leave a server that has become a replica.
 const LEAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,7 +76,8 @@ impl<C: Connection> Server<C> {
         self.evictions.check_if_due(&self.connection);
         match &self.batches {
             None => self.run_unconfirmed(script, key, arguments).await,
-            // With its code, because a missing script would cost another wait for the replicas.
+            // Sends the script's code, because a cache miss would cost another wait for the
+            // replicas.
             Some(batches) => {
                 let request =
                     batches.send(&self.connection, key, || script.by_code(key, &arguments));
@@ -134,7 +135,7 @@ impl<C: Connection> Server<C> {
         request: impl Future<Output = Result<Value, Error>>,
     ) -> Result<Value, Error> {
         if let Some(silence) = &self.silence {
-            // The primaries must be known before one of them goes silent.
+            // The primaries must be known before one of them stops responding.
             silence.slots.primaries();
         }
         let mut timer = RequestTimer::start(self, name, key);
@@ -172,7 +173,7 @@ impl<C> fmt::Debug for Server<C> {
     }
 }
 
-/// Measures a request, and reports silence. If it is dropped early, the caller has given up.
+/// Measures a request, and reports one that got no response. An early drop means it was cancelled.
 struct RequestTimer<'a> {
     prefix: &'a Arc<str>,
     request: &'static str,

@@ -1,8 +1,8 @@
-//! Makes the client of a cluster leave a connection that has gone silent.
+//! Makes the client of a cluster replace an unresponsive connection.
 //!
-//! The client reads the slots after a redirect or a broken connection, but not after silence. While
-//! it connects, it sends no request to any node, and it waits for each node that hangs. So it is
-//! made to connect only if that can help.
+//! The client reads the slots after a redirect or a broken connection, but not when a node stops
+//! responding. While it connects, it sends no request to any node, and it waits for each node that
+//! hangs. So this module forces a reconnect only if that can help.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::slots::{Address, Primaries, Slots, primary_of};
 
-/// A node is silent if it responds to no `PING` in this time, and to no second one in `RESPONSE`.
+/// A node is unresponsive if a `PING` takes this long, and a second one takes `RESPONSE`.
 const SILENCE: Duration = Duration::from_secs(2);
 /// The limit of the other requests of a check.
 const RESPONSE: Duration = Duration::from_secs(1);
-/// The time that the client needs to connect: 1 s for a node that hangs, and two rounds of logins.
+/// The time that the client needs to reconnect: 1 s for a hung node, and two rounds of handshakes.
 const RECONNECT: Duration = Duration::from_secs(4);
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -37,10 +37,10 @@ pub(crate) struct SilenceWatch {
 // A panic releases the permit.
 impl std::panic::RefUnwindSafe for SilenceWatch {}
 
-/// A silence that a new connection can end.
+/// A cause of missing responses that a new connection can fix.
 #[derive(Clone, Copy, Debug)]
 enum Cause {
-    /// The slot has a new primary. The primary of `witness` responds.
+    /// The slot has a new primary. `witness` is a slot of the node that reported this, if known.
     Replaced { witness: Option<Slot> },
     /// The node responds on a new connection.
     DeadConnection,
@@ -100,8 +100,9 @@ impl Check {
             witness: Some(witness),
         } = cause
         {
-            // The silent primary may be the only node in the client's list. A redirect makes the
-            // client read the slots. It comes last, because the client may ask the silent node.
+            // The old primary may be the only node in the client's list. A redirect makes the
+            // client read the slots. This is the last resort, because the client may ask the old
+            // primary.
             let mut read = redis::cmd("HGET");
             read.arg(&self.key).arg("v");
             self.send(read, primary_of(witness), RESPONSE).await;
@@ -117,7 +118,7 @@ impl Check {
             let read = Arc::clone(&self.slots).read(node);
             reads.spawn(async move { Some((witness, read.await?)) });
         }
-        // Another store on the same connection may have ended the silence.
+        // Another store on the same connection may have reconnected already.
         if self.responds(RESPONSE).await {
             return None;
         }
@@ -139,15 +140,16 @@ impl Check {
         witnesses
     }
 
-    /// Returns true if the connection of the slot is not silent. The client mends a broken one.
+    /// Returns false only if a `PING` to the slot's node times out. The client repairs a broken
+    /// connection by itself.
     async fn responds(&self, limit: Duration) -> bool {
         let response = self.send(redis::cmd("PING"), primary_of(self.slot), limit);
         let response = response.await;
         response.is_some_and(|response| !response.is_err_and(|error| error.is_timeout()))
     }
 
-    /// The client has no method for this. But it replaces all its connections when a request names
-    /// a node that it does not have. It opens no connection to that name.
+    /// Forces the client to reconnect. It has no method for this, but it replaces all connections
+    /// when a request names an unknown node. It opens no connection to that name.
     async fn reconnect(&self) {
         let unknown = SingleNodeRoutingInfo::ByAddress {
             host: String::new(),

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 /// The shortest time between two requests for the slots, and the limit of one.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The nodes of the slots. A wrong entry costs a retry, because the node then redirects.
+/// A cache of the node of each slot. A wrong entry costs a retry, because the node then redirects.
 pub(crate) struct Slots {
     pub(crate) cluster: ClusterConnection,
     state: Mutex<State>,
@@ -33,7 +33,7 @@ enum State {
 /// A response to `CLUSTER SLOTS`.
 #[derive(Default)]
 pub(crate) struct Primaries {
-    /// The first slot of the primary of each slot.
+    /// Maps each slot to its lane. A lane is identified by the first slot of its primary.
     lanes: HashMap<Slot, Slot>,
     /// The address of the primary of each lane.
     addresses: HashMap<Slot, Address>,
@@ -138,7 +138,7 @@ impl Primaries {
     }
 }
 
-/// Returns the route to the node that the client takes for the primary of `slot`.
+/// Returns the route to the primary of `slot`, according to the client's own slot map.
 pub(crate) fn primary_of(slot: Slot) -> SingleNodeRoutingInfo {
     SingleNodeRoutingInfo::SpecificNode(Route::with_slot(slot, SlotAddr::Master))
 }

@@ -102,7 +102,7 @@ impl<C: Connection> Store for RedisStore<C> {
         let arguments = |command: &mut Cmd| {
             command.arg(&claim.owner.number().to_be_bytes());
         };
-        // Without a confirmation, so that keys are freed while the replicas are away.
+        // Does not wait for replicas, so that keys are freed while the replicas are down.
         let key = self.key(&claim.key);
         fenced(
             self.server

@@ -1,6 +1,6 @@
 //! Under steady load, keys, leases and shared limits serve again after a fault, without a restart.
 //!
-//! Each server has the user of the page. Its replies take 50 ms, and its logins half a second.
+//! Each server has the README's user. Its replies take 50 ms, and connecting takes half a second.
 
 #[expect(dead_code, reason = "these tests need no confirming store")]
 mod primary;
@@ -25,7 +25,7 @@ use primary::{claim, eventually, replica_of, tell};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The way of a client to a server.
+/// The network route from a client to a server.
 struct Way {
     proxy: Proxy,
     _logins: JoinSet<()>,
@@ -87,7 +87,7 @@ async fn failures(store: &RedisStore<impl Connection>, connection: &impl Connect
     results.filter(|result| *result != Ok(true)).count() + usize::from(!is_leased)
 }
 
-/// Keeps the load up during `fault`, and checks that all parts serve again after its end.
+/// Keeps the load up during `fault`, and checks that keys, limits and leases work again afterwards.
 async fn recovers(name: &str, connection: impl Connection, fault: impl Future<Output = ()>) {
     let store = RedisStore::new(connection.clone(), RedisConfig::default());
     let round = async || {

@@ -225,7 +225,7 @@ async fn calls_during_a_stall_are_charged_once() {
         stalled.clone().oneshot(cost).await.unwrap();
     }
     redis.server.resume();
-    // Until the next probe. The share has no room for this call.
+    // Until the next probe. The local share has no capacity for this call.
     sleep(Duration::from_secs(4)).await;
     stalled.oneshot(800).await.unwrap();
     assert_eq!(pass(&other).await, 10);
@@ -351,7 +351,7 @@ async fn process() {
     println!("> {admitted} {first} {last}");
 }
 
-/// Runs three processes during `events`. Returns their admitted calls as a part of the limit.
+/// Runs three processes during `events`. Returns their admitted calls as a fraction of the limit.
 async fn load(server: &mut Engine, events: impl AsyncFnOnce(&mut Engine)) -> f64 {
     let start = |_| {
         let mut process = Command::new(std::env::current_exe().unwrap())

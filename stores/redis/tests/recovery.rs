@@ -1,4 +1,4 @@
-//! Connections that recover without a restart: from failovers, rejected logins and pauses.
+//! Connections that recover without a restart: from failovers, rejected passwords and pauses.
 
 mod primary;
 mod support;

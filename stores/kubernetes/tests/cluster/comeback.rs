@@ -1,4 +1,4 @@
-//! The [law of the stores](mainstay_store_tests::comeback), for Leases.
+//! The [recovery tests](mainstay_store_tests::comeback), for Leases.
 
 use std::fs;
 use std::sync::atomic::AtomicU64;
