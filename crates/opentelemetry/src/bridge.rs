@@ -1,7 +1,7 @@
 //! Converts between mainstay's trace context and OpenTelemetry's.
 //!
 //! OpenTelemetry's types have level 1 of W3C Trace Context. They lose the random flag, and reject
-//! some keys of a `tracestate`. So the received context travels beside the span, and supplies both.
+//! some keys of a `tracestate`. So the received context is kept beside the span, and supplies both.
 
 use mainstay::context::{SpanBridge, SpanId, TraceContext, TraceFlags, TraceId, TraceState};
 use opentelemetry::Context;

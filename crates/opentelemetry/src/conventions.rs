@@ -126,7 +126,7 @@ impl Protocol {
         all
     }
 
-    /// Records the head of a response. Returns its `error.type` if it is an error for this side.
+    /// Records the status of a response. Returns its `error.type` if it is an error for this side.
     pub(crate) fn record<B>(self, response: &Response<B>, span: &SpanRef<'_>) -> Option<String> {
         let (status, is_client) = (response.status(), self.side == Side::Client);
         if !self.is_grpc {

@@ -106,8 +106,8 @@ impl Drop for OpenSpan {
     }
 }
 
-/// The response future of [`ServerSpan`](crate::ServerSpan) and
-/// [`ClientSpan`](crate::ClientSpan). The span ends with the head of the response.
+/// The response future of [`ServerSpan`](crate::ServerSpan) and [`ClientSpan`](crate::ClientSpan).
+/// The span ends with the response headers.
 ///
 /// # Cancel safety
 /// Dropping it drops the inner future and ends the span.

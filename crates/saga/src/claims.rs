@@ -1,4 +1,4 @@
-//! Claims the sagas that are due. The shares of the slots take turns.
+//! Claims the sagas that are due. The kinds of work, each a [`Share`] of the slots, take turns.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,14 +14,14 @@ use crate::worker::{Phase, Worker, after, jitter};
 
 /// The most sagas of one claim.
 const BATCH: usize = 32;
-/// The most ids among which one claim looks.
+/// The most ids that are passed to one claim.
 pub(crate) const IDS: usize = 256;
-/// The most ids in an [`Overflow`]. Further sagas wait like staged ones.
+/// The most ids in an [`Overflow`]. Further sagas wait in the log until a poll claims them.
 const OVERFLOW: usize = 4096;
 /// The longest pause after a claim in an outage of the log.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(2);
 
-/// The claims of one poll. Without a backlog, the first takes all sagas, and ends the poll.
+/// The claims of one poll. Without a backlog, the first claim takes all sagas, and ends the poll.
 const POLL: [Share; 5] = [
     Share::Oldest,
     Share::Lane(Lane::Takeover),
@@ -46,7 +46,7 @@ impl Overflow {
         }
     }
 
-    /// Removes the ids at which a claim has looked. Those that it left out have another runner.
+    /// Removes the ids that a claim has examined. Those that it did not take have another runner.
     fn remove(&self, offered: &[String], claimed: &[Record], is_full: bool) {
         let is_claimed = |id: &String| claimed.iter().any(|record| record.id == *id);
         let last = offered.iter().rposition(is_claimed).filter(|_| is_full);

@@ -87,7 +87,7 @@ pub enum Error {
         /// The cause of the oldest.
         cause: Cause,
     },
-    /// A saga has waited so long for a runner. Only [`Runner::check`](crate::Runner::check)
+    /// A saga has waited for a runner for this time. Only [`Runner::check`](crate::Runner::check)
     /// returns this.
     Overdue(Duration),
     /// This runner has given up a saga, and the step has not succeeded since. Only

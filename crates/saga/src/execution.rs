@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The time between the retries of all sagas in an outage of the log. With 100 ms, a quiet runner
 /// sent a failing log a quarter more operations than a healthy one (`tests/saga/outages.rs`).
 const RETRY_TURN: Duration = Duration::from_millis(125);
-/// A saga with more claims may be the one that ends its runners.
+/// A saga with more claims than this is a suspect: it may be the one that crashes its runners.
 const SUSPECT: u32 = 3;
 
 impl<L: SagaLog> Worker<L> {
@@ -45,8 +45,8 @@ impl<L: SagaLog> Worker<L> {
         }
     }
 
-    /// Runs an operation of the log up to three times. A lost reply then costs no lease. In an
-    /// outage of the log, it runs once.
+    /// Runs an operation of the log up to three times, so that a lost reply does not make the saga
+    /// wait for its lease to expire. In an outage of the log, it runs once.
     pub(crate) async fn insist<T, F>(
         &self,
         operation: &'static str,
@@ -100,10 +100,10 @@ impl<L: SagaLog> Worker<L> {
         }
     }
 
-    /// Waits until no other suspect runs. Returns the turn, and the beginning of the new lease.
+    /// Waits until no other suspect runs. Returns the lock's guard, and the start of the new lease.
     ///
     /// The claim does not count during the wait, so a crash counts only for the running suspect.
-    /// After one lease without a turn, the saga is due again, and its slot goes to other work.
+    /// After one lease without the lock, the saga is due again, and its slot goes to other work.
     async fn take_turn(&self, record: &mut Record) -> Option<(OwnedMutexGuard<()>, Instant)> {
         let (claims, mut phase) = (record.claims, self.phase.subscribe());
         self.set_claims(record, claims.saturating_sub(1)).await?;
@@ -191,7 +191,8 @@ impl<L: SagaLog> Worker<L> {
         timeout(self.policy.config.lease, saved).await.ok()?
     }
 
-    /// Retries a write until the log accepts or rejects it. Returns when the accepted one was sent.
+    /// Retries a write until the log accepts or rejects it. Returns the time at which the accepted
+    /// attempt was sent, or `None` after a rejection.
     async fn hold<F>(&self, operation: &'static str, write: impl Fn() -> F) -> Option<Instant>
     where
         F: Future<Output = Result<bool, L::Error>>,
@@ -219,8 +220,9 @@ impl<L: SagaLog> Worker<L> {
     }
 }
 
-/// Returns the lock of the running suspect. Runners of all names share it, because a crash ends
-/// them all. A runtime with one thread has its own, so that paused clocks of tests stay apart.
+/// Returns the lock that a running suspect holds. Runners of all names share it, because a crash
+/// ends them all. A single-threaded runtime has its own, so tests with paused clocks do not
+/// interact.
 fn suspects() -> Arc<Mutex<()>> {
     static OF_PROCESS: LazyLock<Arc<Mutex<()>>> = LazyLock::new(Arc::default);
     thread_local!(static OF_THREAD: Arc<Mutex<()>> = Arc::default());

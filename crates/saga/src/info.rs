@@ -94,7 +94,7 @@ impl SagaInfo {
     }
 }
 
-/// Manual impl: the state does not belong into logs.
+/// Manual impl: the state must not appear in logs.
 impl fmt::Debug for SagaInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SagaInfo")

@@ -1,4 +1,4 @@
-//! The calls with which an operator finds and steers sagas.
+//! The methods with which an operator finds and resolves sagas.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{Cause, Error, Revision, Runner, SagaInfo, telemetry};
 
 /// The number of sagas that `retry_all` reads and writes at once.
 const PAGE: u32 = 64;
-/// The reason of a step after `retry_all`. It has no lane, so these sagas delay no staged ones.
+/// The reason that `retry_all` stores. It puts a saga in no lane, so it delays no staged sagas.
 const RETRIED: &str = "retried with all stuck sagas";
 
 /// The outcome that an operator has brought about by hand, for [`Runner::settle`].
@@ -223,8 +223,9 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         self.replace(name, write.map_err(Error::NotAllowed)?).await
     }
 
-    /// Returns the saga without its claims if its lease has ended. Only a claim can show that,
-    /// because only the log's clock counts. The claim has no lease, so it delays no runner.
+    /// Returns the saga with its claim count reset, if its lease has expired. Only a claim can show
+    /// that, because only the log's clock counts. The claim has a lease of zero, so it delays no
+    /// runner.
     async fn take_abandoned(&self, seen: &Record) -> Result<Option<Record>, Error> {
         let Worker { log, name, .. } = &*self.worker;
         let ids = std::slice::from_ref(&seen.id);
@@ -243,7 +244,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         Ok(None)
     }
 
-    /// Sends the write once. After a lost reply, a second one would be rejected, and report false.
+    /// Sends the write only once. After a lost reply, a retry would be rejected, and return false.
     async fn replace(&self, verb: &str, write: Write) -> Result<bool, Error> {
         let replace = self.worker.log.replace(&write.record);
         let is_accepted = self.worker.call("replace", replace).await?;

@@ -8,7 +8,7 @@ use crate::progress::Progress;
 use crate::simulation_tests::{Body, LOG, Mutant, Node, PARTICIPANTS, SAGAS, STEPS, state};
 use crate::verb::{Verb, resume, retry};
 
-/// An action, and the saga as the operator saw it. Without a verb, it is a retry.
+/// An operator's action, and the revision that the operator saw. No command means a retry.
 #[derive(Clone, Debug)]
 pub(crate) struct Action {
     id: String,

@@ -4,7 +4,7 @@
 //! - S1: an attempt begins only from a record that the log has accepted. So the log lists each
 //!   step that may have an effect.
 //! - S2: a step leaves that list only if its undo has succeeded, or if no attempt has an effect.
-//! - S3: a saga turns back at most once, and never if a `then` step may have an effect.
+//! - S3: a saga starts to undo at most once, and never if a `then` step may have an effect.
 //! - S4: a runner stops when the log rejects its record.
 
 use std::time::Duration;
@@ -13,10 +13,11 @@ use crate::log::{HANDED_OVER, Record, Status, UNDO};
 use crate::progress::{Progress, State};
 use crate::{Cause, SagaConfig};
 
-/// A saga is stuck after so many takeovers in one attempt. The attempt may end its process.
+/// A saga is stuck after this many takeovers of one attempt, which may be crashing its process.
 const TAKEOVERS: u32 = 10;
-/// A half-done saga is reported when it has failed for so many milliseconds, with its next delay.
-/// The status page needs 22 s more for two runs of its check, which leaves time within a minute.
+/// A half-done saga is reported once it has failed for this many milliseconds, including its next
+/// delay. The status page needs another 22 s for two runs of its check, so it shows the saga within
+/// a minute.
 const REPORT_AFTER: u64 = 20_000;
 
 /// The steps of a saga, and the settings of its runner.
@@ -61,7 +62,7 @@ pub(crate) struct Write {
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     Retried,
-    /// An undo or a step without an undo is retried, and has failed for long.
+    /// An undo or a step without an undo is retried, and has failed for at least [`REPORT_AFTER`].
     KeepsFailing {
         is_news: bool,
     },
@@ -252,7 +253,7 @@ impl Write {
         }
     }
 
-    /// Returns true if the runner continues after the log has accepted this.
+    /// Returns true if this runner still holds the saga after the log has accepted this write.
     pub(crate) fn is_held(&self) -> bool {
         self.record.status == Status::Running && self.record.claims > 0
     }
@@ -265,7 +266,7 @@ impl Write {
         }
     }
 
-    /// Returns the record as the log has it after it has accepted this.
+    /// Returns the record as the log stores it after accepting this write.
     pub(crate) fn accepted(self) -> Record {
         Record {
             revision: self.record.revision.saturating_add(1),
@@ -275,7 +276,7 @@ impl Write {
     }
 }
 
-/// Stores the result of the last step. Keeps that of the step before it for its undo.
+/// Stores the result of the last step. Keeps the previous step's result for that step's undo.
 fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
     let old = std::mem::replace(&mut progress.state, state);
     progress.unsure = false;
@@ -288,7 +289,7 @@ fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
     }
 }
 
-/// Turns the saga back at its last step, which is undone too if it may have an effect.
+/// Starts to undo the saga. The last step is undone too if it may have an effect.
 pub(crate) fn turn(progress: &mut Progress, reason: String) -> Next {
     let step = progress.steps.last().cloned().unwrap_or_default();
     progress.undoing = Some(Cause { step, reason });

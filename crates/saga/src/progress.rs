@@ -29,7 +29,7 @@ pub(crate) struct Progress {
     format: u32,
     /// The steps that may have an effect, in order. The last one runs or is undone next.
     pub(crate) steps: Vec<String>,
-    /// Set when the saga turns back, and never cleared. It must be present, also as `null`.
+    /// Set when the saga starts to undo, and never cleared. It must be present, also as `null`.
     #[serde(deserialize_with = "Option::deserialize")]
     pub(crate) undoing: Option<Cause>,
     /// An attempt of the last step had an unknown outcome.

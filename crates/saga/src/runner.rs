@@ -1,4 +1,4 @@
-//! The runner as a program uses it.
+//! The public handle that starts and runs sagas.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -149,7 +149,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// Waits until a saga has ended or is stuck, on whichever replica it runs. It also waits while
     /// the log fails, so put a timeout around it in a request.
     ///
-    /// All callers of a runner share their reads of the log, and their sagas pass a backlog.
+    /// All callers of a runner share their reads of the log, and their sagas overtake a backlog.
     ///
     /// # Errors
     /// Returns [`Error::InvalidId`] or [`Error::NotFound`]. Returns [`Error::State`] if the saga

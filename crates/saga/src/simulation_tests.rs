@@ -34,7 +34,7 @@ pub(crate) enum Mutant {
     NoBarrier,
     NoUnsure,
     NoRevision,
-    /// A fact applies to the saga as it is when the fact arrives.
+    /// An operator's command is applied even if the saga's revision has changed.
     LateFacts,
     /// Operators retry with `resume`.
     Resume,
@@ -67,7 +67,7 @@ pub(crate) enum Body {
     Accepted(bool),
 }
 
-/// The number of endings and of actions, by their names.
+/// The number of outcomes and of operator actions, by their names.
 type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Clone, Debug, Default)]
@@ -97,7 +97,7 @@ pub(crate) struct Node {
     /// The time of the node's start, and of the log's clock then.
     born: (Duration, Duration),
     job: Job,
-    /// The number of the last request. A response has the same.
+    /// The number of the last request. Its response carries the same number.
     request: u64,
     wakes: Option<Duration>,
     /// The sagas that this runner has started. After a crash, it starts them again.

@@ -1,7 +1,7 @@
 //! Divides the concurrency of a runner, so that a backlog delays only itself.
 //!
-//! Each kind of work has a few slots of its own, and all kinds share the rest. A share is never
-//! lent, because the borrower could keep its slot for a whole `step_timeout`.
+//! Each kind of work has a few reserved slots, and all kinds share the rest. A reserved slot is
+//! never lent, because the borrower could keep it for a whole `step_timeout`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::log::Lane;
 
-/// The reason why a saga gets a slot.
+/// A kind of work that has its own share of the slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Share {
     Lane(Lane),
@@ -21,7 +21,7 @@ pub(crate) enum Share {
     Started,
 }
 
-/// The reserved slots are dealt in this order, so a small runner has only the first shares.
+/// Slots are reserved in this order, so a small runner has them only for the first shares.
 const SHARES: [Share; 7] = [
     Share::Lane(Lane::Takeover),
     Share::Awaited,
@@ -42,7 +42,7 @@ pub(crate) struct Slots {
     used: watch::Sender<Used>,
 }
 
-/// The right to work on one saga. Dropping it frees the slot.
+/// A permit to work on one saga. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Slot {
     share: Share,
@@ -69,7 +69,7 @@ impl Slots {
         self.room(&self.used.borrow(), share) > 0
     }
 
-    /// Takes up to `most` slots. Half of the room stays free for sagas that start meanwhile.
+    /// Takes up to `most` slots. Half of the available ones stay free for sagas that start soon.
     pub(crate) fn take(&self, share: Share, most: usize) -> Vec<Slot> {
         let mut count = 0;
         self.used.send_if_modified(|used| {

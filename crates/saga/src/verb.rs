@@ -112,7 +112,7 @@ impl Policy {
 pub(crate) fn retry(record: Record) -> Option<Write> {
     match Progress::read(&record.data) {
         Ok(mut progress) if record.status == Status::Stuck => {
-            // The stored flag may be clear, for `resume`.
+            // The stored flag may be false, because `resume` relies on that.
             progress.unsure = true;
             let reason = waiting_reason(&progress);
             Some(released(record, progress, Status::Running, reason))

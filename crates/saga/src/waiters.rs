@@ -131,8 +131,8 @@ impl Waiters {
         (key, !std::mem::replace(&mut state.has_reader, true))
     }
 
-    /// Returns the callers that are due for a read, and plans their next one. Callers in the
-    /// second half of their pause come along, so that all soon share the same reads.
+    /// Returns the callers that are due for a read, and schedules their next one. Callers in the
+    /// second half of their pause are included, so that soon all share the same reads.
     fn take_due(&self, longest: Duration) -> Vec<Key> {
         let (now, mut due) = (Instant::now(), Vec::new());
         for (key, waiter) in &mut self.lock().waiting {

@@ -22,7 +22,7 @@ use crate::{Cause, Error, telemetry};
 const CLEAN_UP_BATCH: u32 = 1000;
 /// The longest pause between two measurements of the gauges, and between two cleanups.
 const UPKEEP: Duration = Duration::from_secs(10);
-/// An operation that has only failed for this time has an outage, and not just a lost reply.
+/// An operation that has kept failing for this long counts as an outage, and not as a lost reply.
 const OUTAGE: Duration = Duration::from_secs(1);
 /// The most failing sagas that are remembered. The check names one of them.
 const REPORTED: usize = 64;
@@ -123,7 +123,7 @@ impl<L: SagaLog> Worker<L> {
         result.map_err(Error::Log)
     }
 
-    /// Returns true if this operation of the log has only failed for a while.
+    /// Returns true if this operation of the log has kept failing for at least [`OUTAGE`].
     pub(crate) fn is_in_outage(&self, operation: &str) -> bool {
         let since = self.failing().get(operation).copied();
         since.is_some_and(|since| since.elapsed() >= OUTAGE)
@@ -199,7 +199,7 @@ impl<L: SagaLog> Worker<L> {
             let removed = self.log.clean_up(&self.name, retention, CLEAN_UP_BATCH);
             let removed = self.call("clean_up", removed).await;
             let has_more = removed.is_ok_and(|removed| removed >= CLEAN_UP_BATCH as usize);
-            // A long cleanup leaves the log half of its time.
+            // A long cleanup pauses as long as it works, so it uses at most half of the log's time.
             let pause = has_more.then(|| began.elapsed());
             sleep(pause.unwrap_or_else(|| jitter(UPKEEP))).await;
         }

@@ -1,4 +1,4 @@
-//! An exporter that keeps its spans, a callee that follows a script, and a server.
+//! Fixtures: an exporter that keeps its spans, a scripted callee, and a server.
 
 use std::collections::VecDeque;
 use std::io;

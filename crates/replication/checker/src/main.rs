@@ -82,7 +82,7 @@ impl Model for Key {
     }
 }
 
-/// Returns the verdict of both checkers, which must agree.
+/// Returns true if both checkers find the history linearizable. They must agree.
 fn holds(history: &[Record]) -> bool {
     let operations = history
         .iter()

@@ -57,7 +57,8 @@ impl LogicalClock for HybridClock {
         // Measured from the wall clock. From the last stamp, offsets would add up with each hop.
         let by = Duration::from_millis(stamp.millis().saturating_sub(wall.millis()));
         let mut last = lock(&self.last);
-        // A stamp that this clock has passed cannot move it, also after the wall clock went back.
+        // A stamp in this clock's past cannot advance it. Accept it, even if the wall clock
+        // has gone back.
         if by > max_offset && stamp > *last {
             return Err(StampError::TimeAhead { by, max_offset });
         }

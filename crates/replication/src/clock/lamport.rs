@@ -8,7 +8,7 @@ use crate::{lock, serde_as_text};
 
 use super::{LogicalClock, StampError, check_jump, number};
 
-/// A counter that passes every stamp that it receives.
+/// A counter that advances beyond every stamp that it receives.
 #[derive(Clone, Debug, Default)]
 pub struct LamportClock {
     last: Arc<Mutex<u64>>,

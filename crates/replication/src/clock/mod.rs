@@ -17,7 +17,7 @@ pub use lamport::{LamportClock, LamportStamp};
 pub use layer::{Client, Server, StampLayer, StampService};
 pub use vector::{VectorClock, VectorStamp};
 
-/// The largest number in a received stamp. It fits a `bigint`, and leaves room for all later ticks.
+/// The largest number in a received stamp. It fits a `bigint`, and later ticks cannot overflow.
 const LARGEST: u64 = i64::MAX.unsigned_abs();
 /// The largest step of a counter. A million ticks a second need nine years for it.
 const MAX_JUMP: u64 = 1 << 48;

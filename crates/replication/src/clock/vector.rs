@@ -48,7 +48,7 @@ impl VectorClock {
         Ok(self)
     }
 
-    /// Checks that the stamp has an entry for this node, or room for one.
+    /// Checks that the stamp has an entry for this node, or capacity for one.
     fn with_room(&self, stamp: VectorStamp) -> Result<VectorStamp, StampError> {
         let has_room = stamp.0.len() < MAX_NODES || stamp.0.contains_key(&self.node);
         has_room.then_some(stamp).ok_or(StampError::TooManyNodes)

@@ -51,7 +51,8 @@ impl RegisterConfig {
         self.eventual_with(HybridClock::default())
     }
 
-    /// The same with the hybrid clock of your service, so that a write is ordered after its causes.
+    /// Like [`eventual`](Self::eventual), with the hybrid clock of your service, so that a write is
+    /// ordered after its causes.
     pub fn eventual_with(mut self, clock: HybridClock) -> Self {
         self.clock = Some(clock);
         self

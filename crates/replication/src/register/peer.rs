@@ -154,7 +154,7 @@ impl Peer {
         Ok(response.reply)
     }
 
-    /// Counts every failure, and logs the first of a series. Quorums would hide them otherwise.
+    /// Counts every failure, and logs the first of a failure streak. Quorums would hide them.
     fn report(&self, error: Option<&BoxError>) {
         let was_failing = std::mem::replace(&mut *lock(&self.is_failing), error.is_some());
         let (name, replica) = (&*self.register, self.id.0);

@@ -55,7 +55,7 @@ impl MemoryStore {
     }
 
     /// Sets the capacity. Default: 256 MiB. An entry counts its key, its value and 192 bytes, and a
-    /// register counts 2 KiB. A full store rejects writes that need more room, and evicts nothing.
+    /// register counts 2 KiB. A full store rejects writes that need more bytes, and evicts nothing.
     #[must_use]
     pub const fn max_bytes(mut self, max_bytes: usize) -> Self {
         self.max_bytes = max_bytes;

@@ -43,8 +43,8 @@ pub trait ReplicaStore: Send + Sync + 'static {
     /// Returns the id of the replica.
     fn id(&self) -> ReplicaId;
 
-    /// Returns a random number that was drawn when the empty store was created. Clients detect the
-    /// loss of the data by it.
+    /// Returns a random number that was chosen when the empty store was created. Clients use it to
+    /// detect that the data was lost.
     fn incarnation(&self) -> u32;
 
     /// Stores `layout` unless the register has one. Returns the stored layout.

@@ -118,7 +118,8 @@ impl<S: ReplicaStore> Shared<S> {
         }
     }
 
-    /// Reads entries only within one bucket, which a repair opens if the replicas differ there.
+    /// Returns the hashes of a node's children. It reads entries only for a node within one bucket.
+    /// A repair asks for such a node only if the replicas differ there.
     async fn hashes(&self, register: &str, node: Node) -> Result<Hashes, BoxError> {
         let mut hashes = Hashes::default();
         if node.is_above_buckets() {

@@ -1,4 +1,4 @@
-//! The sent forms. The samples of a released version never change.
+//! The wire formats. The samples of a released version never change.
 
 use mainstay::Rng;
 use mainstay_replication::clock::{HybridStamp, LamportStamp, VectorStamp};

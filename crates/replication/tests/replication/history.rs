@@ -1,4 +1,4 @@
-//! The history of one key, and our checker's verdict on it.
+//! The history of one key, and our checker's result for it.
 
 use crate::checker::{Operation, is_linearizable};
 

@@ -24,7 +24,7 @@ pub(crate) const QUORUMS: [Quorums; 3] = [(3, 2, 2), (3, 1, 3), (5, 3, 3)];
 const CLIENTS: u64 = 4;
 const OPERATIONS: u64 = 4;
 
-/// The control `Dropped` confirms the write-back of a read without sending it.
+/// `Dropped` is the control case: it confirms the write-back of a read without sending it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteBack {
     Sent,

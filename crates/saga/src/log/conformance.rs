@@ -9,7 +9,7 @@ use super::{HANDED_OVER, Lane, Record, SagaLog, Status};
 const NOW: Duration = Duration::ZERO;
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Checks that a log follows the contract of [`SagaLog`]. It must have no sagas with a name that
+/// Checks that a log meets the contract of [`SagaLog`]. It must have no sagas with a name that
 /// begins with `conformance`.
 ///
 /// # Errors

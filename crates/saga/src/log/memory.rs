@@ -187,7 +187,7 @@ pub(crate) struct Table {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Queue {
-    /// With the version.
+    /// The running sagas of one version.
     Running(u32),
     Lane(u32, Lane),
     Stuck,

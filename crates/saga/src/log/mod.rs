@@ -232,7 +232,7 @@ pub enum Lane {
     New,
 }
 
-/// Manual impl: the state does not belong into logs.
+/// Manual impl: the state must not appear in logs.
 impl fmt::Debug for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Record")

@@ -1,4 +1,4 @@
-//! A backlog delays only itself, and a saga that ends its process is stuck alone.
+//! A backlog delays only itself, and a saga that crashes its process blocks no other saga.
 
 use std::future::pending;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -147,7 +147,7 @@ async fn awaited_saga_passes_a_flood_of_starts_that_hang() {
     assert!(began.elapsed() < secs(1));
 }
 
-/// Two runners of different names share a process, and one saga ends it.
+/// Two runners of different names share a process, and one saga crashes it.
 #[tokio::test(start_paused = true)]
 async fn saga_that_ends_its_process_is_stuck_alone() {
     for (neighbours, lasts) in [(1, 50), (30, 400), (60, 2000)] {

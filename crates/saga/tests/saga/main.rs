@@ -29,9 +29,9 @@ enum Act {
     Decline,
     DeclineForGood,
     Panic,
-    /// Succeeds after so many seconds.
+    /// Succeeds after this many seconds.
     Take(u64),
-    /// Returns a state of so many more bytes.
+    /// Returns a state that is larger by this many bytes.
     Grow(usize),
 }
 
