@@ -71,7 +71,7 @@ impl<B: Books> Shop<B> {
         })
     }
 
-    /// Returns the database, for further parts of the same service.
+    /// Returns the database, for other uses in the same service.
     pub const fn database(&self) -> &Database<B> {
         &self.database
     }

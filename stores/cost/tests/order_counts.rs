@@ -15,7 +15,7 @@ use tokio_postgres::{Client, NoTls};
 
 const TRIES: usize = 20;
 
-/// A look for work commits without an `END`.
+/// A poll for work commits without an `END`.
 const COUNTS: &str = "
 SELECT coalesce(sum(calls), 0)::float8, coalesce(sum(calls) FILTER (
     WHERE query IN ('END', 'COMMIT') OR query LIKE 'SELECT CASE WHEN now()%'), 0)::float8
@@ -125,7 +125,7 @@ async fn orders_on_a_busy_pool_take_half_as_much() {
             shop.delivered(placed).await.unwrap();
         };
         let counts = counter.count(orders).await;
-        // Without groups, an order has 28 statements and 7 commits before its message is claimed.
+        // Without batches, an order has 28 statements and 7 commits before its message is claimed.
         let orders = f64::from(CUSTOMERS);
         if counts.statements / orders <= 14.0 && counts.commits / orders <= 3.5 {
             return;

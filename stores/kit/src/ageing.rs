@@ -1,7 +1,7 @@
 //! Runs the conformance suite of idempotency stores independently of the machine's speed.
 //!
-//! The suite runs on a paused clock, with leases of several hours. A server's clock cannot follow
-//! that clock, so the stored keys are made older instead.
+//! The suite runs on a paused clock, with leases of several hours. A server's clock cannot be
+//! advanced like that, so the stored keys are made older instead.
 
 use std::sync::Arc;
 use std::time::Duration;

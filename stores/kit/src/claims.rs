@@ -29,7 +29,7 @@ pub struct Won {
     pub claims: usize,
     /// The number of claims that took over from an execution that never finished.
     pub takeovers: usize,
-    /// The number of operations that failed and were repeated.
+    /// The number of operations that failed and were retried.
     pub errors: usize,
 }
 
@@ -146,7 +146,7 @@ pub fn claim_to_one_key() -> Claim {
 struct Client<S> {
     store: Arc<S>,
     log: Arc<Mutex<Log>>,
-    /// One in so many winners never finishes; zero for none.
+    /// One in this many winners never finishes; zero for none.
     crashed: u32,
 }
 
@@ -204,7 +204,7 @@ impl<S: Store> Client<S> {
         self.log.lock().expect("no client panicked")
     }
 
-    /// Repeats an operation of the same owner until the store responds.
+    /// Retries an operation of the same owner until the store responds.
     async fn repeat<T, F>(&self, operation: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, S::Error>>,

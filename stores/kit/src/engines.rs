@@ -161,7 +161,7 @@ pub async fn etcd_with(members: usize, more: &[&str]) -> Option<Vec<Engine>> {
             ("initial-cluster", peers.clone()),
         ];
         let arguments = settings.map(|(name, value)| format!("--{name}={value}"));
-        // A busy disk would make the tests depend on luck. A killed process loses nothing by this.
+        // A busy disk would make the tests flaky. A killed process loses nothing by this.
         let command = Command::new(&program).args(arguments);
         let command = command.args(["--unsafe-no-fsync"]).args(more);
         cluster.push(Engine::start(command, *client, folder).await);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::free_port;
 
-/// The times that a healthy [`Route`] adds.
+/// The latency that a healthy [`Route`] adds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Distance {
     /// The delay of each reply. Replies do not wait for each other.
@@ -27,7 +27,7 @@ pub struct Distance {
 /// The state of a [`Route`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weather {
-    /// Only the distance counts.
+    /// Only the healthy latency is added.
     Clear,
     /// Each reply is later by this time.
     Slow(Duration),
@@ -37,7 +37,7 @@ pub enum Weather {
     Refusing,
 }
 
-/// A TCP proxy with a distance, which counts the work that its clients ask for.
+/// A TCP proxy with latency, which counts the connections and packets of its clients.
 #[derive(Debug)]
 pub struct Route {
     address: SocketAddr,
@@ -120,8 +120,8 @@ impl Login {
         Self(Arc::clone(shared))
     }
 
-    /// Counts the logins that are under way. A client may replace a connection before the route has
-    /// seen its end, so this waits for a moment.
+    /// Counts the running connection attempts. A client may replace a connection before the route
+    /// has seen its end, so this waits for a moment.
     async fn count(shared: &Shared) {
         sleep(Duration::from_millis(20)).await;
         let under_way = shared.logging_in.load(Relaxed);

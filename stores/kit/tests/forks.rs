@@ -7,8 +7,8 @@ use std::time::Duration;
 use mainstay_store_tests::{Command, Server};
 use tokio::time::sleep;
 
-/// PostgreSQL forks for each login. A survivor can wait for ever for a lock of a killed process,
-/// and the server then does not start again.
+/// PostgreSQL forks for each connection. A surviving child can wait indefinitely for a lock of a
+/// killed process, and the server then does not start again.
 #[tokio::test]
 async fn no_child_of_a_forking_server_survives_a_kill() {
     // The script does not listen itself.

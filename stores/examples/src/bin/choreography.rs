@@ -4,8 +4,8 @@
 //! commits its effect, its next event and the id of the received event in one transaction. The
 //! broker delivers each event twice, and loses a tenth of its acknowledgements.
 //!
-//! An order has one event on its way at a time, so no undo overtakes its step. The price: no place
-//! has the state of an order, and nothing gives a step up if a service stays away.
+//! An order has one event in flight at a time, so no undo overtakes its step. The price: no service
+//! has the whole state of an order, and nothing times a step out if a service stays down.
 
 #[path = "choreography/books.rs"]
 mod books;

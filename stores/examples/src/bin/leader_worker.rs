@@ -1,4 +1,4 @@
-//! The rig `failover` of `tests/rigs`, with its lease in PostgreSQL, Redis or etcd.
+//! The test program `failover` of `tests/rigs`, with its lease in PostgreSQL, Redis or etcd.
 //!
 //! ```text
 //! cargo run -p mainstay-store-examples --bin leader_worker -- postgres://postgres@127.0.0.1/shop

@@ -1,13 +1,13 @@
-//! A busy day without a fault: the pool serves our calls as it serves its direct users.
+//! A busy pool without a fault serves our calls as it serves its direct users.
 //!
 //! The pool's queue never empties, callers hang up, handlers fail, and hooks set each caller's
 //! tenant. No call may fail, starve, or use the connection of another tenant.
 //!
 //! Waits are counted in calls of the direct users, so the speed of the machine does not matter.
 //!
-//! The first days have long timeouts, so that no call may fail. The others have the default
-//! timeouts, which a busy machine can reach. There, a call may fail only after it has really waited
-//! that long, and only if the direct users have not overtaken it.
+//! Each run is called a day. The first days have long timeouts, so that no call may fail. The
+//! others have the default timeouts, which a busy machine can reach. There, a call may fail only
+//! after it has really waited that long, and only if the direct users have not overtaken it.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

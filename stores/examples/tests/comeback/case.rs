@@ -1,4 +1,4 @@
-//! The engine, the parts and the situation of a seed.
+//! The engine, the uses of the store and the scenario of a seed.
 
 use mainstay_store_tests::comeback::{Fault, Situation};
 use rand::rngs::StdRng;
@@ -14,7 +14,7 @@ pub(crate) enum Engine {
     Etcd,
 }
 
-/// The parts that share a pool of PostgreSQL. Each is drawn alone, and all are drawn together.
+/// The uses that share a pool of PostgreSQL. A scenario has one of them, or all together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
     Keys,

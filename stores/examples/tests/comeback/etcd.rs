@@ -79,7 +79,7 @@ fn election(client: &Client, node: u32) -> LeaderElection {
     LeaderElection::new("job", lease, ElectionConfig::default()).unwrap()
 }
 
-/// An operator turns a switch, and the process follows.
+/// An operator changes a switch, and the process applies the change.
 fn settings(switch: Switch, etcd: SocketAddr, has_password: bool) -> Part {
     let part = Part::new("settings", move |_| {
         let switch = switch.clone();

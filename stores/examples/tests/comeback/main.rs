@@ -1,5 +1,5 @@
-//! The [law of the stores](mainstay_store_tests::comeback), for PostgreSQL, Redis and etcd. Its
-//! other half is [a busy day without a fault](busy_day).
+//! The [recovery tests](mainstay_store_tests::comeback) for PostgreSQL, Redis and etcd, and a test
+//! of [a busy pool without a fault](busy_day).
 
 mod busy_day;
 mod case;
@@ -14,7 +14,7 @@ use mainstay_store_tests::comeback::{self, Report};
 
 use case::{Case, Engine};
 
-/// The situations that run at the same time. They mostly wait.
+/// The number of scenarios that run at the same time. They mostly wait.
 const SIDE_BY_SIDE: usize = 5;
 
 #[test]

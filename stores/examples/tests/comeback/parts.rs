@@ -1,4 +1,4 @@
-//! The parts that several engines have.
+//! The uses of a store that several engines support.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

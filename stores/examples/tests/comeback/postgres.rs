@@ -1,4 +1,4 @@
-//! The parts on one pool of PostgreSQL, and their faults.
+//! The uses of one pool of PostgreSQL, and their faults.
 
 use std::collections::HashMap;
 use std::fs;
@@ -30,7 +30,7 @@ const SETTINGS: &[&str] = &["password_encryption=md5", "wal_keep_size=64MB"];
 /// The time for which a query of the user holds its connection.
 const SLOW_QUERY: Duration = Duration::from_secs(1);
 
-/// A replica, and the way to it.
+/// A replica, and the network route to it.
 struct Reader {
     engine: Engine,
     route: Route,
@@ -110,7 +110,7 @@ fn parts<P: UserPool>(
     if situation.is_prepared {
         database = database.prepared();
     }
-    // The wait must cover the distance: a test of the pool, and a round trip.
+    // The wait must include the network latency: the pool's health check, and a round trip.
     let wait = Duration::from_millis(100) + 4 * situation.distance.round_trip;
     let config = ReplicasConfig::default().wait(wait);
     let servers = Replicas::new(pool.clone(), replica, config).unwrap();

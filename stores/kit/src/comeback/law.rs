@@ -1,4 +1,4 @@
-//! Leads a set-up through its fault, and judges the result.
+//! Runs a set-up through its fault, and checks that it recovers.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::load::{Load, Part, Record, capacity};
 use super::situation::{Fault, Situation};
 use crate::{Route, Server, Weather};
 
-/// The time that the parts get after the end of the fault.
+/// The time that each use of the store gets to recover after the fault.
 const SETTLING: Duration = Duration::from_secs(10);
 const HEALTHY: Duration = Duration::from_secs(4);
 const JUDGED: Duration = Duration::from_secs(6);
@@ -24,20 +24,21 @@ const OPERATIONS_PER_KEY: u32 = 2;
 /// The most calls a second for which the capacity is measured.
 const CAPACITY_MAX: f64 = 100.0;
 
-/// The parts of a situation, and the instruments that watch them.
+/// The uses of the store in a scenario, and the counters that observe them.
 #[derive(Debug)]
 pub struct SetUp<'a> {
     /// The uses of the store.
     pub parts: Vec<Part>,
-    /// The way from the parts to the server.
+    /// The network route from the clients to the server.
     pub route: &'a Route,
-    /// The operations that the part `keys` has asked of its store.
+    /// The number of store operations that the idempotency layer has started.
     pub key_operations: &'a AtomicU64,
-    /// The most logins that may be under way. `None` for a client without a pool.
+    /// The most concurrent connection attempts that are allowed. `None` for a client without a
+    /// pool.
     pub places: Option<usize>,
 }
 
-/// The service and the work of a set-up before, during and after its fault.
+/// The success rate and the work of a set-up before, during and after its fault.
 #[derive(Debug)]
 pub struct Report {
     per_second: f64,
@@ -148,7 +149,7 @@ impl Report {
     pub(super) fn violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         for part in &self.parts {
-            // A part without calls has no share, and that is a violation too.
+            // A use of the store without any calls has no success rate, which is a violation too.
             if part.after.is_nan() || part.after < SERVED {
                 violations.push(format!("{part}; its last error: {}", part.last_error));
             }

@@ -1,4 +1,4 @@
-//! Steady load on the parts, and the record of its calls.
+//! Steady load on each use of a store, and the record of its calls.
 
 use std::fmt;
 use std::future::pending;
@@ -17,17 +17,17 @@ const DEADLINE: Duration = Duration::from_secs(5);
 type Reply = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 type Call = dyn Fn(u64) -> Reply + Send + Sync;
 
-/// One way to use a store. Each call gets a number of its own.
+/// One use of a store, such as idempotency keys or sagas. Each call gets a number of its own.
 #[derive(Clone)]
 pub struct Part {
     pub(crate) name: &'static str,
     call: Arc<Call>,
-    /// The time between the calls of a part that is only watched. The other parts share the load.
+    /// The time between calls, if this `Part` has a fixed rate. The others share the load.
     watched_every: Option<Duration>,
 }
 
 impl Part {
-    /// Creates a part that shares the load.
+    /// Creates a `Part` that shares the load.
     pub fn new<F>(name: &'static str, call: impl Fn(u64) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
@@ -57,14 +57,14 @@ impl Part {
         part.watched_every(Duration::from_millis(50))
     }
 
-    /// Renames the part. Each part of a set-up needs a name of its own.
+    /// Sets the name. Each `Part` of a set-up needs a name of its own.
     #[must_use]
     pub const fn named(mut self, name: &'static str) -> Self {
         self.name = name;
         self
     }
 
-    /// Calls the part at this interval, whatever the load is.
+    /// Makes a call at this interval, whatever the load is.
     #[must_use]
     pub const fn watched_every(mut self, pause: Duration) -> Self {
         self.watched_every = Some(pause);
@@ -95,8 +95,8 @@ pub(crate) struct Record {
     pub(crate) result: Result<(), String>,
 }
 
-/// Returns the highest steady rate at which the parts serve every call. It is at most `most`,
-/// because this machine also runs the server and other situations.
+/// Returns the highest steady rate at which `parts` serve every call. It is at most `most`, because
+/// this machine also runs the server and other scenarios.
 pub(crate) async fn capacity(parts: &[Part], callers: u32, most: f64) -> f64 {
     const TRIAL: Duration = Duration::from_secs(5);
     let loaded = loaded(parts);
@@ -116,7 +116,7 @@ pub(crate) async fn capacity(parts: &[Part], callers: u32, most: f64) -> f64 {
     panic!("the healthy set-up does not serve {per_second:.1} calls a second");
 }
 
-/// Returns the calls a second that the parts serve for `callers` that never pause.
+/// Returns the calls a second that succeed for `callers` that never pause.
 async fn throughput(loaded: &[Part], callers: u32, most: f64) -> f64 {
     const LENGTH: Duration = Duration::from_secs(3);
     let end = Instant::now() + LENGTH;

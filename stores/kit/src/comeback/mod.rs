@@ -1,8 +1,8 @@
-//! The law of the stores: under steady load, a fault begins and ends, and the load goes on. Soon
-//! afterwards, with no restart, each part serves as well as before.
+//! The recovery tests of the stores. Under steady load, a fault begins and ends. Soon afterwards,
+//! with no restart, each use of the store must serve as well as before.
 //!
-//! Each seed draws a situation. `MAINSTAY_SEED` sets the first seed, and `MAINSTAY_ROUNDS` the
-//! number of situations. `--nocapture` prints a line for each.
+//! Each seed generates a scenario. `MAINSTAY_SEED` sets the first seed, and `MAINSTAY_ROUNDS` the
+//! number of scenarios. `--nocapture` prints a line for each.
 
 mod law;
 mod load;
@@ -19,9 +19,9 @@ pub use law::{Report, SetUp, begin, end, until};
 pub use load::Part;
 pub use situation::{Fault, Situation};
 
-/// Checks the law for `situations` seeds. It runs `side_by_side` seeds at the same time.
+/// Checks the recovery for `situations` seeds. It runs `side_by_side` seeds at the same time.
 ///
-/// `run` returns a description of its seed's situation and the report, or `None` if the server is
+/// `run` returns a description of its seed's scenario and the report, or `None` if the server is
 /// not installed. It has a thread of its own, and may block it. Its tasks run on a worker.
 pub fn check(
     situations: usize,

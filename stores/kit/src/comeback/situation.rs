@@ -1,4 +1,4 @@
-//! The situations that are drawn.
+//! The random scenarios of the recovery tests.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub enum Fault {
     FullPool,
 }
 
-/// A fault and its circumstances. An engine ignores the fields that do not apply to it.
+/// A scenario: a fault and its circumstances. An engine ignores fields that do not apply to it.
 #[derive(Debug)]
 pub struct Situation {
     /// The kind of the fault.
@@ -38,7 +38,7 @@ pub struct Situation {
     pub slowness: Duration,
     /// True if a crashed server refuses connections. Otherwise, a balancer accepts and closes them.
     pub refuses: bool,
-    /// The distance to the healthy server.
+    /// The network latency to the healthy server.
     pub distance: Distance,
     /// True if the server asks for a password.
     pub has_password: bool,
@@ -51,7 +51,7 @@ pub struct Situation {
 }
 
 impl Situation {
-    /// Draws the circumstances of `fault`.
+    /// Generates random circumstances for `fault`.
     pub fn draw(fault: Fault, rng: &mut StdRng) -> Self {
         Self {
             fault,
@@ -70,7 +70,7 @@ impl Situation {
     }
 }
 
-/// Draws the largest value in a quarter of the cases, because the faults hide there.
+/// Returns a random value. It is `largest` in a quarter of the cases, because bugs hide there.
 fn often_largest(rng: &mut StdRng, largest: u64) -> u64 {
     rng.random_range(0..=largest * 4 / 3).min(largest)
 }
