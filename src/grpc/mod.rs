@@ -215,8 +215,6 @@
 //! Without the feature, [`RespondLayer`] can be outermost in a client's stack. An error of the
 //! channel is then `UNKNOWN` without a message.
 
-#[cfg(feature = "breaker")]
-mod at_trailers;
 #[cfg(feature = "deadline")]
 mod body_deadline;
 #[cfg(all(feature = "tonic", feature = "deadline"))]
@@ -232,9 +230,9 @@ mod pushback;
 mod quota;
 mod replay;
 mod respond;
-
 #[cfg(feature = "breaker")]
-pub use at_trailers::{AtTrailers, SettledBody};
+mod settle;
+
 #[cfg(feature = "deadline")]
 pub use body_deadline::{CoverStream, CoveredStream};
 #[cfg(all(feature = "tonic", feature = "stack"))]
@@ -252,3 +250,5 @@ pub use pushback::pushback;
 pub use replay::IdempotentMethods;
 pub(crate) use replay::KeyedWrite;
 pub use respond::RespondLayer;
+#[cfg(feature = "breaker")]
+pub use settle::{AtTrailers, SettledBody};
