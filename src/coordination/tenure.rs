@@ -5,7 +5,7 @@
 //! - I2: there are no renewals in the margin, and a renewal that completes there does not count.
 //! - I3: a renewal never shortens a lease.
 
-use super::timing::{nth, with_jitter};
+use super::timing::{divide, with_jitter};
 use super::{Grant, Moment, Timing};
 
 /// Schedules the renewals and the end of a lease, for any kind of store. It has no clock and does
@@ -119,7 +119,7 @@ impl Tenure {
     }
 
     fn at_risk(&self) -> Moment {
-        self.grant.ends.before(nth(self.timing.ttl(), 2))
+        self.grant.ends.before(divide(self.timing.ttl(), 2))
     }
 
     /// I1: returns `due`, unless this event or a later one was already returned.
@@ -135,8 +135,8 @@ impl Tenure {
 fn first_renewal(timing: &Timing, grant: &Grant, jitter: u64) -> Moment {
     let start = grant.ends.before(timing.ttl());
     // With a large margin, the lease may no longer be usable after a third of the ttl.
-    let middle = nth(grant.usable_until.since(start), 2);
-    start.after(with_jitter(nth(timing.ttl(), 3).min(middle), jitter))
+    let middle = divide(grant.usable_until.since(start), 2);
+    start.after(with_jitter(divide(timing.ttl(), 3).min(middle), jitter))
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ impl Timing {
     /// Returns the delay before a message is sent again or a request is retried: a tenth of the
     /// ttl, with jitter.
     pub(super) fn retry_interval(&self, jitter: u64) -> Duration {
-        with_jitter(nth(self.ttl, 10), jitter)
+        with_jitter(divide(self.ttl, 10), jitter)
     }
 }
 
@@ -154,14 +154,14 @@ pub(super) fn random_part(wait: Duration, jitter: u64) -> Duration {
 
 /// Returns `wait` changed by up to 10 %. `jitter` decides how much.
 pub(super) fn with_jitter(wait: Duration, jitter: u64) -> Duration {
-    let tenth = nth(wait, 10);
+    let tenth = divide(wait, 10);
     let spread = random_part(tenth.saturating_mul(2), jitter);
     wait.saturating_sub(tenth).saturating_add(spread)
 }
 
-/// Returns `wait` divided by `parts`.
-pub(super) fn nth(wait: Duration, parts: u32) -> Duration {
-    wait.checked_div(parts).unwrap_or(wait)
+/// Returns `wait` divided by `divisor`.
+pub(super) fn divide(wait: Duration, divisor: u32) -> Duration {
+    wait.checked_div(divisor).unwrap_or(wait)
 }
 
 #[cfg(test)]

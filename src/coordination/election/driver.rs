@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::sleep_until;
 
 use crate::coordination::protocol::Grant;
-use crate::coordination::timing::nth;
+use crate::coordination::timing::divide;
 use crate::coordination::{AcquireError, Clock, LeaseStore, Timing};
 use crate::telemetry::Causes;
 use crate::time::{self, Instant};
@@ -31,7 +31,7 @@ pub(super) struct CampaignRequest {
     pub(super) waits: bool,
     /// The permit that allows one campaign at a time. Dropped when the campaign is over and its
     /// lease was released.
-    pub(super) turn: OwnedSemaphorePermit,
+    pub(super) campaign_permit: OwnedSemaphorePermit,
 }
 
 type Reply = oneshot::Sender<Result<Option<LeaseGuard>, CampaignError>>;
@@ -82,7 +82,11 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         let stop = self.stop.clone();
         while let Either::Right(Some(campaign)) = race(stop.requested(), self.requests.recv()).await
         {
-            let CampaignRequest { reply, waits, turn } = campaign;
+            let CampaignRequest {
+                reply,
+                waits,
+                campaign_permit,
+            } = campaign;
             let mut waiting = Some(reply);
             while let Some(mut reply) = waiting.take() {
                 let cancelled = race(stop.requested(), reply.closed());
@@ -96,7 +100,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     }
                 }
             }
-            drop(turn);
+            drop(campaign_permit);
         }
     }
 
@@ -111,7 +115,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 // next one waits for the rest of it.
                 self.next_request = None;
             }
-            if self.floor.forget_the_last() {
+            if self.floor.clear_if_exhausted() {
                 self.back_off();
                 return Err(CampaignError::Exhausted);
             }
@@ -172,17 +176,17 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     /// outbid a candidate that is about to win.
     fn recheck_delay(&self, took: Duration) -> Duration {
         let ttl = self.timing.ttl();
-        if took >= nth(ttl, 2) {
+        if took >= divide(ttl, 2) {
             return Duration::MAX;
         }
-        self.rng.duration(Duration::ZERO..=nth(ttl, 5))
+        self.rng.duration(Duration::ZERO..=divide(ttl, 5))
     }
 
     /// Waits for the time that the store suggests, or until the lease is released. The wait has a
     /// lower limit to avoid a flood of requests. Its upper limit is the longest time that a lease
     /// can last.
     async fn wait_to_retry(&mut self, retry: Duration) {
-        let min_wait = nth(self.timing.ttl(), 100);
+        let min_wait = divide(self.timing.ttl(), 100);
         let max_wait = self.timing.held();
         let hinted_wait = race(self.store.freed(), pause(retry.min(max_wait)));
         join(hinted_wait, pause(min_wait)).await;
@@ -234,7 +238,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         race(ended, self.release_lease()).await;
         // The process may end after this, together with its own acceptor. So the release must have
         // reached all other acceptors first. Wait for that, but at most for a tenth of the ttl.
-        race(pause(nth(self.timing.ttl(), 10)), self.store.released()).await;
+        race(pause(divide(self.timing.ttl(), 10)), self.store.released()).await;
         drop(held);
         _ = release.send(());
         if end != TermEnd::Resigned || self.floor.get() != floor {

@@ -209,7 +209,7 @@ impl Floor {
 
     /// Removes the floor if it is the largest possible token. Returns true if it did. The sender of
     /// such a floor may be wrong, and the floor would end all further terms of this process.
-    pub(super) fn forget_the_last(&self) -> bool {
+    pub(super) fn clear_if_exhausted(&self) -> bool {
         let mut floor = self.0.lock();
         let is_last = floor.is_some_and(|floor| floor.next().is_none());
         if is_last {
@@ -227,14 +227,14 @@ mod tests {
     fn floor_only_increases_and_largest_token_is_removed() {
         let token = |number| FencingToken::from_number(number).unwrap();
         let floor = Floor::default();
-        assert!(!floor.forget_the_last());
+        assert!(!floor.clear_if_exhausted());
         floor.raise(token(7));
         floor.raise(token(3));
         assert_eq!(floor.get(), Some(token(7)));
         floor.raise(token(u64::MAX - 1));
-        assert!(!floor.forget_the_last());
+        assert!(!floor.clear_if_exhausted());
         floor.raise(token(u64::MAX));
-        assert!(floor.forget_the_last());
+        assert!(floor.clear_if_exhausted());
         assert_eq!(floor.get(), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Elections: campaigns, terms, and the work that runs under a term.
 
 mod config;
+mod constructors;
 mod driver;
 mod error;
 mod events;
@@ -12,7 +13,6 @@ mod leadership;
 pub(super) mod panic;
 mod seal;
 mod soft_deadline;
-mod start;
 mod term;
 mod wait;
 mod work;

@@ -19,8 +19,8 @@ pub struct ManualSeat {
 
 #[derive(Debug)]
 enum State {
-    Leads(Term),
-    Follows(Option<NodeId>),
+    Leader(Term),
+    Follower(Option<NodeId>),
 }
 
 impl ManualSeat {
@@ -29,14 +29,14 @@ impl ManualSeat {
         Self {
             timing,
             clock: Arc::new(clock),
-            state: Arc::new(Lock::new(State::Follows(None))),
+            state: Arc::new(Lock::new(State::Follower(None))),
         }
     }
 
     /// Begins a term with a lease that was requested now. Ends the current term, if there is one.
     pub fn lead(&self, token: FencingToken) -> Term {
         let term = Term::new(Arc::clone(&self.clock), &self.grant(token));
-        self.change(State::Leads(term.clone()));
+        self.change(State::Leader(term.clone()));
         term
     }
 
@@ -48,7 +48,7 @@ impl ManualSeat {
 
     /// Ends the current term, if there is one, and becomes a follower of `leader`.
     pub fn follow(&self, leader: Option<NodeId>) {
-        self.change(State::Follows(leader));
+        self.change(State::Follower(leader));
     }
 
     fn grant(&self, token: FencingToken) -> Grant {
@@ -62,7 +62,7 @@ impl ManualSeat {
 
     fn change(&self, state: State) {
         let before = std::mem::replace(&mut *self.state.lock(), state);
-        if let State::Leads(term) = before {
+        if let State::Leader(term) = before {
             term.give_up();
         }
     }
@@ -71,15 +71,15 @@ impl ManualSeat {
 impl Seat for ManualSeat {
     fn term(&self) -> Option<Term> {
         match &*self.state.lock() {
-            State::Leads(term) => Some(term.clone()),
-            State::Follows(_) => None,
+            State::Leader(term) => Some(term.clone()),
+            State::Follower(_) => None,
         }
     }
 
     fn leader(&self) -> Option<NodeId> {
         match &*self.state.lock() {
-            State::Leads(_) => None,
-            State::Follows(leader) => *leader,
+            State::Leader(_) => None,
+            State::Follower(leader) => *leader,
         }
     }
 

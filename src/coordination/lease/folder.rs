@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::coordination::store::access;
-use crate::coordination::timing::nth;
+use crate::coordination::timing::divide;
 use crate::coordination::{
     Clock, FencingToken, FileTokenStore, Grant, Incarnation, NodeId, Owner, StoreError, Timing,
     TimingConfig, TokenRecord, TokenStore, TokioClock,
@@ -140,7 +140,7 @@ pub(in crate::coordination) fn file_name(name: Name) -> Result<Name, ConfigError
 
 impl Location {
     /// Locks the folder and records the next token. Blocks the thread while it uses the disk.
-    fn take(&self, floor: Option<FencingToken>) -> Result<HeldLock, LockError> {
+    fn lock_and_record(&self, floor: Option<FencingToken>) -> Result<HeldLock, LockError> {
         fs::create_dir_all(&self.path)?;
         let folder = File::open(&self.path)?;
         access::lock_exclusively(&folder)?;
@@ -202,13 +202,13 @@ impl LeaseStore for FolderLease {
 
     async fn acquire(&mut self, floor: Option<FencingToken>) -> Result<Grant, AcquireError> {
         self.held = None;
-        let asked = self.clock.now();
+        let requested_at = self.clock.now();
         let (location, floor) = (Arc::clone(&self.location), floor.max(self.last));
-        let taken = blocking(move || location.take(floor)).await;
-        let retry = nth(self.timing.ttl(), 50);
+        let taken = blocking(move || location.lock_and_record(floor)).await;
+        let retry = divide(self.timing.ttl(), 50);
         match taken {
             Some(Ok(held)) => {
-                let grant = Grant::new(held.token, asked, &self.timing);
+                let grant = Grant::new(held.token, requested_at, &self.timing);
                 self.last = Some(held.token);
                 self.held = Some(held);
                 Ok(grant)
@@ -234,12 +234,12 @@ impl LeaseStore for FolderLease {
 
     /// The lock does not expire. This checks that the locked folder is still the one at the path.
     async fn renew(&mut self) -> Result<Grant, RenewError> {
-        let asked = self.clock.now();
+        let requested_at = self.clock.now();
         let held = self.held.as_ref().ok_or(RenewError::Lost)?;
         let (token, folder) = (held.token, Arc::clone(&held.folder));
         let location = Arc::clone(&self.location);
         match blocking(move || access::is_same_file(&location.path, &folder)).await {
-            Some(Ok(true)) => Ok(Grant::new(token, asked, &self.timing)),
+            Some(Ok(true)) => Ok(Grant::new(token, requested_at, &self.timing)),
             Some(Ok(false)) => Err(RenewError::Lost),
             Some(Err(error)) => Err(RenewError::Unknown {
                 source: Some(Arc::new(error)),

@@ -18,7 +18,7 @@
 use std::time::Duration;
 
 use crate::coordination::members::Votes;
-use crate::coordination::timing::{nth, random_part};
+use crate::coordination::timing::{divide, random_part};
 use crate::coordination::{
     Accepted, Ballot, FencingToken, Live, Members, Message, Moment, Nack, Owner, Promise, Release,
     Reply, Timing,
@@ -416,8 +416,8 @@ impl Proposer {
     /// below it.
     fn backoff(&self) -> Duration {
         let doublings = self.failures.min(5);
-        let longest = nth(self.timing.ttl(), 20).saturating_mul(1 << doublings);
-        longest.min(nth(self.timing.ttl(), 2))
+        let longest = divide(self.timing.ttl(), 20).saturating_mul(1 << doublings);
+        longest.min(divide(self.timing.ttl(), 2))
     }
 }
 

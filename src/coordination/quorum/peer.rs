@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tower::{BoxError, Service};
 
-use crate::coordination::timing::nth;
+use crate::coordination::timing::divide;
 use crate::coordination::{AcceptorId, Clock, NodeId, Timing, TokenStore};
 use crate::error::ConfigError;
 use crate::value::Name;
@@ -66,7 +66,7 @@ impl Nodes {
                 Peer::Other {
                     address: address.into(),
                     send: send.clone(),
-                    limit: nth(timing.ttl(), 4),
+                    limit: divide(timing.ttl(), 4),
                 }
             };
             (AcceptorId(number(index)), peer)

@@ -9,7 +9,7 @@ use tower::{BoxError, Service};
 
 use crate::coordination::AcceptorId;
 use crate::coordination::members::Votes;
-use crate::coordination::timing::{nth, random_part};
+use crate::coordination::timing::{divide, random_part};
 use crate::time::{self, Instant, Timer};
 
 use super::clients::ActiveCalls;
@@ -65,8 +65,8 @@ where
             pending::<()>().await;
         }
         let start = time::now();
-        let interval = wait.max(nth(self.timing.ttl(), 100));
-        let pause = random_part(nth(self.timing.ttl(), 10), self.rng.bits());
+        let interval = wait.max(divide(self.timing.ttl(), 100));
+        let pause = random_part(divide(self.timing.ttl(), 10), self.rng.bits());
         let earliest = time::after(start, pause).filter(|_| self.hints.was_used);
         let members = &self.members;
         let mut calls = ActiveCalls(&mut self.clients);

@@ -181,7 +181,7 @@ fn lock_file(path: &Path) -> Result<File, StoreError> {
         .create(true)
         .truncate(false)
         .write(true)
-        .open(with_suffix(path, ".lock"))?;
+        .open(beside(path, ".lock"))?;
     access::lock_exclusively(&file)?;
     Ok(file)
 }
@@ -193,7 +193,7 @@ fn replace(
     last: Option<TokenRecord>,
 ) -> Result<(File, usize), StoreError> {
     let image = journal::image(name, last)?;
-    let new = with_suffix(path, ".new");
+    let new = beside(path, ".new");
     let mut file = File::create(&new)?;
     access::copy_owner_and_mode(path, &file)?;
     file.write_all(&image)?;
@@ -210,7 +210,7 @@ fn parent_folder(path: &Path) -> io::Result<File> {
     File::open(folder.unwrap_or(Path::new(".")))
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -144,7 +144,7 @@ impl LeaderElection {
         let name = file_name(name.into())?;
         let nodes = Nodes::new(nodes, me)?;
         let timing = Timing::new(TimingConfig::default())?;
-        let tokens = tokens(&name, folder.as_ref())?;
+        let tokens = open_token_store(&name, folder.as_ref())?;
         let (lease, acceptor) = nodes.connect(&name, timing, tokens, BootClock, send)?;
         let election = Self::new(name, lease, ElectionConfig::default())?;
         Ok((election, acceptor))
@@ -152,7 +152,7 @@ impl LeaderElection {
 }
 
 /// Opens the token store of this node's acceptor in `folder`. Creates it if it is missing.
-fn tokens(name: &Name, folder: &Path) -> Result<FileTokenStore, ConfigError> {
+fn open_token_store(name: &Name, folder: &Path) -> Result<FileTokenStore, ConfigError> {
     let path = folder.join(format!("{name}.tokens"));
     let open = || {
         std::fs::create_dir_all(folder)?;
