@@ -23,7 +23,7 @@ pub struct AcceptorId(pub u32);
 pub struct Incarnation(pub u128);
 
 impl Incarnation {
-    /// Draws a number for a node that starts now.
+    /// Returns a random incarnation, for a node that starts now.
     pub fn random() -> Self {
         let rng = Rng::thread();
         Self(u128::from(rng.bits()) << 64u32 | u128::from(rng.bits()))
@@ -43,7 +43,7 @@ impl fmt::Debug for Incarnation {
 pub struct Owner {
     /// The node.
     pub node: NodeId,
-    /// The start of the node.
+    /// The random id of this start of the node.
     pub incarnation: Incarnation,
 }
 

@@ -29,8 +29,8 @@ use super::{Guarded, Lost, Term};
 /// # }
 /// ```
 ///
-/// The lease is released only when no work runs under the term any more. Until then it can only end
-/// by its time.
+/// The lease is released only when no work runs under the term any more. Until then it can only
+/// expire.
 #[must_use = "dropping the guard resigns"]
 pub struct LeaseGuard {
     term: Term,
@@ -43,11 +43,11 @@ pub struct LeaseGuard {
 /// The state of a lease whose term was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Resigned {
-    /// The release is over, or the lease has ended. If the store could not be reached, other nodes
-    /// still wait until the lease ends.
+    /// The release is complete, or the lease has ended. If the store could not be reached, other
+    /// nodes still wait until the lease ends.
     Free,
     /// Work still runs under the term, or the store has not responded. The release continues in the
-    /// background. At the latest, the lease ends by its time.
+    /// background. At the latest, the lease expires.
     Pending,
 }
 
@@ -118,7 +118,7 @@ impl LeaseGuard {
     /// end of the lease.
     ///
     /// While work runs under the term, the lease is not released, however short `grace` is.
-    /// Otherwise the next leader would start beside that work.
+    /// Otherwise the next leader would start while that work still runs.
     ///
     /// # Panics
     /// The future panics if it has to wait outside of a tokio runtime with time enabled.
@@ -165,7 +165,7 @@ impl fmt::Debug for LeaseGuard {
     }
 }
 
-/// Shared by a guard and the driver.
+/// The minimum time for which the lease is held. The guard sets it, and the driver reads it.
 #[derive(Debug)]
 pub(super) struct MinHold {
     began: Moment,
@@ -173,7 +173,7 @@ pub(super) struct MinHold {
 }
 
 impl MinHold {
-    /// Creates it for a term that began at `began`.
+    /// Creates a minimum of zero, for a term that began at `began`.
     pub(super) fn new(began: Moment) -> Self {
         Self {
             began,
