@@ -43,8 +43,8 @@ pub struct LeaseGuard {
 /// The state of a lease whose term was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Resigned {
-    /// The release is complete, or the lease has ended. If the store could not be reached, other
-    /// nodes still wait until the lease ends.
+    /// The attempt to release the lease has finished, or the lease has ended. If the store could
+    /// not be reached, other nodes still wait until the lease ends.
     Free,
     /// Work still runs under the term, or the store has not responded. The release continues in the
     /// background. At the latest, the lease expires.

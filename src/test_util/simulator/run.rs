@@ -47,8 +47,8 @@ pub fn run<C: Cluster>(options: &Options, cluster: C) -> Result<Ended<C>, Failur
 pub(super) struct Run<'a, C: Cluster> {
     pub(super) options: &'a Options,
     cluster: C,
-    /// For faults of nodes and of the network. Separate from `random`, so that messages do not change
-    /// these faults.
+    /// For faults of nodes and of the network. Separate from `random`, so that messages do not
+    /// change these faults.
     pub(super) fault_random: Random,
     random: Random,
     pub(super) now: u64,
