@@ -1,14 +1,14 @@
-//! The calls that an overloaded endpoint has room for.
+//! Estimates the number of concurrent calls that an overloaded endpoint can handle.
 
 use std::time::Duration;
 
 use crate::time::{self, Instant};
 
-/// A limit is forgotten after this multiple of the duration of the call that has shown it.
-const MEMORY: u32 = 50;
+/// A limit expires after this multiple of the latency of the call that produced it.
+const TTL_FACTOR: u32 = 50;
 
-/// Exists only for a while after many calls of an endpoint were given up or rejected. Rare timeouts
-/// are no sign of overload, because some calls always take longer than others.
+/// A temporary limit, set after many calls to an endpoint hung or were rejected. Rare timeouts are
+/// not a sign of overload, because some calls always take longer than others.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
     /// With this many calls in flight, the next one would be late or rejected.
@@ -19,7 +19,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// Returns the limit after a call was given up. `ahead` calls were in flight before it.
+    /// Returns the limit after a call has hung. `ahead` calls were in flight when it started.
     pub(super) fn after_hang(ahead: u32, elapsed: Duration, now: Instant) -> Self {
         Self {
             late_after: elapsed.div_f64(2.0),
@@ -27,17 +27,18 @@ impl Capacity {
         }
     }
 
-    /// The same for a call that the endpoint has rejected. Its successes take about `latency`.
+    /// Returns the limit after the endpoint has rejected a call as overloaded. `latency` is the
+    /// usual duration of a success.
     pub(super) fn after_rejection(ahead: u32, latency: Duration, now: Instant) -> Self {
         Self {
             calls: ahead.max(1),
             late_after: Duration::MAX,
-            until: time::after(now, latency.saturating_mul(MEMORY)).unwrap_or(now),
+            until: time::after(now, latency.saturating_mul(TTL_FACTOR)).unwrap_or(now),
         }
     }
 
     /// Combines this limit with an earlier one, if that still applies.
-    pub(super) fn and(self, earlier: Option<Self>, now: Instant) -> Self {
+    pub(super) fn merge(self, earlier: Option<Self>, now: Instant) -> Self {
         let earlier = earlier.filter(|it| now < it.until).unwrap_or(self);
         Self {
             calls: self.calls.min(earlier.calls),

@@ -13,11 +13,11 @@ use crate::error::ConfigError;
 use crate::telemetry::{Causes, Paths, warning, without_url_secrets};
 use crate::time;
 
-use super::checked::Finding;
+use super::check_results::CheckResult;
 use super::pool::{Pool, Shared};
 use super::task::BoxFuture;
 
-type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
+type CheckFn<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 
 /// Asks each endpoint regularly whether it is ready. Pass it to `active_check` of a balancer.
 ///
@@ -43,20 +43,20 @@ type Ask<S> = Arc<dyn Fn(S) -> BoxFuture<Result<bool, BoxError>> + Send + Sync>;
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | the endpoint is not ready | it gets no calls and no probes; its calls in flight run to their end |
+/// | the endpoint is not ready | it gets no calls and no probes; its calls in flight can finish |
 /// | the ready endpoints keep failing, are full, or take three times as long for ten consecutive calls | those that are not ready get calls for 25 s, or until one fails there |
 /// | [`threshold`](Self::threshold) consecutive errors, timeouts or panics | it gets no calls, except one at a time as a test, if the chosen endpoint is busy or has just failed |
 /// | a call that began after the first of those errors succeeds | the errors are ignored, with a warning, until the checks pass again |
-/// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is in trouble |
-/// | no call has succeeded since the balancer was idle, or over half of the endpoints are out | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
+/// | a call fails instead | it gets no calls. It gets a probe only when the chosen endpoint is failing or overloaded |
+/// | no call has succeeded since the balancer was idle, or over half of the endpoints are excluded by their checks | other calls wait for those tests, for at most twice the usual latency or 5 s, and once in 25 s. If one succeeds, all tested endpoints get calls |
 /// | `threshold` consecutive passes | it returns with a slow start |
-/// | no result yet | it gets calls, and is no evidence for the check. Its first result counts at once |
+/// | no result yet | it gets calls, and does not count when the balancer decides whether all checks fail. Its first result counts at once |
 /// | its calls fail and eject it | each probe waits until a check has passed |
 /// | all endpoints fail their checks | the checks are ignored, with a warning |
-/// | the runtime of the checks ends | their verdicts end; the next call starts them again |
+/// | the runtime of the checks ends | their results are discarded; the next call restarts the checks |
 #[must_use]
 pub struct ActiveCheck<S> {
-    ask: Ask<S>,
+    check_fn: CheckFn<S>,
     interval: Duration,
     timeout: Duration,
     threshold: u32,
@@ -70,12 +70,12 @@ impl<S> ActiveCheck<S> {
         F: Future<Output = Result<bool, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let ask = move |endpoint| -> BoxFuture<_> {
-            let answer = check(endpoint);
-            Box::pin(async { answer.await.map_err(Into::into) })
+        let check_fn = move |endpoint| -> BoxFuture<_> {
+            let result = check(endpoint);
+            Box::pin(async { result.await.map_err(Into::into) })
         };
         Self {
-            ask: Arc::new(ask),
+            check_fn: Arc::new(check_fn),
             interval: Duration::from_secs(1),
             timeout: Duration::from_secs(2),
             threshold: 2,
@@ -90,8 +90,9 @@ impl<S> ActiveCheck<S> {
         /// The longest wait for one check. Default: 2 s. Range: 10 ms to 1 h.
         pub const fn timeout(timeout: Duration);
 
-        /// The consecutive errors that take an endpoint out, and the consecutive passes that bring
-        /// it back. Its first result and "not ready" count at once. Default: 2. Range: at least 1.
+        /// The number of consecutive errors that exclude an endpoint, and of consecutive passes
+        /// that bring it back. The first result and "not ready" take effect at once. Default: 2.
+        /// Range: at least 1.
         pub const fn threshold(results: u32);
     }
 
@@ -109,7 +110,7 @@ impl<S> ActiveCheck<S> {
 }
 
 impl<S: Clone + Send + 'static> ActiveCheck<S> {
-    /// Makes this the check of a pool, and starts it.
+    /// Installs this check in a pool, and starts it.
     pub(super) fn start(self, pool: &Arc<Pool<S>>) -> Result<(), ConfigError> {
         self.validate()?;
         if pool.checks.is_defined() {
@@ -125,43 +126,44 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
     }
 
     async fn run(self: Arc<Self>, pool: Weak<Pool<S>>, shared: Arc<Shared>) {
-        let _running = Running::new(&shared);
-        // A task for each check, so that one that hangs or panics delays no other.
-        let (mut tasks, mut places) = (JoinSet::new(), HashMap::new());
+        let _running = RunningGuard::new(&shared);
+        // Each check has its own task, so that a hang or a panic does not delay the other checks.
+        let (mut tasks, mut targets) = (JoinSet::new(), HashMap::new());
         while let Some(endpoints) = pool.upgrade().map(|pool| pool.endpoints()) {
             while let Some(ended) = tasks.try_join_next_with_id() {
                 let task = ended
                     .as_ref()
                     .map_or_else(JoinError::id, |(task, ())| *task);
-                if let (Some(place), Err(_)) = (places.remove(&task), ended) {
-                    self.record(&shared, place, Finding::Error("a panic".into()));
+                if let (Some(target), Err(_)) = (targets.remove(&task), ended) {
+                    self.record(&shared, target, CheckResult::Error("a panic".into()));
                 }
             }
-            let busy: HashSet<u32> = places.values().map(|(id, _)| *id).collect();
+            let busy: HashSet<u32> = targets.values().map(|(id, _)| *id).collect();
             for (index, (id, endpoint)) in endpoints.into_iter().enumerate() {
                 if !busy.contains(&id) {
-                    let check = Arc::clone(&self).ask(endpoint, (id, index), Arc::clone(&shared));
-                    places.insert(tasks.spawn(check).id(), (id, index));
+                    let check =
+                        Arc::clone(&self).check_once(endpoint, (id, index), Arc::clone(&shared));
+                    targets.insert(tasks.spawn(check).id(), (id, index));
                 }
             }
             sleep(self.interval).await;
         }
     }
 
-    async fn ask(self: Arc<Self>, endpoint: S, place: (u32, usize), shared: Arc<Shared>) {
-        let finding = match timeout(self.timeout, (self.ask)(endpoint)).await {
-            Ok(Ok(true)) => Finding::Ready,
-            Ok(Ok(false)) => Finding::NotReady,
+    async fn check_once(self: Arc<Self>, endpoint: S, target: (u32, usize), shared: Arc<Shared>) {
+        let check_result = match timeout(self.timeout, (self.check_fn)(endpoint)).await {
+            Ok(Ok(true)) => CheckResult::Ready,
+            Ok(Ok(false)) => CheckResult::NotReady,
             Ok(Err(error)) => {
                 let text = Causes(&*error).to_string().replace(char::is_control, " ");
-                Finding::Error(without_url_secrets(&text, Paths::Keep).into())
+                CheckResult::Error(without_url_secrets(&text, Paths::Keep).into())
             }
-            Err(_) => Finding::Error("timed out".into()),
+            Err(_) => CheckResult::Error("timed out".into()),
         };
-        self.record(&shared, place, finding);
+        self.record(&shared, target, check_result);
     }
 
-    fn record(&self, shared: &Shared, (id, hint): (u32, usize), finding: Finding) {
+    fn record(&self, shared: &Shared, (id, hint): (u32, usize), check_result: CheckResult) {
         let now = time::now();
         let mut state = shared.state.lock();
         let Some(index) = state.policy.find(id, hint) else {
@@ -170,9 +172,9 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
         let was_ignored = state.policy.ignores_checks;
         state
             .policy
-            .record_check(index, finding, self.threshold, now);
+            .record_check(index, check_result, self.threshold, now);
         let is_ignored = state.policy.ignores_checks;
-        state.meters.each.get(index).inspect(|it| it.keep_alive());
+        state.stats.each.get(index).inspect(|it| it.keep_alive());
         shared.release(state);
         if is_ignored && !was_ignored {
             warning(
@@ -194,18 +196,19 @@ impl<S> fmt::Debug for ActiveCheck<S> {
     }
 }
 
-/// Ends the verdicts of the checks with their task, because nothing could correct them.
-struct Running<'a>(&'a Shared);
+/// Discards the check results when the check task ends, because nothing would update them.
+struct RunningGuard<'a>(&'a Shared);
 
-impl<'a> Running<'a> {
+impl<'a> RunningGuard<'a> {
     fn new(shared: &'a Shared) -> Self {
-        shared.change(|policy, now| policy.set_checked(true, now));
+        shared.change(|policy, now| policy.set_active_checks(true, now));
         Self(shared)
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
-        self.0.change(|policy, now| policy.set_checked(false, now));
+        self.0
+            .change(|policy, now| policy.set_active_checks(false, now));
     }
 }

@@ -1,4 +1,4 @@
-//! Endpoints as the user lists them.
+//! The public `Endpoint` type, and the validation of a list of endpoints.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::config::check_weight;
 use super::member::Listing;
 use super::pool::Pool;
 
-const MOST_ENDPOINTS: usize = 10_000;
+const MAX_ENDPOINTS: usize = 10_000;
 const LONGEST_NAME: usize = 300;
 const LAST_TIER: u8 = 7;
 
@@ -41,15 +41,15 @@ impl<S> Endpoint<S> {
         self
     }
 
-    /// Sets the [tier](super#tiers). A tier gets calls while the lower ones are in trouble.
-    /// Default: 0. Range: up to 7.
+    /// Sets the [tier](super#tiers). A tier gets calls while too few endpoints of the lower tiers
+    /// are available. Default: 0. Range: up to 7.
     pub const fn tier(mut self, tier: u8) -> Self {
         self.listing.tier = tier;
         self
     }
 
-    /// Sets the endpoint's part of the calls of its tier. With 0 it gets no new calls, unless all
-    /// endpoints have that weight. Default: 100. Range: up to 1,000,000.
+    /// Sets the endpoint's relative share of the calls to its tier. With 0 it gets no new calls,
+    /// unless all endpoints have that weight. Default: 100. Range: up to 1,000,000.
     pub const fn weight(mut self, weight: u32) -> Self {
         self.listing.weight = weight;
         self
@@ -69,13 +69,13 @@ impl<S, I: IntoIterator<Item = Endpoint<S>>> Endpoints<S> for I {
     }
 }
 
-/// Checks a list, and separates the services from the rest.
+/// Validates a list, and splits it into the listings and the services.
 pub(super) fn split<S>(
     endpoints: impl IntoIterator<Item = Endpoint<S>>,
 ) -> Result<(Vec<Listing>, Vec<S>), ConfigError> {
-    let endpoints = endpoints.into_iter().take(MOST_ENDPOINTS + 1);
+    let endpoints = endpoints.into_iter().take(MAX_ENDPOINTS + 1);
     let (listings, services): (Vec<_>, _) = endpoints.map(|it| (it.listing, it.service)).unzip();
-    if !(1..=MOST_ENDPOINTS).contains(&listings.len()) {
+    if !(1..=MAX_ENDPOINTS).contains(&listings.len()) {
         let value = if listings.is_empty() {
             "empty"
         } else {

@@ -12,7 +12,7 @@ use crate::classify::{Classify, Outcome};
 use crate::error::ConfigError;
 use crate::value::Rng;
 
-use super::future::{Head, Notes, Route, inspect};
+use super::future::{Notes, ResponseInfo, Route, inspect};
 use super::pool::Pool;
 use super::{ActiveCheck, BalanceHandle, BaseUrl, Endpoint, ResponseFuture, Via};
 use crate::value::hash::hash;
@@ -20,8 +20,8 @@ use crate::value::hash::hash;
 type KeyRule = dyn Fn(&Parts) -> Option<u64> + Send + Sync;
 
 /// Sends each HTTP request to one of several URLs, by changing its URL. Pass it to `balance` of a
-/// stack. It works with every client that follows the URL, also with `send_with` and as a
-/// middleware of reqwest.
+/// stack. It works with every client that sends a request to its URL, also with `send_with` and as
+/// a middleware of reqwest.
 ///
 /// The services of one layer and of its clones share all state.
 #[derive(Clone)]
@@ -53,14 +53,14 @@ impl<K> BalanceLayer<K> {
         }
     }
 
-    /// Sends the requests with one [key](super#sticky-keys) to one endpoint. The closure gets the
-    /// head of the request. A request without a key is balanced as usual.
+    /// Sends requests with the same [key](super#sticky-keys) to the same endpoint. The closure gets
+    /// the request without its body. A request without a key is balanced as usual.
     #[must_use]
     pub fn by_key<T: AsRef<[u8]>>(
         mut self,
         key: impl Fn(&Parts) -> Option<T> + Send + Sync + 'static,
     ) -> Self {
-        self.key = Some(Arc::new(move |head| Some(hash(key(head)?.as_ref()))));
+        self.key = Some(Arc::new(move |parts| Some(hash(key(parts)?.as_ref()))));
         self
     }
 
@@ -73,7 +73,7 @@ impl<K> BalanceLayer<K> {
         Ok(self)
     }
 
-    /// Sets the random source that draws the endpoints.
+    /// Sets the random source for the choice of endpoints.
     #[must_use]
     pub fn rng(mut self, rng: Rng) -> Self {
         self.rng = rng;
@@ -83,7 +83,7 @@ impl<K> BalanceLayer<K> {
     /// Replaces the endpoints, as [`Balance::replace`](super::Balance::replace) does.
     ///
     /// # Errors
-    /// If the list is empty or wrong. The old list then stays.
+    /// If the list is empty or invalid. The old list then stays.
     pub fn replace(
         &self,
         endpoints: impl IntoIterator<Item = Endpoint<BaseUrl>>,
@@ -137,11 +137,11 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (layer, (head, body)) = (&self.layer, request.into_parts());
-        let key = layer.key.as_ref().and_then(|key| key(&head));
+        let (layer, (parts, body)) = (&self.layer, request.into_parts());
+        let key = layer.key.as_ref().and_then(|key| key(&parts));
         let fresh = self.inner.clone();
         let ready = Through(mem::replace(&mut self.inner, fresh));
-        let call = (ready, Request::from_parts(head, body));
+        let call = (ready, Request::from_parts(parts, body));
         ResponseFuture::new(&layer.pool, call, layer.classify.clone(), key, &layer.rng)
     }
 }
@@ -169,7 +169,7 @@ where
         (result, outcome)
     }
 
-    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> Head {
+    fn inspect(classify: &K, response: &mut S::Response, notes: Notes) -> ResponseInfo {
         inspect(classify, response, notes)
     }
 }

@@ -8,16 +8,17 @@ use crate::value::hash::hash;
 use crate::verdict::Expiry;
 
 use super::capacity::Capacity;
-use super::checked::Checked;
+use super::check_results::CheckState;
 use super::policy::Ticket;
 use super::streams::Streams;
 
-/// The weight of one result in the moving means of an endpoint.
+/// The weight of one result in the moving averages of an endpoint.
 const SAMPLE_WEIGHT: f64 = 0.1;
 
-/// Without results, the means return to those of a healthy endpoint. That takes both this time and
-/// as many calls for each endpoint as the means span, so that a client with few calls has a memory.
-const MEMORY_SECONDS: f64 = 10.0;
+/// Without new results, the averages decay to those of a healthy endpoint, with this time constant.
+/// The decay also needs as many calls for each endpoint as the averages span, so that a client with
+/// few calls still remembers failures.
+const DECAY_SECONDS: f64 = 10.0;
 
 /// An endpoint is not penalised for a latency up to this multiple of its tier's latency.
 const TOLERATED_LATENCY: f64 = 1.5;
@@ -26,11 +27,11 @@ const TOLERATED_LATENCY: f64 = 1.5;
 /// endpoints the smallest penalty would decide every call.
 const TOLERATED_FAILURES: f64 = 0.05;
 
-/// The share of its calls with which a slow start begins.
-const FIRST_RAMP: f64 = 0.1;
+/// The fraction of its share of the calls that an endpoint gets when its slow start begins.
+const INITIAL_RAMP: f64 = 0.1;
 
-/// Up to this share of failures, they are no sign of trouble: some requests fail everywhere.
-pub(super) const SPORADIC: f64 = 0.35;
+/// Failures up to this share do not indicate a broken endpoint: some requests fail everywhere.
+pub(super) const SPORADIC_FAILURE_SHARE: f64 = 0.35;
 
 const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
@@ -40,9 +41,9 @@ const LATE_RESPONSES: u32 = 10;
 const QUEUED_CALLS: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
-const LONGEST_REQUESTED: Duration = Duration::from_secs(300);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
-/// An endpoint as the user lists it, without its service.
+/// The name, tier and weight of an endpoint, as the user has set them.
 #[derive(Clone, Debug)]
 pub(super) struct Listing {
     pub(super) name: Arc<str>,
@@ -50,17 +51,17 @@ pub(super) struct Listing {
     pub(super) weight: u32,
 }
 
-/// The present, on the clock and in calls.
+/// A point in time, measured by the clock and by the number of calls.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) at: Instant,
-    /// The calls of the balancer so far, for each endpoint.
+    /// The balancer's attempts so far, divided by the number of endpoints.
     pub(super) rounds: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// In the first list, or past its slow start.
+    /// The endpoint was in the first list, or has finished its slow start.
     Serving,
     /// Added at this instant.
     Added(Instant),
@@ -70,9 +71,9 @@ pub(super) enum State {
     Ejected(Instant),
 }
 
-/// The moving means of an endpoint.
+/// The moving averages of an endpoint.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Means {
+pub(super) struct Averages {
     /// The latency as a multiple of the tier's latency.
     pub(super) slowness: f64,
     /// The share of failures.
@@ -81,7 +82,7 @@ pub(super) struct Means {
     pub(super) unserved: f64,
 }
 
-impl Means {
+impl Averages {
     /// Returns the cost of a call on this endpoint, relative to a healthy one.
     pub(super) fn penalty(self) -> f64 {
         let failed = if self.failed < TOLERATED_FAILURES {
@@ -93,7 +94,7 @@ impl Means {
     }
 }
 
-/// The result that one call adds to the [`Means`].
+/// The sample that one call adds to the [`Averages`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sample {
     Served,
@@ -105,6 +106,7 @@ pub(super) enum Sample {
     Unfinished,
 }
 
+/// The balancer's state for one endpoint.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: u32,
@@ -116,32 +118,32 @@ pub(super) struct Member {
     pub(super) state: State,
     /// The progress of the slow start, up to 1.
     pub(super) ramp: f64,
-    /// The calls that wait for the head of their response.
+    /// The calls that wait for their response headers.
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
-    /// The age of its failed and slow calls.
-    pub(super) expiry: Expiry,
-    pub(super) checked: Checked,
+    /// The time at which the endpoint's failed and slow calls expire.
+    pub(super) failure_expiry: Expiry,
+    pub(super) check_state: CheckState,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
-    pub(super) wants_rest: bool,
+    pub(super) has_requested_wait: bool,
     /// Changes with each ejection. A result from another epoch is ignored.
     pub(super) epoch: u32,
     pub(super) consecutive_failures: u32,
     late_responses: u32,
-    /// The ejections without a long healthy time between them.
+    /// The number of ejections since the endpoint was last healthy for a long time.
     pub(super) ejections: u32,
     last_return: Option<Instant>,
-    /// True if its failures suffice for an ejection, even if its tier cannot spare it.
+    /// True if the endpoint has failed enough to be ejected, even if its tier cannot spare it.
     pub(super) is_failing: bool,
     /// True if one caller may have caused its last failure.
-    pub(super) may_be_innocent: bool,
+    pub(super) may_be_caller_fault: bool,
     /// The end of the last cancelled call that has counted as a failure.
     pub(super) cancelled_at: Option<Instant>,
     /// The latest start of a call that has succeeded.
     pub(super) last_served: Option<Instant>,
-    /// At the moment `updated`.
-    means: Means,
+    /// The averages as of `updated`.
+    averages: Averages,
     updated: Moment,
 }
 
@@ -156,20 +158,20 @@ impl Member {
             ramp: 1.0,
             in_flight: 0,
             streams: Streams::default(),
-            expiry: Expiry::default(),
-            checked: Checked::default(),
+            failure_expiry: Expiry::default(),
+            check_state: CheckState::default(),
             capacity: None,
-            wants_rest: false,
+            has_requested_wait: false,
             epoch: 0,
             consecutive_failures: 0,
             late_responses: 0,
             ejections: 0,
             last_return: None,
             is_failing: false,
-            may_be_innocent: false,
+            may_be_caller_fault: false,
             cancelled_at: None,
             last_served: None,
-            means: Means {
+            averages: Averages {
                 slowness: 1.0,
                 failed: 0.0,
                 unserved: 0.0,
@@ -184,17 +186,17 @@ impl Member {
             weight: self.weight,
             in_flight: self.in_flight,
             streams: std::mem::take(&mut self.streams),
-            checked: std::mem::take(&mut self.checked),
+            check_state: std::mem::take(&mut self.check_state),
             epoch: self.epoch,
             ..Self::new(self.id, self.listing.clone(), state, now)
         };
     }
 
-    /// Returns true if it keeps failing, is overloaded, or lets its calls wait in a queue.
+    /// Returns true if the endpoint keeps failing, is overloaded, or queues its calls.
     pub(super) fn is_strained(&self, now: Instant) -> bool {
         let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
         let fails = self.is_failing || self.is_full(now);
-        has_queue || (fails && !self.expiry.has_passed(now))
+        has_queue || (fails && !self.failure_expiry.has_passed(now))
     }
 
     /// Records whether a response was late. Call it before `record_success`.
@@ -202,23 +204,24 @@ impl Member {
         if !is_late {
             self.late_responses = 0;
         } else if self.last_served < Some(began) {
-            // A queue delays the later calls too. A call that they overtake is only long.
+            // A queue also delays later calls. If a later call finished first, this call was just a
+            // long one.
             self.late_responses = self.late_responses.saturating_add(1);
         }
     }
 
     pub(super) const fn is_in_use(&self) -> bool {
-        self.weight > 0 && !self.checked.is_out
+        self.weight > 0 && !self.check_state.is_excluded
     }
 
-    /// Returns the calls that have not ended, with their bodies.
+    /// Returns the number of calls in flight, including those whose body is still being read.
     pub(super) fn open_calls(&self) -> u32 {
         self.in_flight.saturating_add(self.streams.open())
     }
 
     /// As [`probe_at`](Self::probe_at), but `None` while the probe waits for a check.
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        self.probe_at().filter(|_| !self.checked.is_awaited)
+        self.probe_at().filter(|_| !self.check_state.blocks_probe)
     }
 
     /// Returns when the next probe is due, or `None` if the endpoint is not ejected.
@@ -233,24 +236,24 @@ impl Member {
         self.probe_at().is_some()
     }
 
-    /// Returns the time since the last result, as a multiple of the memory.
-    fn staleness(&self, now: Moment) -> f64 {
+    /// Returns the age of the last result, in time constants of the decay.
+    fn result_age(&self, now: Moment) -> f64 {
         let seconds = now.at.saturating_duration_since(self.updated.at);
         let rounds = now.rounds - self.updated.rounds;
-        (seconds.as_secs_f64() / MEMORY_SECONDS).min(rounds * SAMPLE_WEIGHT)
+        (seconds.as_secs_f64() / DECAY_SECONDS).min(rounds * SAMPLE_WEIGHT)
     }
 
-    /// Returns the means. Reading them does not change them.
-    pub(super) fn means(&self, now: Moment) -> Means {
-        let kept = (-self.staleness(now).max(0.0)).exp();
-        Means {
-            slowness: 1.0 + (self.means.slowness - 1.0) * kept,
-            failed: self.means.failed * kept,
-            unserved: self.means.unserved * kept,
+    /// Returns the averages, decayed to `now`. The stored values do not change.
+    pub(super) fn averages(&self, now: Moment) -> Averages {
+        let kept = (-self.result_age(now).max(0.0)).exp();
+        Averages {
+            slowness: 1.0 + (self.averages.slowness - 1.0) * kept,
+            failed: self.averages.failed * kept,
+            unserved: self.averages.unserved * kept,
         }
     }
 
-    /// Adds the samples of one call to the means.
+    /// Adds the result of one call to the averages.
     pub(super) fn sample(&mut self, sample: Sample, slowness: Option<f64>, now: Moment) {
         let (failed, unserved) = match sample {
             Sample::Served => (Some(0.0), Some(0.0)),
@@ -262,46 +265,48 @@ impl Member {
         let moved = |mean: f64, sample: Option<f64>| {
             sample.map_or(mean, |sample| mean + SAMPLE_WEIGHT * (sample - mean))
         };
-        let means = self.means(now);
+        let averages = self.averages(now);
         // A call that has not succeeded shows only that the latency is at least this long.
-        let slowness = slowness.filter(|it| sample == Sample::Served || *it > means.slowness);
-        self.means = Means {
-            slowness: moved(means.slowness, slowness),
-            failed: moved(means.failed, failed),
-            unserved: moved(means.unserved, unserved),
+        let slowness = slowness.filter(|it| sample == Sample::Served || *it > averages.slowness);
+        self.averages = Averages {
+            slowness: moved(averages.slowness, slowness),
+            failed: moved(averages.failed, failed),
+            unserved: moved(averages.unserved, unserved),
         };
         self.updated = now;
     }
 
-    /// Returns true if a sample, which was just added, speaks against the endpoint.
-    pub(super) fn is_bad(&self, sample: Sample, slowness: Option<f64>) -> bool {
-        let is_slow = slowness.is_some_and(|it| it.min(self.means.slowness) > TOLERATED_LATENCY);
+    /// Returns true if the sample that was just added is a failed or slow call.
+    pub(super) fn is_failed_or_slow(&self, sample: Sample, slowness: Option<f64>) -> bool {
+        let is_slow = slowness.is_some_and(|it| it.min(self.averages.slowness) > TOLERATED_LATENCY);
         sample == Sample::Failed || is_slow
     }
 
-    /// Turns the sample of a success into that of a failure, or else of an unserved call.
+    /// Changes a recorded success into a failure if `failed` is true, and otherwise into an
+    /// unserved call.
     pub(super) fn correct(&mut self, failed: bool, now: Moment) {
-        (self.means, self.updated) = (self.means(now), now);
+        (self.averages, self.updated) = (self.averages(now), now);
         let share = if failed {
-            &mut self.means.failed
+            &mut self.averages.failed
         } else {
-            &mut self.means.unserved
+            &mut self.averages.unserved
         };
         *share = (*share + SAMPLE_WEIGHT).min(1.0);
     }
 
-    /// Returns true if the share of failures is as high as after this many consecutive ones.
-    pub(super) fn fails_as_after(&self, failures: u32, now: Moment) -> bool {
-        self.means(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
+    /// Returns true if the share of failures is at least what this many consecutive failures
+    /// produce.
+    pub(super) fn fails_like_streak_of(&self, failures: u32, now: Moment) -> bool {
+        self.averages(now).failed >= 1.0 - (1.0 - SAMPLE_WEIGHT).powf(failures.into())
     }
 
-    /// Returns true if keys skip the endpoint although it is not ejected. Whenever the memory of
-    /// its last failure has passed, one call tries it.
+    /// Returns true if calls with a key skip the endpoint although it is not ejected. One call
+    /// tries it again whenever its last result is one time constant old.
     pub(super) fn is_skipped(&self, now: Moment) -> bool {
-        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.staleness(now) < 1.0)
+        self.is_failing && !self.is_ejected() && (self.in_flight > 0 || self.result_age(now) < 1.0)
     }
 
-    /// Ends a run of failures, and an ejection.
+    /// Resets the failure streak, and ends an ejection.
     pub(super) fn record_success(&mut self, ticket: Ticket, now: Instant) {
         self.last_served = self.last_served.max(Some(ticket.began));
         self.consecutive_failures = 0;
@@ -311,8 +316,8 @@ impl Member {
         }
         if self.is_ejected() {
             self.restore(now);
-            // It has worked all the time, so it needs no slow start.
-            if self.may_be_innocent {
+            // If a caller caused the failures, the endpoint was healthy and needs no slow start.
+            if self.may_be_caller_fault {
                 self.state = State::Serving;
                 self.ejections = 0;
             }
@@ -327,8 +332,8 @@ impl Member {
 
     /// Applies the limit that a failure suggests, if the endpoint fails often.
     pub(super) fn limit(&mut self, capacity: Capacity, now: Instant) {
-        if self.means.failed > SPORADIC {
-            self.capacity = Some(capacity.and(self.capacity, now));
+        if self.averages.failed > SPORADIC_FAILURE_SHARE {
+            self.capacity = Some(capacity.merge(self.capacity, now));
         }
     }
 
@@ -340,18 +345,18 @@ impl Member {
             self.ejections = 0;
         }
         let doubled = FIRST_EJECTION.saturating_mul(2_u32.saturating_pow(self.ejections));
-        let duration = doubled.min(longest).max(requested.min(LONGEST_REQUESTED));
+        let duration = doubled.min(longest).max(requested.min(MAX_RETRY_AFTER));
         self.state = State::Ejected(time::after(now, duration).unwrap_or(now));
         self.ejections = self.ejections.saturating_add(1);
-        self.checked.record_ejection();
-        self.wants_rest = !requested.is_zero();
+        self.check_state.record_ejection();
+        self.has_requested_wait = !requested.is_zero();
         self.epoch = self.epoch.wrapping_add(1);
     }
 
     /// Ends the ejection.
     pub(super) const fn restore(&mut self, now: Instant) {
         self.state = State::Returned(now);
-        self.wants_rest = false;
+        self.has_requested_wait = false;
         self.last_return = Some(now);
         self.consecutive_failures = 0;
         self.is_failing = false;
@@ -363,7 +368,7 @@ impl Member {
         if let State::Added(since) | State::Returned(since) = self.state {
             let elapsed = now.saturating_duration_since(since);
             if elapsed < slow_start {
-                self.ramp = elapsed.div_duration_f64(slow_start).max(FIRST_RAMP);
+                self.ramp = elapsed.div_duration_f64(slow_start).max(INITIAL_RAMP);
             } else {
                 self.state = State::Serving;
             }

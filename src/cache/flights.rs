@@ -1,6 +1,7 @@
-//! The running fetches. Their lock also orders all writes to the store.
+//! Tracks the running fetches (single flight). The table's lock also orders all writes to the
+//! store.
 //!
-//! 1. A key and variant gets a further fetch only if its last one is older than `abandon_after`.
+//! 1. A second fetch for a key and variant starts only if the latest is older than `abandon_after`.
 //! 2. Only a listed fetch stores its result. An invalidation removes the fetches of its key from
 //!    the list, so they store nothing, and later calls do not join them. A fetch that stores
 //!    removes the older ones too.
@@ -20,22 +21,23 @@ use crate::time::{self, Instant};
 
 use super::CacheConfig;
 
-/// The time for which a key makes no call wait, after a result that could not be shared.
+/// After a result that could not be shared, calls for that key do not wait for each other for this
+/// long.
 const UNSHARED_FOR: Duration = Duration::from_secs(10);
 
-/// The most keys that are remembered as unshared.
+/// The maximum number of keys that are remembered as unshared.
 const UNSHARED_MAX: usize = 4096;
 
 pub(super) struct Flights<K, T>(Lock<Table<K, T>>);
 
-/// The fetches of one key, each variant's oldest first.
+/// The fetches of one key, by variant. The oldest fetch is first.
 type Variants<T> = HashMap<Vec<u8>, Vec<Arc<Flight<T>>>>;
 
 struct Table<K, T> {
     listed: HashMap<K, Variants<T>>,
     /// Includes the fetches that are no longer listed.
     running: u32,
-    /// The end of the time without waits, by the hash of key and variant.
+    /// The time until which calls do not wait for each other, by the hash of key and variant.
     unshared: HashMap<u64, Instant>,
 }
 
@@ -45,34 +47,34 @@ struct Flight<T> {
     priority: Priority,
 }
 
-/// A call that asks for a fetch.
-pub(super) struct Applicant<'a, K> {
+/// A call that wants to start or join a fetch.
+pub(super) struct JoinRequest<'a, K> {
     pub(super) key: &'a K,
     pub(super) variant: Vec<u8>,
     pub(super) priority: Priority,
-    /// False if a fetch that already runs is of no use to the call.
+    /// False if the call cannot use a fetch that is already running.
     pub(super) may_wait: bool,
 }
 
 /// The result of [`Flights::join`].
 pub(super) enum Role<K: Hash + Eq, T> {
     /// The call starts the fetch.
-    Leader(Ticket<K, T>, Seat<T>),
-    Waiter(Seat<T>),
-    /// The call goes to the service by itself.
+    Leader(Ticket<K, T>, Subscription<T>),
+    Waiter(Subscription<T>),
+    /// The call bypasses the cache.
     Alone,
-    /// The store has changed since the call looked.
+    /// The store has changed since the call's lookup.
     Outdated,
 }
 
-/// A call's interest in a fetch.
-pub(super) struct Seat<T> {
+/// A call's subscription to the outcome of a fetch.
+pub(super) struct Subscription<T> {
     outcome: watch::Receiver<Option<T>>,
     pub(super) started: Instant,
     pub(super) priority: Priority,
 }
 
-/// The place of a running fetch. Dropping it releases the place and wakes the waiters.
+/// The slot of a running fetch. Dropping it releases the slot and wakes the waiters.
 pub(super) struct Ticket<K: Hash + Eq, T> {
     flights: Arc<Flights<K, T>>,
     key: K,
@@ -89,23 +91,24 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
         })))
     }
 
-    /// `is_current` returns whether the store still has the result that the call saw.
+    /// Starts or joins a fetch. `is_current` returns whether the store is unchanged since the
+    /// call's lookup.
     pub(super) fn join(
         self: &Arc<Self>,
-        call: Applicant<'_, K>,
+        call: JoinRequest<'_, K>,
         is_current: impl FnOnce() -> bool,
         config: &CacheConfig,
         now: Instant,
     ) -> Role<K, T> {
-        let Applicant { key, variant, .. } = call;
+        let JoinRequest { key, variant, .. } = call;
         let mut table = self.0.lock();
         let last = (table.listed.get(key)).and_then(|all| all.get(&variant)?.last());
         let age = |flight: &Flight<T>| now.saturating_duration_since(flight.started);
         if let Some(flight) = last.filter(|flight| age(flight) < config.abandon_after) {
             let unshared = table.unshared.get(&table.hash(key, &variant));
-            let has_room = flight.outcome.receiver_count() < config.waiters_max as usize;
-            return if call.may_wait && has_room && unshared.is_none_or(|until| *until <= now) {
-                Role::Waiter(flight.seat())
+            let has_capacity = flight.outcome.receiver_count() < config.waiters_max as usize;
+            return if call.may_wait && has_capacity && unshared.is_none_or(|until| *until <= now) {
+                Role::Waiter(flight.subscription())
             } else {
                 Role::Alone
             };
@@ -121,7 +124,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
             started: now,
             priority: call.priority,
         });
-        let (own_key, seat) = (key.clone(), flight.seat());
+        let (own_key, subscription) = (key.clone(), flight.subscription());
         let of_key = table.listed.entry(key.clone()).or_default();
         let of_variant = of_key.entry(variant.clone()).or_default();
         of_variant.push(Arc::clone(&flight));
@@ -132,7 +135,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
             variant,
             flight,
         };
-        Role::Leader(ticket, seat)
+        Role::Leader(ticket, subscription)
     }
 
     /// Removes the fetches of `key` from the list. `remove` drops its stored results.
@@ -142,7 +145,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
         remove();
     }
 
-    /// The same for all keys.
+    /// Removes the fetches of all keys from the list. `remove` drops all stored results.
     pub(super) fn clear(&self, remove: impl FnOnce()) {
         let mut table = self.0.lock();
         table.listed.clear();
@@ -150,7 +153,7 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
     }
 
     /// Runs `change` while nothing else writes to the store.
-    pub(super) fn exclude(&self, change: impl FnOnce()) {
+    pub(super) fn with_write_lock(&self, change: impl FnOnce()) {
         let _table = self.0.lock();
         change();
     }
@@ -183,8 +186,8 @@ impl<K: Hash + Eq, T> Table<K, T> {
 }
 
 impl<T> Flight<T> {
-    fn seat(&self) -> Seat<T> {
-        Seat {
+    fn subscription(&self) -> Subscription<T> {
+        Subscription {
             outcome: self.outcome.subscribe(),
             started: self.started,
             priority: self.priority,
@@ -192,7 +195,7 @@ impl<T> Flight<T> {
     }
 }
 
-impl<T: Clone> Seat<T> {
+impl<T: Clone> Subscription<T> {
     /// Waits for the end of the fetch. Returns `None` if it panicked, or its runtime stopped.
     pub(super) async fn outcome(mut self) -> Option<T> {
         self.outcome.wait_for(Option::is_some).await.ok()?.clone()
@@ -222,28 +225,28 @@ impl<K: Hash + Eq, T> Ticket<K, T> {
         }
         drop(table);
         let flight = Arc::clone(&self.flight);
-        // A woken call may start the next fetch, and must find the place free.
+        // A woken call may start the next fetch, and must find the slot free.
         drop(self);
         flight.outcome.send_replace(Some(outcome));
     }
 
     /// Returns when the last waiter has left, and no call can join any more.
-    pub(super) async fn deserted(&self) {
+    pub(super) async fn wait_until_unwanted(&self) {
         loop {
             self.flight.outcome.closed().await;
-            if self.end_if_deserted() {
+            if self.end_if_unwanted() {
                 return;
             }
         }
     }
 
-    pub(super) fn end_if_deserted(&self) -> bool {
+    pub(super) fn end_if_unwanted(&self) -> bool {
         let mut table = self.flights.0.lock();
-        let is_deserted = self.flight.outcome.receiver_count() == 0;
-        if is_deserted {
+        let is_unwanted = self.flight.outcome.receiver_count() == 0;
+        if is_unwanted {
             table.unlist(self, || false);
         }
-        is_deserted
+        is_unwanted
     }
 }
 

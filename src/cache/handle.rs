@@ -23,7 +23,7 @@ const STATUSES: [(CacheStatus, &str); 5] = [
     (CacheStatus::Bypass, "bypass"),
 ];
 
-/// The store and the fetches, without their types.
+/// A type-erased view of the store and the fetches.
 pub(super) trait Contents: Send + Sync {
     fn clear(&self, config: &CacheConfig);
     fn rebuild(&self, config: &CacheConfig);
@@ -34,17 +34,18 @@ pub(super) trait Contents: Send + Sync {
 /// State that all services of one layer share.
 pub(super) struct Shared {
     pub(super) settings: Settings<CacheConfig>,
-    /// Held while settings or contents are replaced, so that the store gets the last limits.
+    /// Held while the settings or the contents are replaced, so that the store ends up with the
+    /// latest limits.
     changing: Lock<()>,
     contents: Arc<dyn Contents>,
     check: Validate<CacheConfig>,
     calls: Calls,
-    /// In the order of [`STATUSES`]. The status page shows the number.
+    /// A metric and a total for each of [`STATUSES`]. The status page shows the total.
     results: [(Counter, Number); 5],
     fetched: Counter,
     failed: Counter,
     warned: Once,
-    /// `None` after its warning.
+    /// `None` once the warning about too many misses has been logged.
     misses: Lock<Option<Misses>>,
     inner_layers: OnceLock<()>,
 }
@@ -57,7 +58,7 @@ impl Shared {
         check: Validate<CacheConfig>,
     ) -> Self {
         let scope = Scope::new("cache", name);
-        config.warn_of_room(&scope);
+        config.warn_if_body_max_too_large(&scope);
         let results = STATUSES.map(|(_, label)| {
             let counter = scope.counter_by(
                 "mainstay_cache_results_total",
@@ -110,7 +111,7 @@ impl Shared {
     }
 
     /// Counts a fetch that succeeded, and warns once if nothing is reused. A refresh shows that a
-    /// stored result was found, and could have covered an outage.
+    /// stored result was found, and could have been served during an outage.
     #[expect(clippy::cast_possible_truncation, reason = "whole numbers")]
     #[expect(clippy::cast_sign_loss, reason = "counts")]
     pub(super) fn note_fetch(&self, is_refresh: bool, miss: Option<Miss>) {
@@ -171,7 +172,8 @@ impl CacheHandle {
         }
     }
 
-    /// Notes that a layer of the user can change the requests after the cache has compared them.
+    /// Records that an inner layer of the user can change requests after the cache has compared
+    /// them.
     #[cfg(feature = "stack")]
     pub(crate) fn set_has_inner_layers(&self) {
         self.shared.inner_layers.get_or_init(|| ());
@@ -206,13 +208,13 @@ impl Steer for CacheHandle {
     }
 
     fn apply(&self, config: CacheConfig) {
-        config.warn_of_room(self.scope());
+        config.warn_if_body_max_too_large(self.scope());
         let _changing = self.shared.changing.lock();
         let old = self.current();
         self.shared.settings.set(config.clone());
         if config.enabled != old.enabled || (config.entries == 0 && old.entries > 0) {
             self.shared.contents.clear(&config);
-        } else if config.of_store() != old.of_store() {
+        } else if config.store_settings() != old.store_settings() {
             self.shared.contents.rebuild(&config);
         }
     }
@@ -232,11 +234,11 @@ impl Steer for CacheHandle {
         let (used, fetches) = (contents.used(), contents.fetches());
         let all = STATUSES.iter().zip(&self.shared.results);
         let totals = all.map(|((_, label), (_, total))| (*label, total.get() as u64));
-        let mut figures = Figures::new("cache", format!("{:.0} % full", 100.0 * used));
+        let mut stats = Figures::new("cache", format!("{:.0} % full", 100.0 * used));
         for (label, total) in totals.clone() {
-            figures = figures.note(total > 0, format_args!(", {total} {label}"));
+            stats = stats.note(total > 0, format_args!(", {total} {label}"));
         }
-        let figures = figures.value("used_share", used).value("fetches", fetches);
-        Some(figures.value("results", totals.collect::<BTreeMap<_, _>>()))
+        let stats = stats.value("used_share", used).value("fetches", fetches);
+        Some(stats.value("results", totals.collect::<BTreeMap<_, _>>()))
     }
 }

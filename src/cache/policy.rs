@@ -1,10 +1,10 @@
-//! Decides whether a stored result may answer a call.
+//! Decides whether a stored result may be served to a call.
 //!
 //! 1. A result is fresh while its age is below its lifetime.
 //! 2. Both stale windows begin at the end of the lifetime, and overlap.
 //! 3. A result that forbids stale use is never returned after its lifetime.
 //! 4. A result is never older than the caller demands, not even after a failure.
-//! 5. In the pause after a failed fetch, a result that may answer the call starts no fetch.
+//! 5. During `failure_pause`, a call that can use the stored result starts no fetch.
 //! 6. A call gets the result of an earlier fetch only if it could have been a hit for that call.
 
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::time::{self, Instant};
 
 use super::CacheConfig;
 
-/// The times of a stored result. `None` stands for the layer's setting, so that a change of the
-/// settings applies to stored results too.
+/// The age, lifetime and stale windows of a stored result. `None` stands for the layer's setting,
+/// so that a change of the settings applies to stored results too.
 #[derive(Clone, Copy, Debug)]
 pub struct Life {
     pub(crate) received: Instant,
@@ -29,13 +29,13 @@ pub struct Life {
 
 /// A caller's own limits on the age of a result.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Demand {
+pub(crate) struct AgeLimits {
     pub(crate) max_age: Option<Duration>,
     pub(crate) min_fresh: Option<Duration>,
     pub(crate) max_stale: Option<Duration>,
 }
 
-/// The use of a stored result.
+/// The decision whether to serve a stored result, and whether to refresh it in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Fresh { refresh: bool },
@@ -43,7 +43,7 @@ pub(super) enum Decision {
     Fetch,
 }
 
-impl Demand {
+impl AgeLimits {
     /// Returns true if a fetch that began before the call is too old for it.
     pub(super) fn needs_new_fetch(self) -> bool {
         self.max_age == Some(Duration::ZERO)
@@ -51,7 +51,7 @@ impl Demand {
 }
 
 impl Life {
-    /// Returns the times of a result that brings none of its own.
+    /// Returns the times of a result without its own freshness data. The layer's settings apply.
     pub(crate) const fn new(received: Instant, fetch_time: Duration) -> Self {
         Self {
             received,
@@ -69,7 +69,7 @@ impl Life {
         self.initial_age.saturating_add(stored_for)
     }
 
-    /// The `ttl` counts from the arrival, whichever caches the result has been in before.
+    /// The `ttl` counts from the result's arrival here, regardless of its age in upstream caches.
     fn lifetime(&self, config: &CacheConfig) -> Duration {
         let by_ttl = || (self.initial_age).saturating_add(config.ttl.unwrap_or_default());
         self.lifetime.unwrap_or_else(by_ttl)
@@ -89,7 +89,7 @@ impl Life {
         self.is_within(Duration::ZERO, config, now)
     }
 
-    /// Returns true if the result can answer any call without the service.
+    /// Returns true if the result can ever be served from the store.
     pub(crate) fn is_useful(&self, config: &CacheConfig) -> bool {
         self.end(config).is_none_or(|end| end > self.received)
     }
@@ -101,18 +101,19 @@ impl Life {
         time::after(self.received, age.saturating_sub(self.initial_age))
     }
 
-    /// Returns true if the result suits a call that began at `began`, and waited for its fetch. The
-    /// service may have changed between the start of the fetch and that of the call.
-    pub(super) fn suits_waiter(
+    /// Returns true if the result is fresh enough for a call that began at `began` and waited for
+    /// the fetch. The data may have changed between the start of the fetch and the start of the
+    /// call.
+    pub(super) fn is_fresh_enough_for_waiter(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         began: Instant,
         config: &CacheConfig,
     ) -> bool {
         let waited = self.received.saturating_duration_since(began);
         let age = self.initial_age.saturating_sub(waited);
         let age_max = (self.lifetime).map(|_| self.age_max(self.revalidate_window(config), config));
-        let mut limits = [age_max, demand.max_age].into_iter().flatten();
+        let mut limits = [age_max, age_limits.max_age].into_iter().flatten();
         let came_first = time::after(began, self.fetch_time).is_some_and(|it| it <= self.received);
         came_first || limits.all(|limit| age < limit)
     }
@@ -125,50 +126,53 @@ impl Life {
         self.if_error.unwrap_or(config.stale_if_error)
     }
 
-    fn meets(&self, demand: Demand, config: &CacheConfig, now: Instant) -> bool {
+    fn meets(&self, age_limits: AgeLimits, config: &CacheConfig, now: Instant) -> bool {
         let (age, lifetime) = (self.age(now), self.lifetime(config));
-        let stale_limit = (demand.max_stale).map(|stale| lifetime.saturating_add(stale));
+        let stale_limit = (age_limits.max_stale).map(|stale| lifetime.saturating_add(stale));
         // RFC 9111 §5.2.1.1: with `max-age` alone, the caller does not want a stale result.
-        let stale_limit = stale_limit.or(demand.max_age.map(|_| lifetime));
-        let fresh_limit = demand.min_fresh.map(|left| lifetime.saturating_sub(left));
-        let mut limits = [demand.max_age, stale_limit, fresh_limit].into_iter();
+        let stale_limit = stale_limit.or(age_limits.max_age.map(|_| lifetime));
+        let fresh_limit = age_limits
+            .min_fresh
+            .map(|left| lifetime.saturating_sub(left));
+        let mut limits = [age_limits.max_age, stale_limit, fresh_limit].into_iter();
         limits.all(|limit| limit.is_none_or(|limit| age < limit))
     }
 
     /// Returns true if the result may replace a failure or a slow fetch.
-    pub(super) fn covers_failure(
+    pub(super) fn may_replace_failure(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         config: &CacheConfig,
         now: Instant,
     ) -> bool {
         let window = self.revalidate_window(config);
         let window = window.max(self.error_window(config));
-        self.meets(demand, config, now) && self.is_within(window, config, now)
+        self.meets(age_limits, config, now) && self.is_within(window, config, now)
     }
 
-    /// `failed` is the end of the last failed fetch. `draw` is uniform in `0..1`.
+    /// Decides how a call uses this result. `failed` is the end of the last failed fetch. `random`
+    /// is a uniform random value in `0..1`.
     pub(super) fn decide(
         &self,
-        demand: Demand,
+        age_limits: AgeLimits,
         failed: Option<Instant>,
-        draw: f64,
+        random: f64,
         config: &CacheConfig,
         now: Instant,
     ) -> Decision {
         let is_paused =
             failed.is_some_and(|at| now.saturating_duration_since(at) < config.failure_pause);
         let window = self.revalidate_window(config);
-        let window = window.max(demand.max_stale.unwrap_or_default());
-        if !self.meets(demand, config, now) {
+        let window = window.max(age_limits.max_stale.unwrap_or_default());
+        if !self.meets(age_limits, config, now) {
             Decision::Fetch
         } else if self.is_fresh(config, now) {
             // XFetch, from Vattani et al., "Optimal Probabilistic Cache Stampede Prevention".
             let left = self.lifetime(config).saturating_sub(self.age(now));
-            let is_due = -self.fetch_time.as_secs_f64() * (1.0 - draw).ln() >= left.as_secs_f64();
+            let is_due = -self.fetch_time.as_secs_f64() * (1.0 - random).ln() >= left.as_secs_f64();
             let refresh = config.early_refresh && is_due && !is_paused;
             Decision::Fresh { refresh }
-        } else if is_paused && self.covers_failure(demand, config, now) {
+        } else if is_paused && self.may_replace_failure(age_limits, config, now) {
             Decision::Stale { refresh: false }
         } else if self.is_within(window, config, now) {
             Decision::Stale { refresh: true }

@@ -1,7 +1,7 @@
 //! The stored results. moka bounds their size; their freshness is decided in `policy.rs`.
 //!
-//! moka drops the least recently used item, and cannot know that a newer one is dead. So a ledger
-//! lists the items by their end and by their group, and dead items are removed before moka evicts.
+//! moka evicts the least recently used item, even if a newer item has expired. So an index lists
+//! the items by expiry time and by group, and expired items are removed before moka evicts.
 
 use std::collections::btree_map::{BTreeMap, OccupiedEntry};
 use std::fmt;
@@ -17,11 +17,11 @@ use crate::time::{self, Instant};
 
 use super::{CacheConfig, Life};
 
-/// moka has one limit, and the layer has two. So a result weighs its share of `capacity`, and at
-/// least its share of `entries`, which is at most this number.
+/// moka has one limit, and the layer has two. So a result's weight is the larger of its share of
+/// `capacity` and its share of `entries`. This is the maximum weight of the latter share.
 const ENTRY_WEIGHT: u64 = 1024;
 
-/// A result, with its times.
+/// A stored result, with its freshness data.
 pub struct Entry<V> {
     pub(crate) value: V,
     pub(crate) life: Life,
@@ -39,9 +39,9 @@ impl<V> Entry<V> {
     }
 }
 
-/// An item of a store.
+/// An item that can expire in a store.
 pub trait Expires {
-    /// Returns `None` if the item is of use at any age.
+    /// Returns `None` if the item never expires.
     fn life(&self) -> Option<&Life>;
 }
 
@@ -51,18 +51,18 @@ impl<V> Expires for Arc<Entry<V>> {
     }
 }
 
-/// The room that an item takes.
+/// The capacity that an item uses in the store, and its group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct Footprint {
     pub(crate) bytes: usize,
-    /// False for an item that only helps to find results.
+    /// False for an index item, which only helps to find results.
     pub(crate) is_entry: bool,
     /// The items of a group can be removed together.
     pub(crate) group: Option<u64>,
 }
 
-/// A map that drops its expired items first, and then the least recently used ones. Only `Flights`
-/// orders the writes.
+/// A map that drops its expired items first, and then the least recently used ones. It does not
+/// order concurrent writes; the lock of `Flights` does.
 pub struct Store<K, V>(Settings<Table<K, V>>);
 
 impl<K, V> Store<K, V>
@@ -84,8 +84,8 @@ where
         }
     }
 
-    pub(crate) fn insert(&self, key: K, value: V, room: Room) {
-        self.0.get().insert(key, value, room, time::now());
+    pub(crate) fn insert(&self, key: K, value: V, footprint: Footprint) {
+        self.0.get().insert(key, value, footprint, time::now());
     }
 
     pub(crate) fn remove(&self, key: &K) {
@@ -93,12 +93,12 @@ where
     }
 
     pub(crate) fn has_group(&self, group: u64) -> bool {
-        self.0.get().ledger.lock().members(group).next().is_some()
+        self.0.get().index.lock().members(group).next().is_some()
     }
 
     pub(crate) fn remove_group(&self, group: u64) {
         let table = self.0.get();
-        let keys: Vec<_> = table.ledger.lock().members(group).cloned().collect();
+        let keys: Vec<_> = table.index.lock().members(group).cloned().collect();
         for key in keys {
             table.items.invalidate(&key);
         }
@@ -133,14 +133,14 @@ where
         items.sort_by_key(|(_, item)| item.number);
         for (key, item) in items {
             if let Some(value) = item.value() {
-                new.insert(K::clone(&key), value, item.room, now);
+                new.insert(K::clone(&key), value, item.footprint, now);
             }
         }
         new.items.run_pending_tasks();
         self.0.set(new);
     }
 
-    /// Returns the share of the room that is used.
+    /// Returns the used share of the capacity.
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
     pub(super) fn used(&self) -> f64 {
         let table = self.0.get();
@@ -152,7 +152,7 @@ where
 struct Table<K, V> {
     items: Cache<K, Item<V>>,
     /// Never locked during a call to `items`, because moka's listener locks it.
-    ledger: Arc<Lock<Ledger<K>>>,
+    index: Arc<Lock<Index<K>>>,
     config: CacheConfig,
     entry_weight: u64,
     weight_max: u64,
@@ -160,9 +160,10 @@ struct Table<K, V> {
 
 #[derive(Clone)]
 struct Item<V> {
-    /// Emptied at the removal. moka frees its own copy only after many further operations.
+    /// Emptied when the item is removed, because moka frees its own copy only after many further
+    /// operations.
     value: Arc<ArcSwapOption<V>>,
-    room: Room,
+    footprint: Footprint,
     /// The position in the order of all inserts.
     number: u64,
     weight: u32,
@@ -175,8 +176,9 @@ impl<V: Clone> Item<V> {
     }
 }
 
-/// The keys of all items that have an end or a group. The second number is that of the item.
-struct Ledger<K> {
+/// An index of the items that have an expiry time or a group. The second part of each map key is
+/// the item's `number`.
+struct Index<K> {
     by_end: BTreeMap<(Instant, u64), K>,
     by_group: BTreeMap<(u64, u64), K>,
     inserts: u64,
@@ -189,23 +191,26 @@ where
     V: Expires + Clone + Send + Sync + 'static,
 {
     fn new(config: &CacheConfig) -> Self {
-        // A weight is a `u32`. In a larger room, a long body would weigh less than its share.
+        // moka's weights are `u32`. If the total limit were larger, a long body would weigh less
+        // than its share.
         let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
         let entry_weight = most.checked_div(entries.saturating_add(1));
         let entry_weight = entry_weight.unwrap_or(1).clamp(1, ENTRY_WEIGHT);
-        // The addition is too small for a further result. It lets a few results have their indexes.
+        // The extra weight is too small for another result. It leaves space for the index items of
+        // a few results.
         let weight_max = (entries.saturating_mul(entry_weight))
             .saturating_add(entry_weight.saturating_sub(1))
             .min(most);
-        let ledger = Arc::new(Lock::new(Ledger {
+        let index = Arc::new(Lock::new(Index {
             by_end: BTreeMap::new(),
             by_group: BTreeMap::new(),
             inserts: 0,
             weight: 0,
         }));
-        let listener = Arc::clone(&ledger);
+        let listener = Arc::clone(&index);
         let items = Cache::builder()
-            // By frequency, a new result could be dropped at once, and be missing in an outage.
+            // With eviction by frequency, a new result could be dropped at once, and be missing in
+            // an outage.
             .eviction_policy(EvictionPolicy::lru())
             .eviction_listener(move |_, item, _| {
                 listener.lock().remove(&item);
@@ -215,44 +220,48 @@ where
             .max_capacity(weight_max);
         Self {
             items: items.build(),
-            ledger,
+            index,
             config: config.clone(),
             entry_weight,
             weight_max,
         }
     }
 
-    fn insert(&self, key: K, value: V, room: Room, now: Instant) {
-        let share = (room.bytes as u128).saturating_mul(self.weight_max.into());
-        let least = if room.is_entry { self.entry_weight } else { 1 };
+    fn insert(&self, key: K, value: V, footprint: Footprint, now: Instant) {
+        let share = (footprint.bytes as u128).saturating_mul(self.weight_max.into());
+        let least = if footprint.is_entry {
+            self.entry_weight
+        } else {
+            1
+        };
         let weight = (share.div_ceil(self.config.capacity.into())).max(least.into());
         let mut item = Item {
             end: value.life().and_then(|life| life.end(&self.config)),
             weight: u32::try_from(weight).unwrap_or(u32::MAX),
             number: 0,
             value: Arc::new(ArcSwapOption::from_pointee(value)),
-            room,
+            footprint,
         };
         let weight_left = self.weight_max.saturating_sub(item.weight.into());
-        let is_full = || self.ledger.lock().weight > weight_left;
+        let is_full = || self.index.lock().weight > weight_left;
         while is_full() && self.remove_first_expired(now) {}
-        self.ledger.lock().add(&key, &mut item);
+        self.index.lock().add(&key, &mut item);
         self.items.insert(key, item);
     }
 
     /// Returns false if no item had expired at `time`.
     fn remove_first_expired(&self, time: Instant) -> bool {
-        let mut ledger = self.ledger.lock();
-        let first = ledger.by_end.first_entry();
+        let mut index = self.index.lock();
+        let first = index.by_end.first_entry();
         let key = first
             .filter(|it| it.key().0 <= time)
             .map(OccupiedEntry::remove);
-        drop(ledger);
+        drop(index);
         key.map(|key| self.items.invalidate(&key)).is_some()
     }
 }
 
-impl<K: Clone> Ledger<K> {
+impl<K: Clone> Index<K> {
     fn add<V>(&mut self, key: &K, item: &mut Item<V>) {
         self.inserts = self.inserts.wrapping_add(1);
         item.number = self.inserts;
@@ -260,7 +269,7 @@ impl<K: Clone> Ledger<K> {
         if let Some(end) = item.end {
             self.by_end.insert((end, item.number), key.clone());
         }
-        if let Some(group) = item.room.group {
+        if let Some(group) = item.footprint.group {
             self.by_group.insert((group, item.number), key.clone());
         }
     }
@@ -270,7 +279,7 @@ impl<K: Clone> Ledger<K> {
         if let Some(end) = item.end {
             self.by_end.remove(&(end, item.number));
         }
-        if let Some(group) = item.room.group {
+        if let Some(group) = item.footprint.group {
             self.by_group.remove(&(group, item.number));
         }
     }

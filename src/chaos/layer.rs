@@ -30,8 +30,8 @@ pub struct ChaosLayer<M = (), P = ()> {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) experiment: Settings<Experiment>,
-    /// Off once a call has seen the end, so that later calls read no clock. It changes only under
-    /// the lock of `injected`.
+    /// Turned off once a call has seen that the experiment is over, so that later calls read no
+    /// clock. It changes only under the lock of `injected`.
     may_be_running: Toggle,
     injected: Lock<u64>,
     has_response: bool,
@@ -47,8 +47,12 @@ impl Metered for Shared {
 }
 
 impl Shared {
-    /// Returns the fault of a call, and the time that a delay would take.
-    pub(super) fn draw(&self, is_selected: impl FnOnce() -> bool) -> Option<(Fault, Duration)> {
+    /// Chooses and counts the fault of a call. Also returns the length of the delay, if the fault
+    /// is one.
+    pub(super) fn choose_fault(
+        &self,
+        is_selected: impl FnOnce() -> bool,
+    ) -> Option<(Fault, Duration)> {
         if !self.may_be_running.is_on() {
             return None;
         }
@@ -57,18 +61,18 @@ impl Shared {
             self.end(now);
             return None;
         }
-        let drawn = is_selected().then(|| experiment.draw())??;
-        if let Some((_, counter)) = self.faults.iter().find(|(fault, _)| *fault == drawn.0) {
+        let chosen = is_selected().then(|| experiment.choose_fault())??;
+        if let Some((_, counter)) = self.faults.iter().find(|(fault, _)| *fault == chosen.0) {
             counter.increment(1);
         }
         let mut injected = self.injected.lock();
         *injected = injected.saturating_add(1);
-        Some(drawn)
+        Some(chosen)
     }
 
     fn end(&self, now: Instant) {
         let injected = self.injected.lock();
-        // Another call may have been first, or a new experiment may have started.
+        // Another call may have ended the experiment first, or a new experiment may have started.
         if self.may_be_running.is_on() && !self.experiment.get().is_running(now) {
             self.may_be_running.turn(false);
             drop(injected);
@@ -98,8 +102,8 @@ impl ChaosLayer {
 }
 
 impl<M> ChaosLayer<M> {
-    /// Creates a layer that also has the fault [`respond`](ChaosConfig::respond). `response` returns
-    /// a response of the inner service's type, such as a 503.
+    /// Creates a layer that also has the fault [`respond`](ChaosConfig::respond). `response`
+    /// returns a response of the inner service's type, such as a 503.
     ///
     /// # Errors
     /// If a setting is out of range.
@@ -238,7 +242,8 @@ impl Steer for ChaosHandle {
         Some(&self.shared.tables)
     }
 
-    /// Otherwise each new key would start an experiment of its own, and the faults would never end.
+    /// Makes this experiment end no later than that of `other`. Otherwise each new key would start
+    /// its own experiment, and the faults would never end.
     fn join(&self, other: &Self) {
         let ends = other.shared.experiment.get().ends;
         let mut own = Experiment::clone(&self.shared.experiment.get());
@@ -265,10 +270,10 @@ impl Steer for ChaosHandle {
             None if experiment.config.enabled => "ended".to_owned(),
             None => "off".to_owned(),
         };
-        let figures = Figures::new("chaos", text)
+        let stats = Figures::new("chaos", text)
             .note(injected > 0, format!("; injected {injected}"))
             .value("running", is_running)
             .value("injected", injected);
-        Some(figures.value("seconds_left", left.map(|left| left.0.as_secs())))
+        Some(stats.value("seconds_left", left.map(|left| left.0.as_secs())))
     }
 }

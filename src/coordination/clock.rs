@@ -55,7 +55,7 @@ impl Moment {
         Self(self.0.saturating_add(wait))
     }
 
-    /// Returns the moment `lead` earlier, or the origin if that would lie before it.
+    /// Subtracts `lead` from this moment. Returns the origin if the result would lie before it.
     #[must_use]
     pub const fn before(self, lead: Duration) -> Self {
         Self(self.0.saturating_sub(lead))
@@ -109,8 +109,8 @@ mod platform {
 
     pub(super) fn elapsed() -> Duration {
         static ORIGIN: OnceLock<Instant> = OnceLock::new();
-        let present = now();
-        present.saturating_duration_since(*ORIGIN.get_or_init(|| present))
+        let current = now();
+        current.saturating_duration_since(*ORIGIN.get_or_init(|| current))
     }
 }
 
@@ -168,9 +168,9 @@ mod tests {
     fn clock_never_goes_back() {
         let mut last = BootClock.now();
         for _ in 0..10_000 {
-            let present = BootClock.now();
-            assert!(present >= last);
-            last = present;
+            let current = BootClock.now();
+            assert!(current >= last);
+            last = current;
         }
     }
 

@@ -48,7 +48,7 @@ impl TimingConfig {
         /// longer by a fifth of the ttl.
         pub const fn drift(drift: f64);
 
-        /// The coarsest step of any member's clock. Default: 1 ms. Range: above zero.
+        /// The coarsest resolution of any member's clock. Default: 1 ms. Range: above zero.
         pub const fn tick(tick: Duration);
 
         /// How long before the end of its lease a holder stops. Allow enough time to stop all work
@@ -138,9 +138,10 @@ impl Timing {
         self.held
     }
 
-    /// The time between two sends of a message: a tenth of the ttl, with jitter.
-    pub(super) fn again(&self, jitter: u64) -> Duration {
-        with_jitter(nth(self.ttl, 10), jitter)
+    /// Returns the delay before a message is sent again or a request is retried: a tenth of the
+    /// ttl, with jitter.
+    pub(super) fn retry_interval(&self, jitter: u64) -> Duration {
+        with_jitter(divide(self.ttl, 10), jitter)
     }
 }
 
@@ -153,14 +154,14 @@ pub(super) fn random_part(wait: Duration, jitter: u64) -> Duration {
 
 /// Returns `wait` changed by up to 10 %. `jitter` decides how much.
 pub(super) fn with_jitter(wait: Duration, jitter: u64) -> Duration {
-    let tenth = nth(wait, 10);
+    let tenth = divide(wait, 10);
     let spread = random_part(tenth.saturating_mul(2), jitter);
     wait.saturating_sub(tenth).saturating_add(spread)
 }
 
-/// Returns `wait` divided by `parts`.
-pub(super) fn nth(wait: Duration, parts: u32) -> Duration {
-    wait.checked_div(parts).unwrap_or(wait)
+/// Returns `wait` divided by `divisor`.
+pub(super) fn divide(wait: Duration, divisor: u32) -> Duration {
+    wait.checked_div(divisor).unwrap_or(wait)
 }
 
 #[cfg(test)]
@@ -178,7 +179,7 @@ mod tests {
     #[test]
     fn value_out_of_range_is_rejected_with_name_and_range() {
         let config = TimingConfig::default();
-        for (wrong, field, value, range) in [
+        for (invalid, field, value, range) in [
             (config.tick(Duration::ZERO), "tick", "0", "above zero"),
             (config.ttl(Duration::ZERO), "ttl", "0", "10 ticks"),
             (config.ttl(10 * MS).tick(MS + NS), "ttl", "10ms", "10 ticks"),
@@ -193,8 +194,12 @@ mod tests {
             (config.drift(f64::INFINITY), "drift", "inf", "0 to 0.5"),
             (config.drift(f64::NAN), "drift", "NaN", "0 to 0.5"),
         ] {
-            assert_eq!(Timing::new(wrong).unwrap_err().field(), field, "{wrong:?}");
-            let text = error_text(wrong);
+            assert_eq!(
+                Timing::new(invalid).unwrap_err().field(),
+                field,
+                "{invalid:?}"
+            );
+            let text = error_text(invalid);
             assert!(text.contains(field) && text.contains(range), "{text}");
             assert!(text.contains(value), "{text}");
         }
@@ -204,7 +209,7 @@ mod tests {
     fn values_at_the_edge_of_the_range_are_accepted() {
         let config = TimingConfig::default();
         let short = config.ttl(10 * MS).margin(9 * MS);
-        for right in [
+        for valid in [
             config,
             short,
             short.margin(Duration::ZERO),
@@ -214,7 +219,7 @@ mod tests {
             config.drift(0.5),
             config.tick(NS),
         ] {
-            assert!(Timing::new(right).is_ok(), "{right:?}");
+            assert!(Timing::new(valid).is_ok(), "{valid:?}");
         }
     }
 
@@ -224,10 +229,10 @@ mod tests {
         for drift in [0.0, 0.01, 0.1, 0.5] {
             for ttl in [10 * MS, Duration::from_secs(2), DAY] {
                 let timing = Timing::new(config.ttl(ttl).margin(MS).drift(drift)).unwrap();
-                let true_of_holder = ttl.div_f64(1.0 - drift);
-                let true_of_acceptor = timing.held().div_f64(1.0 + drift);
-                assert!(true_of_acceptor > true_of_holder, "{drift} {ttl:?}");
-                let longest = true_of_holder.mul_f64(1.0 + drift) + 2 * MS;
+                let holder_real_time = ttl.div_f64(1.0 - drift);
+                let acceptor_real_time = timing.held().div_f64(1.0 + drift);
+                assert!(acceptor_real_time > holder_real_time, "{drift} {ttl:?}");
+                let longest = holder_real_time.mul_f64(1.0 + drift) + 2 * MS;
                 assert!(timing.held() <= longest, "no longer than necessary");
                 assert_eq!(timing.quarantine(), timing.held());
             }

@@ -1,4 +1,5 @@
-//! The response future of both layers, and the part of a response that must end by the deadline.
+//! The response future of the server and client layers, and the trait that applies the deadline to
+//! a response body.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,7 +12,7 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Tally;
 use crate::time::{self, Instant, Timer};
 
-use super::message::Record;
+use super::message::Counters;
 
 /// The response future of [`DeadlineServer`](super::DeadlineServer) and
 /// [`DeadlineClient`](super::DeadlineClient).
@@ -44,7 +45,7 @@ struct Call<F> {
     priority: Option<Priority>,
     #[pin]
     timer: Timer,
-    tally: Tally<Record>,
+    guard: Tally<Counters>,
 }
 
 /// The deadline of a call.
@@ -61,7 +62,7 @@ pub(super) enum CallDeadline {
 }
 
 impl CallDeadline {
-    pub(super) const fn head(self) -> Deadline {
+    pub(super) const fn get(self) -> Deadline {
         match self {
             Self::Unlimited => Deadline::NEVER,
             Self::Until { deadline, .. } => deadline,
@@ -69,7 +70,7 @@ impl CallDeadline {
     }
 
     /// Returns the rejection of a call that passed its deadline at `now`.
-    fn expire(self, now: Instant, tally: &mut Tally<Record>) -> Rejection {
+    fn expire(self, now: Instant, guard: &mut Tally<Counters>) -> Rejection {
         let Self::Until {
             started,
             deadline,
@@ -79,7 +80,7 @@ impl CallDeadline {
             unreachable!("the timer is armed only if there is a deadline")
         };
         let elapsed = now.saturating_duration_since(started);
-        let rejection = tally.reject(kind, Executed::Unknown);
+        let rejection = guard.reject(kind, Executed::Unknown);
         rejection.with_limit(deadline.remaining(started), elapsed)
     }
 }
@@ -89,7 +90,7 @@ impl<F, C> ResponseFuture<F, C> {
         inner: F,
         deadline: CallDeadline,
         priority: Option<Priority>,
-        tally: Tally<Record>,
+        guard: Tally<Counters>,
         cover: C,
     ) -> Self {
         let call = Call {
@@ -97,7 +98,7 @@ impl<F, C> ResponseFuture<F, C> {
             deadline,
             priority,
             timer: Timer::unarmed(),
-            tally,
+            guard,
         };
         Self {
             state: State::Called(call),
@@ -106,8 +107,8 @@ impl<F, C> ResponseFuture<F, C> {
     }
 
     /// Rejects the call without calling the inner service.
-    pub(super) fn rejected(mut tally: Tally<Record>, cover: C) -> Self {
-        let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+    pub(super) fn rejected(mut guard: Tally<Counters>, cover: C) -> Self {
+        let rejection = guard.reject(Kind::DeadlineExceeded, Executed::No);
         Self {
             state: State::Rejected(Some(rejection)),
             cover,
@@ -133,7 +134,7 @@ where
             StateProjection::Called(mut call) => {
                 match ready!(call.as_mut().poll_response(this.cover, cx)) {
                     Ok(result) => {
-                        let deadline = call.deadline.head().of_body();
+                        let deadline = call.deadline.get().of_body();
                         let covered = |response| this.cover.cover(response, deadline);
                         return Poll::Ready(result.map(covered));
                     }
@@ -162,25 +163,26 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, Rejection>> {
         let mut this = self.project();
-        let deadline = this.deadline.head();
+        let deadline = this.deadline.get();
         let polled = {
             let _deadline = enter_deadline(deadline);
             let _priority = this.priority.map(Entered::new);
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            this.tally.judged(&result, |response| cover.judge(response));
+            this.guard.judged(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
         if !this.timer.is_armed() {
             this.timer.as_mut().arm("deadline", deadline.instant());
         }
         ready!(this.timer.poll_fired(cx));
-        Poll::Ready(Err(this.deadline.expire(time::now(), this.tally)))
+        Poll::Ready(Err(this.deadline.expire(time::now(), this.guard)))
     }
 }
 
-/// Decides which part of a response must end by the deadline, in addition to its head.
+/// Decides whether the deadline applies to the response body too. It always applies to the response
+/// headers.
 ///
 /// The HTTP and gRPC adapters wrap the body, so that it ends when the deadline passes while it
 /// streams.
@@ -190,7 +192,7 @@ pub trait Cover<Res> {
 
     /// Called when the inner service has responded in time.
     ///
-    /// `deadline` applies to the data that streams after the head. On a server it is
+    /// `deadline` applies to the data that streams after the response headers. On a server it is
     /// [`Deadline::NEVER`] unless the caller sent a deadline.
     fn cover(&self, response: Res, deadline: Deadline) -> Self::Response;
 
@@ -201,7 +203,7 @@ pub trait Cover<Res> {
     }
 }
 
-/// Default: the deadline applies to the head of the response and not to its body.
+/// Default: the deadline applies to the response headers, and not to the body.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeadOnly;
 

@@ -50,7 +50,7 @@ pub(super) fn attach_deadline<Req: Carrier>(request: &mut Req, deadline: Deadlin
 }
 
 /// Writes the priority of a call to its request. Without one, removes the field, because a
-/// forwarded request may carry that of its caller.
+/// forwarded request may carry the priority of its own caller.
 pub(super) fn write_priority<Req: Carrier>(request: &mut Req) {
     let attached = request.attached().copied();
     match attached.or_else(Priority::current) {
@@ -68,18 +68,18 @@ pub(super) fn remove_fields<Req: Carrier>(request: &mut Req, formats: &[Format])
 
 /// The counters of one layer.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct Counters {
     calls: Calls,
     malformed: Counter,
 }
 
-impl Metered for Record {
+impl Metered for Counters {
     fn calls(&self) -> &Calls {
         &self.calls
     }
 }
 
-impl Record {
+impl Counters {
     /// `kinds` are the rejections that the layer can return.
     pub(super) fn new(scope: Scope, kinds: &[Kind]) -> Arc<Self> {
         Arc::new(Self {

@@ -90,7 +90,7 @@ pub trait StackError: From<Rejection> {
     }
 }
 
-/// The most sources in which a rejection is searched. An error may name itself as its source.
+/// The maximum number of sources to search for a rejection. An error may name itself as its source.
 const DEPTH: usize = 16;
 
 /// Finds a boxed rejection, and the rejection of a `stack::CallError` that `?` has boxed, also
@@ -189,10 +189,10 @@ impl<E: StdError> Cause for E {}
 
 impl<E: Cause> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        let is_asked_for_rejection = boxed::take_question();
+        let wants_rejection = boxed::take_wants_rejection();
         match self {
-            Self::Rejected(rejection) if is_asked_for_rejection => Some(rejection),
-            Self::Inner(_) if is_asked_for_rejection => None,
+            Self::Rejected(rejection) if wants_rejection => Some(rejection),
+            Self::Inner(_) if wants_rejection => None,
             Self::Rejected(rejection) => rejection.source(),
             Self::Inner(error) => error.source(),
         }

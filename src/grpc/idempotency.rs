@@ -2,14 +2,14 @@
 
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use crate::http::{Ending, Judge, Verdict, Verdicts};
+use crate::http::{StatusClass, StoragePolicy, Verdict, Verdicts};
 use crate::idempotency::OnError;
 
 use super::Code;
 use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 
-/// Decides by status code, in the head or in the trailers, what the idempotency layer does with a
-/// result. For [`RecordResponse`](crate::http::RecordResponse).
+/// Decides by status code, in the headers or in the trailers, what the idempotency layer does with
+/// a result. For [`RecordResponse`](crate::http::RecordResponse).
 ///
 /// | Code | [`at_most_once`](Self::at_most_once) | [`at_least_once`](Self::at_least_once) |
 /// |---|---|---|
@@ -41,7 +41,8 @@ use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 /// Put authentication outside of the idempotency layer. `UNAUTHENTICATED` and `PERMISSION_DENIED`
 /// are stored like any other result, and would be replayed to a caller that has logged in since.
 ///
-/// The default follows the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
+/// The default is derived from the layer's
+/// [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
 #[derive(Clone, Debug, Default)]
 pub struct ResultPolicy(Verdicts<Code>);
 
@@ -81,10 +82,10 @@ impl ResultPolicy {
     }
 
     fn of_code(&self, code: Code) -> Verdict {
-        let ending = match code {
-            Code::Cancelled | Code::DeadlineExceeded => Ending::Interrupted,
-            Code::Aborted | Code::ResourceExhausted | Code::Unavailable => Ending::TryAgain,
-            Code::Unknown | Code::Internal | Code::DataLoss => Ending::Failure,
+        let class = match code {
+            Code::Cancelled | Code::DeadlineExceeded => StatusClass::Interrupted,
+            Code::Aborted | Code::ResourceExhausted | Code::Unavailable => StatusClass::TryAgain,
+            Code::Unknown | Code::Internal | Code::DataLoss => StatusClass::Failure,
             Code::Ok
             | Code::InvalidArgument
             | Code::NotFound
@@ -93,29 +94,29 @@ impl ResultPolicy {
             | Code::FailedPrecondition
             | Code::OutOfRange
             | Code::Unimplemented
-            | Code::Unauthenticated => Ending::Answer,
+            | Code::Unauthenticated => StatusClass::Completed,
         };
-        self.0.decide(&code, ending)
+        self.0.decide(&code, class)
     }
 }
 
 /// Returns `None` if the code is in the trailers.
-fn code_of_head(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
+fn code_of_headers(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
     let of_http = (status != StatusCode::OK).then(|| Code::of_http(status));
     Code::of_metadata(headers).or(of_http)
 }
 
-impl Judge for ResultPolicy {
+impl StoragePolicy for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
     }
 
-    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        self.0.chosen(&code_of_head(status, headers)?)
+    fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
+        self.0.user_verdict(&code_of_headers(status, headers)?)
     }
 
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
-        let code = code_of_head(status, headers);
+        let code = code_of_headers(status, headers);
         if matches!(code, Some(Code::Unavailable | Code::ResourceExhausted))
             || headers.contains_key(GRPC_RETRY_PUSHBACK_MS)
         {
@@ -123,8 +124,8 @@ impl Judge for ResultPolicy {
         }
     }
 
-    fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        code_of_head(status, headers).map(|code| self.of_code(code))
+    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
+        code_of_headers(status, headers).map(|code| self.of_code(code))
     }
 
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict {
@@ -155,12 +156,12 @@ mod tests {
     use super::*;
     use Verdict::{Keep, Release, Unknown};
 
-    /// Reads the verdict from the trailers and from the head, which must agree.
+    /// Reads the verdict from the trailers and from the headers, which must agree.
     fn of(policy: &ResultPolicy, code: Code) -> Verdict {
         let mut metadata = HeaderMap::new();
         metadata.insert("grpc-status", u16::from(code.number()).into());
         let verdict = policy.of_trailers(Some(&metadata));
-        assert_eq!(policy.of_head(StatusCode::OK, &metadata), Some(verdict));
+        assert_eq!(policy.of_headers(StatusCode::OK, &metadata), Some(verdict));
         verdict
     }
 
@@ -209,7 +210,7 @@ mod tests {
     fn response_without_code_is_unknown_at_trailers() {
         let policy = ResultPolicy::at_most_once();
         let none = HeaderMap::new();
-        assert_eq!(policy.of_head(StatusCode::OK, &none), None);
+        assert_eq!(policy.of_headers(StatusCode::OK, &none), None);
         assert_eq!(policy.of_trailers(None), Unknown);
         assert_eq!(policy.of_trailers(Some(&none)), Unknown);
     }
@@ -217,10 +218,10 @@ mod tests {
     #[test]
     fn non_grpc_response_uses_http_status() {
         let policy = ResultPolicy::at_most_once();
-        let head = |status| policy.of_head(status, &HeaderMap::new());
-        assert_eq!(head(StatusCode::NOT_FOUND), Some(Keep));
+        let of_status = |status| policy.of_headers(status, &HeaderMap::new());
+        assert_eq!(of_status(StatusCode::NOT_FOUND), Some(Keep));
         let again = ResultPolicy::at_least_once();
-        let unavailable = again.of_head(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new());
+        let unavailable = again.of_headers(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new());
         assert_eq!(unavailable, Some(Release));
     }
 }

@@ -1,5 +1,5 @@
-//! Recognises a redirect that leaves no other sign: one to the same URL, of a request whose body is
-//! a stream, or is still held by a middleware or by the connection.
+//! Detects a redirect that leaves no other sign. Such a redirect leads to the same URL, and the
+//! request's body is a stream, or is still held by a middleware or by the connection.
 //!
 //! When reqwest follows a redirect, it wakes its own task by reference and returns `Pending`. Its
 //! other wakes come from another thread, between two polls, or by value.
@@ -16,7 +16,7 @@ use crate::sync::Lock;
 /// Watches the polls of one request.
 #[derive(Debug, Default)]
 pub(crate) struct RedirectWatch {
-    relay: Option<Arc<Relay>>,
+    forwarder: Option<Arc<ForwardingWaker>>,
     has_seen_redirect: bool,
 }
 
@@ -27,34 +27,35 @@ impl RedirectWatch {
         request: Pin<&mut F>,
         cx: &Context<'_>,
     ) -> Poll<F::Output> {
-        self.relay
-            .take_if(|relay| !relay.task.will_wake(cx.waker()));
-        let relay = self.relay.get_or_insert_with(|| {
-            Arc::new(Relay {
+        self.forwarder
+            .take_if(|forwarder| !forwarder.task.will_wake(cx.waker()));
+        let forwarder = self.forwarder.get_or_insert_with(|| {
+            Arc::new(ForwardingWaker {
                 task: cx.waker().clone(),
                 phase: Lock::new(Phase::Idle),
             })
         });
-        *relay.phase.lock() = Phase::PolledBy(thread::current().id());
-        let waker = Waker::from(Arc::clone(relay));
-        // In `main`, tokio wakes a task in the same way when it has used up its budget.
+        *forwarder.phase.lock() = Phase::PolledBy(thread::current().id());
+        let waker = Waker::from(Arc::clone(forwarder));
+        // Turn off tokio's cooperative budget. In `main`, a task that has used it up wakes itself
+        // in the same way.
         let request = pin!(unconstrained(request));
         let output = request.poll(&mut Context::from_waker(&waker));
-        let phase = std::mem::replace(&mut *relay.phase.lock(), Phase::Idle);
+        let phase = std::mem::replace(&mut *forwarder.phase.lock(), Phase::Idle);
         self.has_seen_redirect |= phase == Phase::WokeItself;
         output
     }
 
     /// Returns true if the request may have been redirected. A middleware that yields outside of
-    /// tokio's workers wakes itself in the same way. That costs only a further attempt.
+    /// tokio's workers wakes itself in the same way. Such a false positive only loses a retry.
     pub(crate) const fn has_seen_redirect(&self) -> bool {
         self.has_seen_redirect
     }
 }
 
-/// Passes wakes on to the task.
+/// A waker that forwards to the task's waker, and records whether the request woke itself.
 #[derive(Debug)]
-struct Relay {
+struct ForwardingWaker {
     task: Waker,
     phase: Lock<Phase>,
 }
@@ -66,10 +67,10 @@ enum Phase {
     WokeItself,
 }
 
-impl Wake for Relay {
+impl Wake for ForwardingWaker {
     #[expect(
         clippy::waker_clone_wake,
-        reason = "the task's waker may be the relay of an outer stack"
+        reason = "the task's waker may be the forwarding waker of an outer stack"
     )]
     fn wake(self: Arc<Self>) {
         self.task.clone().wake();

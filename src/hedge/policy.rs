@@ -17,12 +17,12 @@ use crate::verdict::REMEMBERED;
 
 use super::HedgeConfig;
 
-/// The price of a hedge. Each call earns the configured share of it.
-const PRICE: u32 = Ratio::ONE.millionths();
+/// The credit that one hedge costs. Each call earns the configured share of that amount.
+const HEDGE_COST: u32 = Ratio::ONE.millionths();
 /// Slow calls come in groups, so credit for this many hedges can be saved.
-const MAX_CREDIT: u32 = 30 * PRICE;
+const MAX_CREDIT: u32 = 30 * HEDGE_COST;
 /// The number of calls after which the delay is computed again.
-const REFRESH: u32 = 100;
+const CALLS_PER_REFRESH: u32 = 100;
 
 /// The durations of recent calls, and the credit for hedges.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(super) struct Policy {
     last_rate_limit: Option<Instant>,
 }
 
-/// The times that follow from the recent durations.
+/// The times derived from the recent durations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
     /// The age at which a call is hedged.
@@ -78,25 +78,28 @@ impl Policy {
         self.timing
     }
 
-    /// Pays for a hedge. Returns false if there is too little credit, or after a recent overload.
+    /// Deducts the credit for a hedge. Returns false if there is too little, or after a recent
+    /// overload.
     #[must_use]
     pub(super) fn withdraw(&mut self, now: Instant) -> bool {
         let is_over = |last: Option<Instant>, pause| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= pause)
         };
-        // An overload ends, but a client that is near its limit for a minute stays there.
-        let is_allowed = self.credit >= PRICE
+        // The pause after a 429 is longer than after an overload, because a client near a
+        // per-minute limit stays near it.
+        let is_allowed = self.credit >= HEDGE_COST
             && is_over(self.last_overload, self.config.window)
             && is_over(self.last_rate_limit, self.config.window.max(REMEMBERED));
         if is_allowed {
-            self.credit = self.credit.saturating_sub(PRICE);
+            self.credit = self.credit.saturating_sub(HEDGE_COST);
         }
         is_allowed
     }
 
-    /// Records a failed attempt. It costs a hedge, because its retry needs the shared budget more.
+    /// Records a failed attempt. It costs the credit of one hedge, to leave the shared budget to
+    /// its retry.
     pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
-        self.credit = self.credit.saturating_sub(PRICE);
+        self.credit = self.credit.saturating_sub(HEDGE_COST);
         if failure.is_overload() && failure.is_counted() {
             self.last_overload = Some(now);
         } else if failure.is_overload() {
@@ -112,7 +115,7 @@ impl Policy {
             self.window_began = now;
         }
         self.durations.record(duration);
-        if self.timing.is_none() || self.durations.in_window() % REFRESH == 1 {
+        if self.timing.is_none() || self.durations.in_window() % CALLS_PER_REFRESH == 1 {
             self.timing = self.compute_timing();
         }
     }

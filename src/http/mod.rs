@@ -79,9 +79,9 @@
 //! | `RateLimitFields` | adds `RateLimit` and `RateLimit-Policy` to responses | rate |
 //! | [`BodyTimeoutLayer`], [`TimedBody`] | limit the time of bodies | client and server; request bodies |
 //! | [`CollectBodyLayer`] | makes an interrupted download an error of the attempt | client, below retry and breaker |
-//! | `AtBodyEnd` | counts an interrupted body as a failure | breaker |
+//! | `AtBodyEnd` | records the result when the body ends, so an interrupted body counts as a failure | breaker |
 //! | `TimeoutLayer::while_uploading` | does not end an upload that makes progress | client, as its timeout |
-//! | `CoverBody` | applies the deadline to a body while it streams | deadline, client and server |
+//! | `CoverBody` | a body deadline: applies the call's deadline to a body while it streams | deadline, client and server |
 //! | `CoverSameBody` | the same, but leaves a body without a deadline as it is | deadline, in axum servers |
 //! | `KeyHeader` | reads the `Idempotency-Key`, and decides whether two requests are the same | idempotency |
 //! | `RecordResponse`, `ResultPolicy`, `Verdict` | store and replay responses | idempotency |
@@ -99,8 +99,8 @@
 //! | `RetryLayer::http` | |
 //! | `BreakerLayer::http`, with `settle(AtBodyEnd)` if no layer below collects bodies | |
 //! | [`CollectBodyLayer`] | downloads that fit into memory |
-//! | [`BodyTimeoutLayer`] | the time from the response head to the last byte |
-//! | `TimeoutLayer::http`, with `while_uploading` for uploads | the time until the response head |
+//! | [`BodyTimeoutLayer`] | the time from the response headers to the last byte |
+//! | `TimeoutLayer::http`, with `while_uploading` for uploads | the time until the response headers |
 //! | `error::layer()` | |
 //!
 //! To read a body frame by frame, pin it: `let mut body = std::pin::pin!(response.into_body())`.
@@ -186,7 +186,7 @@
 //! [`ByStatus`] has the table for clients, and [`RespondLayer`] the table for servers.
 //!
 //! # Time limits of bodies
-//! A timeout ends with the response head. [`BodyTimeoutLayer`] limits the rest:
+//! A timeout ends when the response headers arrive. [`BodyTimeoutLayer`] limits the rest:
 //!
 //! - the wait for the first frame;
 //! - the wait for each further frame;
@@ -231,7 +231,7 @@
 //! | `KeyHeader::fingerprint_by` | method, path, query, `Content-Type` and body, without the boundary of a multipart body | |
 //! | `KeyHeader::body_max` | 1 MiB, then 413 | 0 accepts only empty bodies |
 //! | `RecordResponse::record_max` | 1 MiB, then a tombstone | 0 stores no response |
-//! | `RecordResponse::stream_after` | 1 s, then a tombstone | 0 stores only bodies that are available with their head |
+//! | `RecordResponse::stream_after` | 1 s, then a tombstone | 0 stores only bodies that are available with their headers |
 //! | `RecordResponse::replayed_header` | `idempotency-replayed` | |
 //! | `ResultPolicy` | the setting of the layer. `at_most_once`: no status releases the key; after 408, 425, 429 and 503 the outcome is unknown; all other responses are stored | |
 //!
@@ -275,6 +275,8 @@
 //! a body that exceeds its limit releases its permit.
 
 mod advice;
+#[cfg(feature = "breaker")]
+mod at_body_end;
 mod body;
 mod buffer;
 #[cfg(feature = "cache")]
@@ -303,20 +305,22 @@ mod request_context;
 mod reqwest;
 mod respond;
 mod retry_after;
-#[cfg(feature = "breaker")]
-mod settle;
 mod timed;
 #[cfg(feature = "timeout")]
 mod upload;
 
 #[cfg(feature = "grpc")]
 pub(crate) use advice::is_replay;
+#[cfg(all(feature = "breaker", feature = "grpc"))]
+pub(crate) use at_body_end::ClassifyEnd;
+#[cfg(feature = "breaker")]
+pub use at_body_end::{AtBodyEnd, SettledBody};
 pub use body::{BodyLost, RecordBody, ReplayBody, ReplayBodyLayer};
 pub(crate) use buffer::BodyEnd;
 #[cfg(feature = "cache")]
 pub use cache::{ByUrl, ServerErrors};
 #[cfg(feature = "cache")]
-pub(crate) use cache::{Detached, Sender, cache_key, spellings};
+pub(crate) use cache::{ClientIdentity, Detached, cache_key, equivalent_keys};
 pub use classify::ByStatus;
 pub(crate) use classify::Redirected;
 pub use collect::{CollectBody, CollectBodyFuture, CollectBodyLayer, CollectedBody};
@@ -327,9 +331,9 @@ pub(crate) use hold::limit_permits;
 #[cfg(feature = "bulkhead")]
 pub use hold::{HeldBody, UntilBodyEnd};
 #[cfg(feature = "idempotency")]
-pub(crate) use idempotency::{Ending, Judge, Verdicts};
-#[cfg(feature = "idempotency")]
 pub use idempotency::{KeyHeader, PostAndPatch, RecordResponse, ResultPolicy, Verdict};
+#[cfg(feature = "idempotency")]
+pub(crate) use idempotency::{StatusClass, StoragePolicy, Verdicts};
 #[cfg(feature = "quota")]
 pub use quota::QuotaFields;
 #[cfg(feature = "rate")]
@@ -344,20 +348,16 @@ pub use request_body::{
 pub use request_context::Extensions;
 pub use request_context::{AttemptHeader, RequestContext};
 #[cfg(feature = "reqwest")]
-pub(crate) use reqwest::{Fetch, Spare, at_url, with_url};
+pub(crate) use reqwest::{CacheFetch, UnconditionalCopy, at_url, with_url};
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ReqwestFuture, ReqwestService};
-#[cfg(feature = "shutdown")]
-pub(crate) use respond::Notice;
 #[cfg(feature = "stack")]
 pub(crate) use respond::Registries;
-pub(crate) use respond::{Answer, Answers, hint};
+#[cfg(feature = "shutdown")]
+pub(crate) use respond::ShutdownNotice;
+pub(crate) use respond::{Answer, RespondSettings, coordination_header};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
-#[cfg(all(feature = "breaker", feature = "grpc"))]
-pub(crate) use settle::JudgeEnd;
-#[cfg(feature = "breaker")]
-pub use settle::{AtBodyEnd, SettledBody};
 pub use timed::{
     BodyLimits, BodyTimeout, BodyTimeoutConfig, BodyTimeoutFuture, BodyTimeoutHandle,
     BodyTimeoutLayer, TimedBody,
@@ -368,7 +368,7 @@ pub use timed::{CoverBody, CoverSameBody};
 pub use upload::{UploadBody, UploadTimeout, UploadTimeoutLayer};
 
 #[cfg(all(feature = "deadline", feature = "grpc"))]
-pub(crate) use timed::{Bodies, Cut, Watched};
+pub(crate) use timed::{BodyError, BodyMetrics, LimitedBody};
 
 /// Without bulkheads, a response holds no permit.
 #[cfg(not(feature = "bulkhead"))]

@@ -45,11 +45,11 @@ pub(super) struct Shared {
     calls: Calls,
 }
 
-/// The front of a queue.
+/// The first position in a queue. Only the call in that position waits for the quota itself.
 #[derive(Debug)]
 pub(super) struct Front {
-    /// Has one permit, which the first call holds.
-    pub(super) place: Semaphore,
+    /// Has one permit, which the first call holds. The other calls wait for that permit.
+    pub(super) slot: Semaphore,
     /// Wakes the first call.
     pub(super) changed: Notify,
 }
@@ -79,7 +79,8 @@ impl Shared {
         }
     }
 
-    /// Changes a call in `queue`. If another queue then has its turn, wakes the first call there.
+    /// Runs `change` for a call in `queue`. If it is then another queue's turn, wakes the first
+    /// call of that queue.
     pub(super) fn in_queue<T>(&self, queue: usize, change: impl FnOnce(&mut Policy) -> T) -> T {
         let mut policy = self.policy.lock();
         let result = change(&mut policy);
@@ -105,7 +106,7 @@ impl QuotaLayer {
             switch: Toggle::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
             fronts: array::from_fn(|_| Front {
-                place: Semaphore::new(1),
+                slot: Semaphore::new(1),
                 changed: Notify::new(),
             }),
             waiting: scope.gauge("mainstay_quota_waiting", "Calls that wait for their quota."),
@@ -267,11 +268,11 @@ impl Steer for QuotaHandle {
         let remaining: BTreeMap<_, _> = Dimension::ALL.into_iter().filter_map(units).collect();
         let left = |(of, units)| format!("{units} {of} left, ");
         let left: String = remaining.iter().map(left).collect();
-        let figures = Figures::new("quota", format!("{left}{} waiting", state.waiting))
+        let layer_stats = Figures::new("quota", format!("{left}{} waiting", state.waiting))
             .note(wait > 0.0, format!("; next call in {} s", wait.ceil()))
             .value("waiting", state.waiting)
             .value("wait_seconds", wait);
-        Some(figures.value("remaining", remaining))
+        Some(layer_stats.value("remaining", remaining))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Counts the units that were paid, to find those that a report may not include.
+//! Tracks the units that calls have been charged, to find those that a report may not include.
 //!
 //! A service writes its report at some time between the start and the end of a call. The report
 //! includes the calls that were sent well before that, also if they are still in flight.
@@ -11,7 +11,7 @@ use super::{Dimension, Tokens};
 
 /// The time within which a request reaches the service. Calls that are sent so close together can
 /// overtake each other.
-pub(super) const TRANSIT: Duration = Duration::from_secs(1);
+pub(super) const MAX_TRANSIT: Duration = Duration::from_secs(1);
 
 /// A number of units for each dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,14 +21,14 @@ pub(super) struct Units {
     output: f64,
 }
 
-/// The sums of all payments and refunds.
+/// The running totals of all charges and refunds.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    paid: Units,
+    charged: Units,
     refunded: Units,
-    /// The sum of the payments at least [`TRANSIT`] ago.
+    /// The total charged at least [`MAX_TRANSIT`] ago. Those calls have reached the service.
     arrived: Units,
-    /// The sum that becomes `arrived` next, and its time.
+    /// The total that becomes `arrived` next, and the time at which it was taken.
     next: (Units, Instant),
 }
 
@@ -36,7 +36,7 @@ impl Ledger {
     pub(super) fn new(now: Instant) -> Self {
         let none = Units::default();
         Self {
-            paid: none,
+            charged: none,
             refunded: none,
             arrived: none,
             next: (none, now),
@@ -46,16 +46,16 @@ impl Ledger {
     pub(super) fn advance(&mut self, now: Instant) {
         let (next, since) = self.next;
         let age = now.saturating_duration_since(since);
-        if age >= TRANSIT {
-            let is_idle = age >= TRANSIT.saturating_mul(2);
-            self.arrived = if is_idle { self.paid } else { next };
-            self.next = (self.paid, now);
+        if age >= MAX_TRANSIT {
+            let is_idle = age >= MAX_TRANSIT.saturating_mul(2);
+            self.arrived = if is_idle { self.charged } else { next };
+            self.next = (self.charged, now);
         }
     }
 
-    /// Records a call. Returns its mark for [`since`](Self::since).
-    pub(super) fn pay(&mut self, estimate: Tokens) -> Units {
-        self.paid = self.paid.plus(1.0, Units::of_call(estimate));
+    /// Records a call. Returns a checkpoint to pass to [`since`](Self::since).
+    pub(super) fn charge_call(&mut self, estimate: Tokens) -> Units {
+        self.charged = self.charged.plus(1.0, Units::of_call(estimate));
         self.arrived.plus(-1.0, self.refunded)
     }
 
@@ -69,15 +69,17 @@ impl Ledger {
         self.refunded = self.refunded.plus(-1.0, Units::of_call(used));
     }
 
-    /// Returns the cost of the calls that may have arrived after the call with this mark, less all
-    /// refunds since. It includes that call.
-    pub(super) fn since(&self, mark: Units) -> Units {
-        self.paid.plus(-1.0, self.refunded).plus(-1.0, mark)
+    /// Returns the cost of the calls that may have arrived after the call with this checkpoint,
+    /// less all refunds since. It includes that call.
+    pub(super) fn since(&self, checkpoint: Units) -> Units {
+        self.charged
+            .plus(-1.0, self.refunded)
+            .plus(-1.0, checkpoint)
     }
 
     /// Returns the cost of the calls that may not have arrived yet.
     pub(super) fn in_transit(&self) -> Units {
-        self.paid.plus(-1.0, self.arrived)
+        self.charged.plus(-1.0, self.arrived)
     }
 }
 

@@ -7,12 +7,12 @@ use std::pin::Pin;
 use tokio::time::sleep;
 
 use crate::error::ConfigError;
-use crate::http::Notice;
+use crate::http::ShutdownNotice;
 use crate::stack::Registry;
 use crate::telemetry::{Scope, event, warning};
 use crate::value::Name;
 
-use super::keys::Keys;
+use super::idempotency::IdempotencyLayers;
 use super::stop::{Trigger, first};
 use super::tasks::{Role, Tasks};
 use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
@@ -24,12 +24,13 @@ use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
 #[must_use = "the tasks are aborted unless `run` is awaited"]
 pub struct Shutdown {
     config: ShutdownConfig,
-    /// Makes `begin` ready at the signal. Ends if the shutdown should not wait any longer.
+    /// Makes `begin` ready at the signal. Completes at a Ctrl-C during the shutdown, which aborts
+    /// the remaining work.
     signals: Pin<Box<dyn Future<Output = ()> + Send>>,
     begin: Stop,
-    /// Each of these ends a readiness.
-    drains: Vec<Box<dyn FnOnce() + Send>>,
-    keys: Keys,
+    /// Called when the shutdown begins. Each makes one readiness probe fail.
+    readiness_hooks: Vec<Box<dyn FnOnce() + Send>>,
+    idempotency: IdempotencyLayers,
     servers: (Trigger, Stop),
     workers: (Trigger, Stop),
     tasks: Tasks,
@@ -81,40 +82,42 @@ impl Shutdown {
             config,
             signals: Box::pin(signals),
             begin,
-            drains: Vec::new(),
-            keys: Keys::default(),
+            readiness_hooks: Vec::new(),
+            idempotency: IdempotencyLayers::default(),
             servers: Stop::pair(),
             workers: Stop::pair(),
             tasks: Tasks::default(),
         }
     }
 
-    /// Ends the readiness first, and waits for the keyed handlers of the registry of `health`.
+    /// Makes the readiness probe of `health` fail when the shutdown begins. Also waits for the
+    /// [keyed handlers](super#keyed-handlers) of its registry.
     #[cfg(feature = "status")]
     pub fn health(mut self, health: &crate::status::Health) -> Self {
         let drained = health.clone();
-        self.drains.push(Box::new(move || drained.drain()));
+        self.readiness_hooks.push(Box::new(move || drained.drain()));
         self.registry(health.registry())
     }
 
-    /// Runs `end` when the shutdown begins, to end a readiness other than that of a `Health`: the
-    /// health service of gRPC, or an entry in a registry of services. The servers accept requests
-    /// during the [notice](ShutdownConfig::notice), whether `end` has finished or not.
+    /// Runs `end` when the shutdown begins, to withdraw this instance where a `Health` cannot: from
+    /// gRPC's health service, or from service discovery. The servers accept requests during the
+    /// [notice](ShutdownConfig::notice), whether `end` has finished or not.
     pub fn readiness<F>(mut self, name: impl Into<Name>, end: F) -> Self
     where
         F: Future<Output: TaskOutput> + Send + 'static,
     {
         let (trigger, begun) = Stop::pair();
-        self.drains.push(Box::new(move || drop(trigger)));
+        self.readiness_hooks.push(Box::new(move || drop(trigger)));
         self.worker(name, |_| async {
             begun.await;
             end.await
         })
     }
 
-    /// Waits for the keyed handlers of the stacks in `registry`, also if their clients have left.
+    /// Waits for running requests with an idempotency key in the stacks of `registry`, even if
+    /// their clients have disconnected.
     pub fn registry(mut self, registry: &Registry) -> Self {
-        self.keys.registries.push(registry.clone());
+        self.idempotency.registries.push(registry.clone());
         self
     }
 
@@ -130,7 +133,7 @@ impl Shutdown {
     }
 
     /// Starts a task that requests may depend on, such as a saga runner or an outbox relay. It gets
-    /// its `stop` after the servers and the keyed handlers have ended.
+    /// its `stop` after the servers and the requests with an idempotency key have ended.
     pub fn worker<F>(mut self, name: impl Into<Name>, worker: impl FnOnce(Stop) -> F) -> Self
     where
         F: IntoFuture<Output: TaskOutput, IntoFuture: Send + 'static>,
@@ -172,32 +175,35 @@ impl Shutdown {
     /// Waits for the signal, and then stops everything. Return from `main` after it.
     ///
     /// # Errors
-    /// If a task failed, or if work had to be cut. It sees only the tasks that were added here, and
-    /// keyed handlers: [other tasks](super#work-that-the-shutdown-cannot-see) need a worker.
+    /// If a task failed, or if work had to be aborted. It sees only the tasks that were added here,
+    /// and requests with an idempotency key: [other tasks](super#work-that-the-shutdown-cannot-see)
+    /// need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
-        let (config, mut keys, mut tasks) = (self.config, self.keys, self.tasks);
+        let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
         let scope = Scope::new("shutdown", "process".into());
         let steps = async {
-            first(self.begin, tasks.broken()).await;
+            first(self.begin, tasks.until_failure()).await;
             let limit = config.limit;
             event(
                 &scope,
                 "the shutdown began",
                 format_args!("work that still runs after {limit:?} is cut"),
             );
-            let _closing = Notice::give(keys.registries.iter().map(Registry::id).collect());
-            let notice = sleep(config.servers_stop(!self.drains.is_empty()));
+            let _closing =
+                ShutdownNotice::start(idempotency.registries.iter().map(Registry::id).collect());
+            let notice = sleep(config.servers_stop(!self.readiness_hooks.is_empty()));
             let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
-            self.drains.into_iter().for_each(|drain| drain());
-            keys.hold();
+            self.readiness_hooks.into_iter().for_each(|drain| drain());
+            idempotency.hold();
             notice.await;
 
-            keys.hold();
+            idempotency.hold();
             drop(self.servers);
             let requests = async {
                 tasks.ended(Role::Server).await;
-                // Still open, because workers may call keyed layers too.
-                keys.idle().await;
+                // The idempotency layers still accept new keys here, because workers may call them
+                // too.
+                idempotency.idle().await;
             };
             first(requests, workers_stop).await;
 
@@ -205,15 +211,15 @@ impl Shutdown {
             let rest = async {
                 tasks.ended(Role::Server).await;
                 tasks.ended(Role::Worker).await;
-                keys.close();
-                keys.idle().await;
+                idempotency.close();
+                idempotency.idle().await;
             };
             first(rest, limit).await;
         };
         first(self.signals, steps).await;
 
-        keys.close();
-        let cut_handlers = keys.running();
+        idempotency.close();
+        let cut_handlers = idempotency.running();
         let (cut, failed) = tasks.finish().await;
         let error = ShutdownError {
             failed,

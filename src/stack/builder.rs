@@ -12,7 +12,7 @@ use crate::layer::{Phase, StackDeadline};
 use crate::value::Name;
 
 use super::deadline::ClientDeadline;
-use super::handle::{Sources, missing, warn_of_replaced};
+use super::handle::{Sources, missing_layer_error, warn_of_replaced};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
 
 /// Configures the layers of a client or a server, and puts them in the recommended order.
@@ -98,22 +98,24 @@ pub struct StackBuilder<Layers> {
     name: Name,
     layers: Layers,
     parts: Vec<Part>,
-    /// The parts from [`part`](Self::part). The setters of the builder do not replace them.
+    /// The layers that [`part`](Self::part) has registered. The builder's setters do not replace
+    /// them.
     added: Vec<Part>,
-    /// The kinds of the parts that have had a setter.
+    /// The kinds of the layers, such as `retry`, for which a setter was called.
     configured: Vec<&'static str>,
     /// `None` for a server.
     deadline: Option<ClientDeadline>,
-    /// True if a layer of the user may add credentials, which a cache cannot see.
-    pub(super) has_own_layers: bool,
+    /// True if a custom layer may add credentials, which a cache cannot see.
+    pub(super) has_custom_layers: bool,
     pub(super) has_attempt_layers: bool,
-    /// True if a tonic client lists all methods of a service as reads.
+    /// True if a tonic client lists its idempotent methods with a `/package.Service/*` wildcard.
     pub(super) has_wildcard_reads: bool,
     pub(super) sources: Sources,
-    /// The first setting that was out of range.
-    pub(super) wrong: Result<(), ConfigError>,
+    /// The first invalid setting. `build` returns this error.
+    pub(super) first_error: Result<(), ConfigError>,
     registry: Option<Registry>,
-    /// Links the responses of an HTTP server to the shutdown that has its registry.
+    /// The registries of an HTTP server. A shutdown uses them to select the servers whose responses
+    /// get `Connection: close`.
     pub(super) listed_in: Option<Registries>,
 }
 
@@ -132,10 +134,10 @@ impl<Layers> StackBuilder<Layers> {
             parts,
             added: Vec::new(),
             configured: Vec::new(),
-            has_own_layers: false,
+            has_custom_layers: false,
             has_attempt_layers: false,
             has_wildcard_reads: false,
-            wrong: Ok(()),
+            first_error: Ok(()),
             registry: None,
             listed_in: None,
         }
@@ -163,26 +165,27 @@ impl<Layers> StackBuilder<Layers> {
     /// A stack can register one layer of each kind. Register a second one under another name, with
     /// [`Registry::add`].
     ///
-    /// Also register a layer that [replaces](super#a-layer-that-is-replaced) one of the stack.
+    /// Also register a layer that [replaces](super#a-layer-that-is-replaced) one of the stack's
+    /// layers.
     pub fn part(mut self, handle: impl Into<Part>) -> Self {
         self.added.push(handle.into());
         self
     }
 
-    /// Changes the settings of one part.
+    /// Changes the settings of one layer.
     pub(crate) fn set(mut self, config: impl Into<PartConfig>) -> Self {
-        let config = defaults::alone(config.into());
+        let config = defaults::derive_for_layer(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
             Some(part) => part.set(config, Phase::Building),
-            None => Err(missing(kind)),
+            None => Err(missing_layer_error(kind)),
         };
-        self.wrong = self.wrong.and(set);
+        self.first_error = self.first_error.and(set);
         self.configured.push(kind);
         self
     }
 
-    /// Returns a link to the stack's deadline, for a layer that other stacks can have too.
+    /// Returns a link to the stack's deadline, for a layer that several stacks can share.
     pub(crate) fn share_deadline(&mut self) -> Arc<StackDeadline> {
         let link = Arc::default();
         if let Some(deadline) = &mut self.deadline {
@@ -191,7 +194,7 @@ impl<Layers> StackBuilder<Layers> {
         link
     }
 
-    /// Changes the layers. `part` is then read and changed through the registry and the handle.
+    /// Replaces the layers with the result of `change`, and keeps the rest of the builder.
     pub(super) fn map<M>(self, change: impl FnOnce(Layers) -> M) -> StackBuilder<M> {
         StackBuilder {
             name: self.name,
@@ -200,11 +203,11 @@ impl<Layers> StackBuilder<Layers> {
             added: self.added,
             configured: self.configured,
             deadline: self.deadline,
-            has_own_layers: self.has_own_layers,
+            has_custom_layers: self.has_custom_layers,
             has_attempt_layers: self.has_attempt_layers,
             has_wildcard_reads: self.has_wildcard_reads,
             sources: self.sources,
-            wrong: self.wrong,
+            first_error: self.first_error,
             registry: self.registry,
             listed_in: self.listed_in,
         }
@@ -215,7 +218,7 @@ impl<Layers> StackBuilder<Layers> {
         self
     }
 
-    /// Lists a part instead of an earlier one of its kind.
+    /// Registers a layer's handle, and removes any earlier one of the same kind.
     pub(crate) fn replace(self, part: impl Into<Part>) -> Self {
         let part = part.into();
         self.without(part.kind()).with(part)
@@ -226,8 +229,9 @@ impl<Layers> StackBuilder<Layers> {
         self
     }
 
-    /// Unlists the parts whose layers the user has dropped, and returns their settings.
-    fn unlist_replaced(&mut self) -> Vec<PartConfig> {
+    /// Removes the handles of layers that a `map_*` closure has dropped, and returns their
+    /// settings.
+    fn unregister_replaced(&mut self) -> Vec<PartConfig> {
         let mut replaced = Vec::new();
         for part in mem::take(&mut self.parts) {
             let config = part.config();
@@ -252,8 +256,8 @@ impl<Layers> StackBuilder<Layers> {
     /// If a setting is out of range, or if two settings that are set contradict each other. Also
     /// if [`part`](Self::part) has added a kind of layer that the stack already has.
     pub fn build(mut self) -> Result<StackLayer<Layers>, ConfigError> {
-        self.wrong.clone()?;
-        let mut replaced = self.unlist_replaced();
+        self.first_error.clone()?;
+        let mut replaced = self.unregister_replaced();
         replaced.retain(|old| self.added.iter().all(|new| new.kind() != old.kind()));
         self.sources.replaced = replaced.into();
         let deadline = self
@@ -270,21 +274,22 @@ impl<Layers> StackBuilder<Layers> {
         let has_quota = self.parts.iter().any(|part| matches!(part, Part::Quota(_)));
         for part in &self.parts {
             match part {
-                Part::Cache(cache) if self.has_own_layers => cache.set_has_inner_layers(),
+                Part::Cache(cache) if self.has_custom_layers => cache.set_has_inner_layers(),
                 Part::Retry(retry) if has_quota => retry.set_has_quota(),
                 _ => {}
             }
         }
-        // The retry layer can get a budget of its own after its settings.
+        // Check again, because the retry layer may have been given a custom budget after its
+        // settings.
         for retry in self.parts.iter().filter(|part| part.kind() == "retry") {
             retry.check(&retry.config())?;
         }
         let handle = StackHandle::new(self.name, self.parts);
         *handle.sources.lock() = self.sources;
-        handle.complete()?;
+        handle.apply_defaults()?;
         handle.sample_durations();
         if let Some(registry) = self.registry {
-            registry.join(&handle);
+            registry.register(&handle);
             if let Some(listed_in) = self.listed_in {
                 listed_in.add(registry.id());
             }
@@ -296,15 +301,15 @@ impl<Layers> StackBuilder<Layers> {
     }
 }
 
-/// Returns a layer with default settings, which are valid.
+/// Unwraps a layer that was created with its default settings, which are always valid.
 pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
-    layer.unwrap_or_else(|wrong| unreachable!("a default is out of range: {wrong}"))
+    layer.unwrap_or_else(|error| unreachable!("a default is out of range: {error}"))
 }
 
 /// A complete stack. Wraps a service with [`service`](Self::service), in a `ServiceBuilder`, or as
 /// `axum::Router::layer`.
 ///
-/// Services made from one value and its clones share all state, as with a single layer.
+/// Services made from one value and its clones share all state, as with an individual layer.
 #[derive(Clone, Debug)]
 pub struct StackLayer<L> {
     layers: L,
@@ -320,7 +325,7 @@ impl<L> StackLayer<L> {
         (self.layers, self.handle)
     }
 
-    /// Returns a handle that reads and changes the settings of all parts.
+    /// Returns a handle that reads and changes the settings of all layers.
     pub const fn handle(&self) -> &StackHandle {
         &self.handle
     }

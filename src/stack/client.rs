@@ -90,8 +90,8 @@ pub type HttpClient<O = Outer, M = Middle> = Client<
 pub type PlainClient<O = Outer, M = Middle> =
     Client<O, RetryLayer, M, BulkheadLayer, BreakerLayer, Identity, TimeoutLayer, Inner>;
 
-/// The layers outside of the retry: the form of errors with the layers of `around_call`, the
-/// deadline, and recorded request bodies.
+/// The layers outside of the retry: the error conversion and the layers of `around_call`, the
+/// deadline, and the recording of request bodies.
 pub type Outer<Deadline = Identity, Bodies = Identity, Around = Identity> =
     (Around, Deadline, Bodies);
 
@@ -333,8 +333,8 @@ impl<Out, Classifier: Clone, Replayer: Clone, Mid, Bulkhead, Breaker, BodyTimeou
     ) -> Self {
         match retry {
             Ok(retry) => self.map_retry(|_| retry),
-            Err(wrong) => {
-                self.wrong = self.wrong.and(Err(wrong));
+            Err(error) => {
+                self.first_error = self.first_error.and(Err(error));
                 self
             }
         }
@@ -385,8 +385,8 @@ impl<
     {
         if let Some(setting) = self.layers().retry.lists.status_setting() {
             let allowed = "left out, because a custom classifier chooses the statuses itself";
-            let wrong = ConfigError::new(setting, "set", allowed);
-            self.wrong = self.wrong.and(Err(wrong));
+            let error = ConfigError::new(setting, "set", allowed);
+            self.first_error = self.first_error.and(Err(error));
         }
         self.map_retry(|retry| retry.classify(classify.clone()))
             .map_bulkhead(|bulkhead| bulkhead.with_classifier(classify.clone()))
@@ -394,7 +394,7 @@ impl<
     }
 }
 
-// The layers between the retry and the bulkhead have their methods in their own folders.
+// The builder methods for hedge, throttle and quota are in the modules of those layers.
 impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<
         Out,
@@ -458,7 +458,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
             .map_inner(|(_, deadline, errors)| (trace, deadline, errors))
     }
 
-    /// Sends the time that is left with each attempt, so that the callee stops when its caller
+    /// Sends the remaining time with each attempt, so that the called service stops when its caller
     /// does.
     pub fn send_deadline(
         self,
@@ -497,8 +497,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Inner<Trace, Deadline, Identity>,
     > {
         if self.has_attempt_layers {
-            let wrong = ConfigError::new("own_error", "after `around_attempt`", "before it");
-            self.wrong = self.wrong.and(Err(wrong));
+            let error = ConfigError::new("own_error", "after `around_attempt`", "before it");
+            self.first_error = self.first_error.and(Err(error));
         }
         self.map_inner(|(trace, deadline, _)| (trace, deadline, Identity::new()))
     }
@@ -563,7 +563,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         })
     }
 
-    /// Changes the bulkhead layer, for example until when a call holds its permit.
+    /// Changes the bulkhead layer, for example how long a call holds its permit.
     pub fn map_bulkhead<New>(
         self,
         change: impl FnOnce(Bulkhead) -> New,

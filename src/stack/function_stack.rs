@@ -1,7 +1,8 @@
-//! One type for all stacks of functions.
+//! A type-erased stack that runs async functions.
 //!
-//! The layers see neither the function nor its results. The results wait in the caller's future,
-//! and markers pass through the layers. So the layers are compiled once, not for each function.
+//! The layers see neither the function nor its results. The results are stored in the caller's
+//! future, and only marker values pass through the layers. So the layers are compiled once, not for
+//! each function.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -21,7 +22,7 @@ use crate::telemetry::earlier_failure;
 use super::readable::Readable;
 use super::{CallError, StackHandle, StackLayer};
 
-/// Any stack of [`Stack::plain_client`](super::Stack::plain_client), whichever parts it has. It
+/// Any stack of [`Stack::plain_client`](super::Stack::plain_client), whichever layers it has. It
 /// runs async functions. Its clones share all state.
 ///
 /// ```
@@ -51,18 +52,19 @@ use super::{CallError, StackHandle, StackLayer};
 /// # }
 /// ```
 ///
-/// A part that knows the type of the result, such as a fallback, does not fit. Neither does a
-/// function that is not `Send`. For these, keep the [`StackLayer`], which has the same methods.
+/// It cannot contain a layer that depends on the result type, such as a fallback. It also cannot
+/// run a function that is not `Send`. In these cases, keep the [`StackLayer`], which has the same
+/// methods.
 #[derive(Clone)]
-pub struct FunctionStack(Arc<Parts<dyn FunctionLayers>>);
+pub struct FunctionStack(Arc<Shared<dyn FunctionLayers>>);
 
-struct Parts<L: ?Sized> {
+struct Shared<L: ?Sized> {
     handle: StackHandle,
     layers: L,
 }
 
 impl FunctionStack {
-    /// Returns a handle that reads and changes the settings of all parts.
+    /// Returns a handle that reads and changes the settings of all layers.
     pub fn handle(&self) -> &StackHandle {
         &self.0.handle
     }
@@ -86,8 +88,8 @@ impl FunctionStack {
     /// result type.
     ///
     /// An error for which `is_transient` returns true is retried and counted by the breaker, as a
-    /// timeout is. Any other error is an answer of a working service: it ends the call at once, and
-    /// the breaker counts a success.
+    /// timeout is. Any other error shows that the service works: it ends the call at once, and the
+    /// breaker counts a success.
     ///
     /// **`call` must be safe to run twice,** because an attempt that timed out may have run.
     /// Otherwise build the stack [`without_retry`](super::ClientBuilder::without_retry).
@@ -96,7 +98,7 @@ impl FunctionStack {
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails. A rejection has the last error of
-    /// `call` as its source, or only its text if an attempt was cut off.
+    /// `call` as its source, or only its text if an attempt was cancelled.
     #[expect(
         clippy::manual_async_fn,
         reason = "the caller cannot prove `Send` if `E` has a lifetime, as `BoxError` has"
@@ -117,20 +119,22 @@ impl FunctionStack {
             let state = Lock::new(Call {
                 function: call,
                 is_transient,
-                answer: None,
+                final_result: None,
                 failure: None,
                 markers: None,
-                earlier: None,
+                earlier_error: None,
                 unfinished: 0,
                 attempt: PhantomData,
             });
             let end = self.0.layers.run(Function(&state)).await;
             let mut state = state.lock();
-            let error = match (end, state.answer.take(), state.failure.take()) {
-                (Ok(Answered), Some(answer), _) => return answer.map_err(CallError::answer),
+            let error = match (end, state.final_result.take(), state.failure.take()) {
+                (Ok(Finished), Some(final_result), _) => {
+                    return final_result.map_err(CallError::not_transient);
+                }
                 (Err(Error::Inner(_)), _, Some(failure)) => Error::Inner(failure),
-                (Err(Error::Rejected(rejection)), _, None) => match state.earlier.take() {
-                    Some(earlier) => Error::Rejected(rejection.with_source(earlier)),
+                (Err(Error::Rejected(rejection)), _, None) => match state.earlier_error.take() {
+                    Some(earlier_error) => Error::Rejected(rejection.with_source(earlier_error)),
                     None => Error::Rejected(rejection),
                 },
                 (Err(Error::Rejected(rejection)), _, Some(failure)) => {
@@ -157,7 +161,7 @@ where
     fn from(stack: StackLayer<L>) -> Self {
         let (layers, handle) = stack.into_parts();
         let layers = layers.readable();
-        Self(Arc::new(Parts { handle, layers }))
+        Self(Arc::new(Shared { handle, layers }))
     }
 }
 
@@ -167,7 +171,7 @@ impl fmt::Debug for FunctionStack {
     }
 }
 
-type BoxFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Answered, E>> + Send + 'a>>;
+type BoxFuture<'a, E> = Pin<Box<dyn Future<Output = Result<Finished, E>> + Send + 'a>>;
 
 /// The layers of a stack that can run any function.
 #[diagnostic::on_unimplemented(
@@ -184,7 +188,7 @@ impl<L> FunctionLayers for L
 where
     L: Send + Sync + 'static + for<'a> Layer<Function<'a>, Service: Send>,
     for<'a> <L as Layer<Function<'a>>>::Service:
-        Service<(), Response = Answered, Error = Error<Failed>, Future: Send>,
+        Service<(), Response = Finished, Error = Error<Failed>, Future: Send>,
 {
     fn run<'a>(&self, function: Function<'a>) -> BoxFuture<'a, Error<Failed>> {
         Box::pin(Oneshot::new(unsharded(move || self.layer(function)), ()))
@@ -193,15 +197,15 @@ where
 
 /// Marks an attempt that has stored a value, or an error that is not transient.
 #[derive(Debug)]
-pub struct Answered;
+pub struct Finished;
 
 /// Marks an attempt that has stored a transient error.
 #[derive(Debug)]
 pub struct Failed {
     /// The text of that error, for the log.
     text: BoxError,
-    /// Keeps the stored error from being dropped.
-    _claim: Arc<()>,
+    /// While this marker exists, the next attempt does not drop the stored error.
+    _keeps_error: Arc<()>,
 }
 
 impl AsRef<dyn StdError + Send + Sync> for Failed {
@@ -227,7 +231,7 @@ impl fmt::Debug for Function<'_> {
 }
 
 impl<'a> Service<()> for Function<'a> {
-    type Response = Answered;
+    type Response = Finished;
     type Error = Failed;
     type Future = BoxFuture<'a, Failed>;
 
@@ -244,13 +248,13 @@ impl<'a> Service<()> for Function<'a> {
 struct Call<F, P, Fut, T, E> {
     function: F,
     is_transient: P,
-    answer: Option<Result<T, E>>,
+    final_result: Option<Result<T, E>>,
     failure: Option<E>,
-    /// Each [`Failed`] holds a clone.
+    /// Counts the [`Failed`] markers that still exist: each holds a clone.
     markers: Option<Arc<()>>,
-    /// The text of a failure that was dropped for a retry.
-    earlier: Option<Arc<dyn StdError + Send + Sync>>,
-    /// The attempts that are running or were cut off.
+    /// The text of an earlier attempt's error, which was dropped before the retry.
+    earlier_error: Option<Arc<dyn StdError + Send + Sync>>,
+    /// The number of attempts that are still running or were cancelled.
     unfinished: u32,
     attempt: PhantomData<fn() -> Fut>,
 }
@@ -269,10 +273,11 @@ where
 {
     fn start(&self) -> BoxFuture<'_, Failed> {
         let mut call = self.lock();
-        // The error may hold a connection that this attempt needs. A hedge may still return it.
-        let is_claimed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
-        if let Some(failure) = call.failure.take_if(|_| !is_claimed) {
-            call.earlier = Some(earlier_failure(&*failure.into()));
+        // Drop the last error, because it may hold a connection that this attempt needs. Keep it
+        // while its marker exists, because a hedge may still return it.
+        let is_still_needed = call.markers.as_ref().map(Arc::strong_count) > Some(1);
+        if let Some(failure) = call.failure.take_if(|_| !is_still_needed) {
+            call.earlier_error = Some(earlier_failure(&*failure.into()));
         }
         call.unfinished = call.unfinished.saturating_add(1);
         let attempt = (call.function)();
@@ -297,7 +302,7 @@ where
     Fut: Future<Output = Result<T, E>>,
     E: fmt::Debug,
 {
-    type Output = Result<Answered, Failed>;
+    type Output = Result<Finished, Failed>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
@@ -311,12 +316,12 @@ where
                 call.failure = Some(error);
                 Err(Failed {
                     text: text.into(),
-                    _claim: Arc::clone(call.markers.get_or_insert_default()),
+                    _keeps_error: Arc::clone(call.markers.get_or_insert_default()),
                 })
             }
-            answer => {
-                call.answer = Some(answer);
-                Ok(Answered)
+            final_result => {
+                call.final_result = Some(final_result);
+                Ok(Finished)
             }
         })
     }

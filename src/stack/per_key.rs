@@ -19,7 +19,7 @@ use crate::time::Instant;
 use crate::value::Name;
 
 use super::changes::Changes;
-use super::handle::Instances;
+use super::handle::PerKeyStacks;
 use super::inner_services::{InnerId, Services};
 use super::{Part, Registry, StackHandle, StackLayer};
 
@@ -49,7 +49,7 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
             .authority()
             .map(Authority::as_str)
             .or_else(header);
-        // Without the name and the password of a user.
+        // Strip the `user:password@` prefix.
         let host = host.map_or("", |host| {
             host.rsplit_once('@').map_or(host, |(_, host)| host)
         });
@@ -64,12 +64,13 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 /// Gives each key a stack of its own, with one circuit, one bulkhead and one retry budget.
 ///
 /// - Each key has the settings that `make` gives it. A settings file changes the settings that it
-///   names, and the [handle](Self::handle) replaces the parts that it gets, for all keys.
-/// - At most `capacity` keys have a stack. All further keys share one more, and
+///   names, and the [handle](Self::handle) replaces the settings of the layers that you pass to it,
+///   for all keys.
+/// - At most `capacity` keys have a stack. All further keys share one *overflow stack*, and
 ///   `mainstay_keys_without_room_total` counts their calls.
-/// - A stack that was not used for a minute makes room for a new key, if no call is in flight. If
-///   its circuit is open, the open duration must have ended a minute ago. A circuit that its handle
-///   opened or disabled keeps its place.
+/// - A stack that was not used for a minute is evicted for a new key, if no call is in flight. If
+///   its circuit is open, the open duration must have ended a minute ago. A stack whose circuit was
+///   opened or disabled through its handle is not evicted.
 /// - A key above 259 bytes is kept and shown as its start and a hash.
 /// - The metrics of all keys add up under the name of the layer. Rejections and events name the
 ///   key.
@@ -96,18 +97,18 @@ pub struct PerKeyLayer<K, L> {
 struct Family<L> {
     name: Name,
     make: Box<dyn Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync>,
-    stacks: Keyed<Instance<L>>,
+    stacks: Keyed<KeyStack<L>>,
     changes: Lock<Changes>,
-    without_room: Counter,
+    overflow_calls: Counter,
 }
 
 /// The stack of one key.
-struct Instance<L> {
+struct KeyStack<L> {
     layer: StackLayer<L>,
     services: Arc<Lock<Services>>,
 }
 
-/// The number of keys with a stack of their own, unless set.
+/// The default maximum number of keys with a stack of their own.
 const CAPACITY: usize = 1_000;
 
 impl<L> PerKeyLayer<ByHost, L> {
@@ -136,12 +137,12 @@ impl<K, L> PerKeyLayer<K, L> {
         make: impl Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync + 'static,
     ) -> Result<Self, ConfigError> {
         let name = name.into();
-        let shared = make(Name::from("other keys").in_family(name.label()))?;
+        let overflow = make(Name::from("other keys").in_family(name.label()))?;
         let scope = Scope::new("per_key", name.clone());
         let family = Family {
-            without_room: scope.keys_without_room(),
+            overflow_calls: scope.keys_without_room(),
             make: Box::new(make),
-            stacks: Keyed::new(capacity, Instance::new(shared)),
+            stacks: Keyed::new(capacity, KeyStack::new(overflow)),
             changes: Lock::default(),
             name,
         };
@@ -153,24 +154,26 @@ impl<K, L> PerKeyLayer<K, L> {
 }
 
 impl<K, L: Send + Sync + 'static> PerKeyLayer<K, L> {
-    /// Lists the stacks of all keys in `registry`, under the name of this layer.
+    /// Registers the stacks of all keys in `registry`, under the name of this layer.
     #[must_use]
     pub fn registry(self, registry: &Registry) -> Self {
-        registry.join(&self.handle());
+        registry.register(&self.handle());
         self
     }
 
     /// Returns a handle that reads and changes the settings of all keys, including new ones.
     pub fn handle(&self) -> StackHandle {
-        let shared = self.family.stacks.shared().layer.handle();
+        let overflow = self.family.stacks.shared().layer.handle();
         let name = self.family.name.clone();
-        shared.clone().keyed(name, Arc::clone(&self.family) as _)
+        overflow
+            .clone()
+            .for_all_keys(name, Arc::clone(&self.family) as _)
     }
 }
 
 #[cfg(feature = "reqwest")]
 impl<K, L> PerKeyLayer<K, L> {
-    /// Returns the stack of the request's key. The key keeps it while the result is held.
+    /// Returns the stack of the request's key. The stack is not evicted while the result is held.
     pub(super) fn stack_of<R>(&self, request: &R) -> Arc<impl AsRef<StackLayer<L>> + use<K, L, R>>
     where
         K: KeyOf<R>,
@@ -179,37 +182,40 @@ impl<K, L> PerKeyLayer<K, L> {
     }
 }
 
-impl<L> AsRef<StackLayer<L>> for Instance<L> {
+impl<L> AsRef<StackLayer<L>> for KeyStack<L> {
     fn as_ref(&self) -> &StackLayer<L> {
         &self.layer
     }
 }
 
 impl<L> Family<L> {
-    fn stack(&self, key: &str) -> Arc<Instance<L>> {
+    fn stack(&self, key: &str) -> Arc<KeyStack<L>> {
         let key = &*short_key(key);
-        let shared = self.stacks.shared();
-        // Locked until a new key is listed, so that it gets each change exactly once.
+        let overflow = self.stacks.shared();
+        // Locked until a new key is inserted, so that it gets each change exactly once.
         let mut changes = None;
         let stack = self.stacks.get(key, || {
             let name = Name::from(key).in_family(self.name.label());
             let layer = unsharded(|| (self.make)(name)).ok()?;
-            // A switch of all keys has had the changes, and maybe later ones by its handle.
-            let own = layer.handle().apart_from(shared.layer.handle());
+            // Skip a switch that all keys share. It already has these changes, and its own handle
+            // may have made later ones.
+            let own = layer
+                .handle()
+                .without_shared_layers(overflow.layer.handle());
             changes.insert(self.changes.lock()).replay(key, &own);
-            layer.handle().share_settings(shared.layer.handle());
-            layer.handle().show_with(shared.layer.handle());
-            Some(Instance::new(layer))
+            layer.handle().share_settings(overflow.layer.handle());
+            layer.handle().start_counting_with(overflow.layer.handle());
+            Some(KeyStack::new(layer))
         });
         drop(changes);
         stack.unwrap_or_else(|| {
-            self.without_room.increment(1);
-            Arc::clone(shared)
+            self.overflow_calls.increment(1);
+            Arc::clone(overflow)
         })
     }
 }
 
-impl<L> Instance<L> {
+impl<L> KeyStack<L> {
     fn new(layer: StackLayer<L>) -> Self {
         Self {
             layer,
@@ -217,15 +223,15 @@ impl<L> Instance<L> {
         }
     }
 
-    /// Returns the service of this key around `inner`.
+    /// Returns `inner` wrapped in this key's stack. The service is built once and then cloned.
     fn service<S>(&self, inner: &Wrapped<S>) -> L::Service
     where
         S: Clone,
         L: Layer<S, Service: Clone + Send + 'static>,
     {
-        // The cache misses of all layers overlap here, instead of following each other. The gain is
-        // in `docs/decisions/telemetry.md`.
-        self.layer.handle().parts().iter().for_each(Part::preload);
+        // Prefetch the state of all layers, so that their CPU cache misses overlap. The gain is in
+        // `docs/decisions/telemetry.md`.
+        self.layer.handle().parts().iter().for_each(Part::prefetch);
         let mut services = self.services.lock();
         let known = services.get(inner.id.number());
         if let Some(service) = known.and_then(|service| service.downcast_ref::<L::Service>()) {
@@ -239,7 +245,7 @@ impl<L> Instance<L> {
     }
 }
 
-impl<L> AtRest for Instance<L> {
+impl<L> AtRest for KeyStack<L> {
     fn is_at_rest(&self, now: Instant) -> bool {
         self.layer
             .handle()
@@ -249,7 +255,7 @@ impl<L> AtRest for Instance<L> {
     }
 }
 
-impl<L: Send + Sync> Instances for Family<L> {
+impl<L: Send + Sync> PerKeyStacks for Family<L> {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)> {
         self.stacks
             .all()
@@ -348,8 +354,8 @@ where
 pub struct ResponseFuture<S: Service<Req>, Req, L> {
     #[pin]
     call: Oneshot<S, Req>,
-    /// Keeps the stack while the call runs.
-    _stack: Arc<Instance<L>>,
+    /// Prevents the eviction of the stack while the call runs.
+    _stack: Arc<KeyStack<L>>,
 }
 
 impl<S: Service<Req>, Req, L> Future for ResponseFuture<S, Req, L> {

@@ -29,10 +29,10 @@ impl<L> StackLayer<L> {
     }
 
     /// Runs `call` as [`FunctionStack::run_if`](super::FunctionStack::run_if) does. Use this method
-    /// if a part knows the type of the result, as a fallback does, or if `call` is not `Send`.
+    /// if a layer depends on the result type, as a fallback does, or if `call` is not `Send`.
     ///
     /// `E` has no bounds here. So the log shows only its type, and a rejection does not have it as
-    /// its source. Each place that calls this method compiles all layers again.
+    /// its source. Each call site of this method compiles all layers again.
     ///
     /// # Errors
     /// If a layer rejects the call, or the last attempt fails.
@@ -51,8 +51,8 @@ impl<L> StackLayer<L> {
             is_transient: |(_, is_transient), error| is_transient(error),
         };
         let attempts = Oneshot::new(unsharded(|| self.layers().around(function)), ());
-        let answer = attempts.await.map_err(CallError::outage_of_function)?;
-        answer.map_err(CallError::answer)
+        let final_result = attempts.await.map_err(CallError::outage_of_function)?;
+        final_result.map_err(CallError::not_transient)
     }
 }
 
@@ -142,7 +142,7 @@ impl<C, Fut, T, E> Future for Running<'_, C, Fut, T, E> {
         let function = &this.function;
         Poll::Ready(match ready!((function.poll)(this.attempt.as_mut(), cx)) {
             Err(error) if (function.is_transient)(&function.closures.lock(), &error) => Err(error),
-            answer => Ok(answer),
+            final_result => Ok(final_result),
         })
     }
 }

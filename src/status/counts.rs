@@ -1,14 +1,15 @@
-//! The calls of a span of time, by reason and by duration.
+//! Counts the calls in a time span, by failure reason and by latency.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::stack::Meters;
+use crate::stack::StackCounters;
 use crate::telemetry::{Bucket, Reason, Recent};
 use crate::value::Ratio;
 
-/// Counts wrap around, as the counters of the layers do. Their differences are exact.
+/// Call counts by failure reason and by latency. They wrap around, as the layers' counters do, so
+/// their differences stay exact.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
     pub(super) calls: u32,
@@ -115,12 +116,12 @@ pub(super) struct StackReader {
 }
 
 impl StackReader {
-    pub(super) fn new(meters: Meters) -> Self {
+    pub(super) fn new(counters: StackCounters) -> Self {
         let reader = |recent| Reader(recent, Counts::default());
         Self {
-            calls: reader(meters.calls),
-            responses: meters.responses.map(reader),
-            attempts: meters.attempts.map(reader),
+            calls: reader(counters.calls),
+            responses: counters.responses.map(reader),
+            attempts: counters.attempts.map(reader),
         }
     }
 
@@ -128,11 +129,11 @@ impl StackReader {
     pub(super) fn read(&mut self) -> StackCounts {
         let read = |reader: &mut Option<Reader>| reader.as_mut().map(Reader::read);
         let mut calls = self.calls.read();
-        if let Some(mut judged) = read(&mut self.responses) {
+        if let Some(mut classified) = read(&mut self.responses) {
             let is_response = |(reason, _): &(Reason, u32)| matches!(reason, Reason::Response(_));
             calls.reasons.retain(|reason| !is_response(reason));
-            judged.reasons.retain(is_response);
-            calls.reasons.append(&mut judged.reasons);
+            classified.reasons.retain(is_response);
+            calls.reasons.append(&mut classified.reasons);
         }
         let attempts = read(&mut self.attempts).unwrap_or_default();
         StackCounts { calls, attempts }
@@ -158,7 +159,7 @@ impl Reader {
 
 #[cfg(test)]
 impl Counts {
-    /// Returns groups of equal calls: their number, their reason and their milliseconds.
+    /// Builds the counts from groups of equal calls: `(calls, failure reason, latency in ms)`.
     pub(super) fn of_groups(groups: &[(u32, Option<Reason>, u64)]) -> Self {
         let recent = Recent::new();
         for &(calls, reason, millis) in groups {

@@ -1,4 +1,4 @@
-//! Streams the status page to a reader, as server-sent events.
+//! Streams the status page to a client, as server-sent events.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -14,51 +14,52 @@ use tokio::time::sleep;
 
 use crate::time::{self, Instant};
 
-use super::board::{Form, rendered};
 use super::health::Shared;
-use super::places::{Place, STREAM_MAX};
+use super::page_cache::{Format, rendered};
+use super::stream_limit::{STREAM_LIFETIME, StreamPermit};
 
-/// The time between two events. A reader that is slower gets fewer of them.
+/// The time between two events. A slow client gets fewer of them.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The events for one reader. Dropping it releases everything.
+/// The response body that streams events to one client. Dropping it frees the client's slot.
 pub(super) struct Events {
     next: Pin<Box<dyn Future<Output = Next> + Send>>,
 }
 
 /// An event, or `None` after the last one.
-type Next = Option<(Bytes, Reader)>;
+type Next = Option<(Bytes, Subscriber)>;
 
-/// It keeps no copy of the page, so a reader that stops reading holds only a few words.
-struct Reader {
+/// The state of one client's stream. It keeps no copy of the page, so a client that stops reading
+/// holds very little memory.
+struct Subscriber {
     shared: Arc<Shared>,
     ends: Option<Instant>,
-    /// The time at which the last page that it got was rendered.
+    /// When the last page that was sent to this client was rendered.
     sent: Option<Instant>,
-    _place: Arc<Place>,
+    _permit: Arc<StreamPermit>,
 }
 
 impl Events {
-    pub(super) fn new(shared: Arc<Shared>, place: Arc<Place>) -> Self {
-        let reader = Reader {
+    pub(super) fn new(shared: Arc<Shared>, permit: Arc<StreamPermit>) -> Self {
+        let subscriber = Subscriber {
             shared,
-            ends: time::after(time::now(), STREAM_MAX),
+            ends: time::after(time::now(), STREAM_LIFETIME),
             sent: None,
-            _place: place,
+            _permit: permit,
         };
         Self {
-            next: Box::pin(reader.next()),
+            next: Box::pin(subscriber.next()),
         }
     }
 }
 
-impl Reader {
+impl Subscriber {
     /// Waits for the next rendering of the page. The first event comes at once.
     async fn next(mut self) -> Next {
         loop {
             if self.sent.is_some() {
-                // A graceful shutdown waits for all streams. So browsers then connect for each
-                // event.
+                // A graceful shutdown waits for all streams. So while draining, a stream ends after
+                // one event, and browsers reconnect for the next.
                 let is_over = self.ends.is_some_and(|ends| time::now() >= ends);
                 if is_over || self.shared.is_draining() {
                     return None;
@@ -66,7 +67,7 @@ impl Reader {
                 sleep(PERIOD).await;
             }
             let age_max = self.sent.map_or(Duration::ZERO, |_| PERIOD);
-            let page = rendered(&self.shared, Form::Page, age_max).await;
+            let page = rendered(&self.shared, Format::Page, age_max).await;
             if self.sent.replace(page.at) != Some(page.at) {
                 return Some((page.text.clone(), self));
             }
@@ -82,11 +83,11 @@ impl Body for Events {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some((event, reader)) = ready!(self.next.as_mut().poll(cx)) else {
+        let Some((event, subscriber)) = ready!(self.next.as_mut().poll(cx)) else {
             self.next = Box::pin(std::future::ready(None));
             return Poll::Ready(None);
         };
-        self.next = Box::pin(reader.next());
+        self.next = Box::pin(subscriber.next());
         Poll::Ready(Some(Ok(Frame::data(event))))
     }
 }

@@ -17,17 +17,17 @@ const MESSAGE_LETTERS_MAX: usize = 500;
 const CAUSES_MAX: usize = 16;
 
 impl Text {
-    /// Takes a name. Secrets are removed first: a shortened URL may end before its `@`.
+    /// Sanitizes a name. Secrets are removed first: a shortened URL may end before its `@`.
     pub(super) fn new(raw: &str) -> Self {
         Self::shortened(&without_url_secrets(raw, Paths::Keep), NAME_LETTERS_MAX)
     }
 
-    /// Takes a message of this crate, which can quote a settings file.
+    /// Sanitizes a message of this crate, which can quote a settings file.
     pub(super) fn of_message(raw: &str) -> Self {
         Self::shortened(&without_url_secrets(raw, Paths::Keep), MESSAGE_LETTERS_MAX)
     }
 
-    /// Takes an error and its causes.
+    /// Sanitizes an error and its causes.
     pub(super) fn of_error(error: &(dyn Error + 'static)) -> Self {
         let causes = std::iter::successors(Some(error), |&error| error.source());
         let public = |cause: &dyn Error| public_text(&cause.to_string());
@@ -41,7 +41,7 @@ impl Text {
         let mut letters = public.chars();
         let mut text = String::new();
         for letter in letters.by_ref().take(letters_max) {
-            if letter.is_control() || turns_text(letter) {
+            if letter.is_control() || is_bidi_control(letter) {
                 text.extend(letter.escape_default());
             } else {
                 text.push(letter);
@@ -73,11 +73,11 @@ fn public_text(error: &str) -> String {
 }
 
 /// Returns true for the characters that change the direction of the text after them.
-const fn turns_text(letter: char) -> bool {
+const fn is_bidi_control(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Isolated, so that the direction of its letters does not affect the text around it.
+/// Wraps the text in `<bdi>`, so that its writing direction does not affect the text around it.
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "<bdi>{}</bdi>", Escaped(&self.0))
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn markup_and_quotes_stay_text() {
+    fn markup_and_quotes_are_escaped() {
         let text = Text::new(r#"<b onclick="x('&')">"#);
         let html = "<bdi>&lt;b onclick=&quot;x(&#39;&amp;&#39;)&quot;&gt;</bdi>";
         assert_eq!(text.to_string(), html);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_cut_after_200_letters() {
+    fn long_text_is_truncated_after_200_characters() {
         assert_eq!(shown(&"ä".repeat(200)), "ä".repeat(200));
         assert_eq!(shown(&"ä".repeat(201)), "ä".repeat(200) + "…");
         let url = format!("https://user:{}@db/", "x".repeat(300));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_id_of_a_saga_is_exempt() {
+    fn saga_id_is_kept_while_secrets_are_removed() {
         let token = "0123456789abcdef0123456789abcdef";
         let public = public_text(&format!("the oldest is saga \"{token}\" at pay: {token}"));
         assert_eq!(public, format!("the oldest is saga \"{token}\" at pay: …"));

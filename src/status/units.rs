@@ -1,4 +1,4 @@
-//! Times, rates, shares and reasons, as people and programs read them.
+//! Formats times, rates, percentages and failure reasons for the page and for JSON.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -47,7 +47,7 @@ impl Serialize for Date {
     }
 }
 
-/// The start of a state. Programs get its age in seconds.
+/// The start of a state. It serializes as its age in seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Since(Date, pub(super) Age);
 
@@ -68,7 +68,7 @@ impl Serialize for Since {
     }
 }
 
-/// The duration of calls. Programs get seconds.
+/// The duration of calls. It serializes as seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Latency(pub(super) Duration);
 
@@ -87,7 +87,7 @@ impl Serialize for Latency {
     }
 }
 
-/// A number with at least two digits that count.
+/// A number that is printed with about two significant digits, and at most two decimals.
 pub(super) struct Amount(pub(super) f64);
 
 impl Display for Amount {
@@ -101,7 +101,7 @@ impl Display for Amount {
     }
 }
 
-/// A part of a whole, in percent. Only none is 0 %, and only all is 100 %.
+/// A count and a total, printed as a percentage. Rounding never gives 0 % or 100 %.
 pub(super) struct Share(pub(super) u32, pub(super) u32);
 
 impl Display for Share {
@@ -117,11 +117,11 @@ impl Display for Share {
     }
 }
 
-/// The reason of a failure as a label: `circuit_open`, `status_500`. People read it with spaces.
+/// The reason of a failure as a label: `circuit_open`, `status_500`. The page shows it with spaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Why(pub(super) Reason);
+pub(super) struct ReasonLabel(pub(super) Reason);
 
-impl Why {
+impl ReasonLabel {
     pub(super) fn label(self) -> String {
         match self.0 {
             Reason::Rejected(kind) => kind.label().to_owned(),
@@ -136,7 +136,7 @@ impl Why {
     }
 }
 
-impl Display for Why {
+impl Display for ReasonLabel {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             Reason::Cancelled => f.write_str("given up by the caller"),
@@ -145,7 +145,7 @@ impl Display for Why {
     }
 }
 
-impl Serialize for Why {
+impl Serialize for ReasonLabel {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&self.label())
     }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_is_rounded_to_neither_none_nor_all() {
+    fn percentage_is_never_rounded_to_0_or_100() {
         let shares = [0, 1, 50, 5_000, 9_999, 10_000].map(|part| Share(part, 10_000).to_string());
         assert_eq!(
             shares.join(", "),

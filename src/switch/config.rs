@@ -32,8 +32,8 @@ impl SwitchConfig {
         pub const fn share(share: Ratio);
     }
 
-    /// Returns the share that applies now.
-    pub(super) const fn reach(&self) -> Ratio {
+    /// Returns the share of users who get the feature now.
+    pub(super) const fn effective_share(&self) -> Ratio {
         if self.on { self.share } else { Ratio::ZERO }
     }
 }

@@ -20,13 +20,13 @@ use super::{SwitchConfig, Switched};
 #[derive(Debug)]
 pub(super) struct Shared {
     settings: Settings<SwitchConfig>,
-    /// The hash of the name. It makes the users of two switches independent.
+    /// The hash of the name. It makes two switches select their users independently.
     salt: u64,
     calls: Calls,
     /// Locked while the settings change.
     off_share: Lock<Gauge>,
     tables: Tables<SwitchConfig>,
-    /// The names that `by_header` got.
+    /// The header names that were passed to `by_header`.
     pub(super) user_headers: Lock<BTreeSet<String>>,
 }
 
@@ -38,20 +38,21 @@ impl Metered for Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        let off_share = 1.0 - self.settings.get().reach().as_f64();
+        let off_share = 1.0 - self.settings.get().effective_share().as_f64();
         self.off_share.lock().decrement(off_share);
     }
 }
 
 impl Shared {
-    /// Returns true if the feature is on for the user with this hash. Without a user it draws.
+    /// Returns true if the feature is on for the user with this hash. Without a user, decides at
+    /// random.
     pub(super) fn admits(&self, user: impl FnOnce() -> Option<u64>) -> bool {
-        let reach = self.settings.get().reach();
-        if reach == Ratio::ONE || reach == Ratio::ZERO {
-            return reach == Ratio::ONE;
+        let effective_share = self.settings.get().effective_share();
+        if effective_share == Ratio::ONE || effective_share == Ratio::ZERO {
+            return effective_share == Ratio::ONE;
         }
         let bits = user().map_or_else(|| Rng::thread().bits(), |user| mix(self.salt, user));
-        bits % 1_000_000 < u64::from(reach.millionths())
+        bits % 1_000_000 < u64::from(effective_share.millionths())
     }
 }
 
@@ -67,7 +68,7 @@ handle! {
 impl Switch {
     /// Creates a switch with these settings: `true`, `false`, a [`Ratio`] or a [`SwitchConfig`].
     ///
-    /// `name` decides which users are in a share. Another name selects other users.
+    /// `name` decides which users are in a share. A different name selects different users.
     pub fn new(name: impl Into<Name>, config: impl Into<SwitchConfig>) -> Self {
         let name = name.into();
         let (salt, scope) = (hash(name.as_bytes()), Scope::new("switch", name));
@@ -75,7 +76,7 @@ impl Switch {
         let shared = ShardedArc::new(Shared {
             settings: Settings::new(SwitchConfig::default()),
             salt,
-            tables: Tables::new(SwitchConfig::reach),
+            tables: Tables::new(SwitchConfig::effective_share),
             user_headers: Lock::default(),
             off_share: Lock::new(scope.gauge("mainstay_switch_off_share", text)),
             calls: Calls::new(scope, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
@@ -85,7 +86,7 @@ impl Switch {
         switch
     }
 
-    /// Returns true if the feature is on. With a share, each call of this method draws anew.
+    /// Returns true if the feature is on. With a share, each call of this method decides at random.
     pub fn is_on(&self) -> bool {
         self.shared.admits(|| None)
     }
@@ -124,8 +125,8 @@ impl Steer for Switch {
     fn apply(&self, config: SwitchConfig) {
         let off_share = self.shared.off_share.lock();
         // In this order the gauge returns to exactly zero.
-        off_share.decrement(1.0 - self.current().reach().as_f64());
-        off_share.increment(1.0 - config.reach().as_f64());
+        off_share.decrement(1.0 - self.current().effective_share().as_f64());
+        off_share.increment(1.0 - config.effective_share().as_f64());
         self.shared.settings.set(config);
     }
 
@@ -133,24 +134,25 @@ impl Steer for Switch {
         Some(&self.shared.tables)
     }
 
-    /// A new stack for the key could have the feature on again.
+    /// A switch that is off must not be evicted, because a new stack for the same key could have
+    /// the feature on again.
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
         self.current().on
     }
 
     fn is_degraded(&self) -> bool {
-        self.current().reach() < Ratio::ONE
+        self.current().effective_share() < Ratio::ONE
     }
 
     fn figures(&self, _: Instant) -> Option<Figures> {
-        let reach = self.current().reach();
-        let percent = f64::from(reach.millionths()) / 10_000.0;
-        let text = match reach {
+        let effective_share = self.current().effective_share();
+        let percent = f64::from(effective_share.millionths()) / 10_000.0;
+        let text = match effective_share {
             Ratio::ZERO => "off".to_owned(),
             Ratio::ONE => "on".to_owned(),
             _ => format!("on for {percent} %"),
         };
-        Some(Figures::new("switch", text).value("on_share", reach.as_f64()))
+        Some(Figures::new("switch", text).value("on_share", effective_share.as_f64()))
     }
 }
 
@@ -197,7 +199,7 @@ impl<U> fmt::Debug for SwitchLayer<U> {
     }
 }
 
-/// Finds no user, so that a share applies to calls.
+/// The default: finds no user, so a share applies to random calls.
 #[derive(Clone, Copy, Debug)]
 pub struct NoUser;
 

@@ -5,7 +5,7 @@
 //! - I2: the throttle's own rejections count as calls that were not accepted.
 //! - I3: some calls always pass.
 //! - I4: once the overload has ended, a few accepted calls end the throttling.
-//! - I5: no call is rejected while bad luck explains the overloads.
+//! - I5: no call is rejected while chance can explain the overloads.
 
 use std::time::Duration;
 
@@ -17,10 +17,11 @@ use super::ThrottleConfig;
 const BUCKETS: u32 = 30;
 
 /// After this time without an overload, each accepted call halves the share of rejections. A
-/// service that counts calls by the second accepts all of them for almost a second.
-const QUIET: Duration = Duration::from_secs(1);
+/// shorter time would mistake a service with a per-second limit for a recovered one, because it can
+/// accept all calls for almost a second.
+const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 /// After this number of halvings the service has recovered, and its overloads are forgotten.
-const RECOVERED: u8 = 8;
+const HALVINGS_TO_RECOVER: u8 = 8;
 
 /// The calls of the window.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ pub(super) struct Policy {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     accepted: f64,
-    /// By the service or by the throttle.
+    /// The calls that the service or the throttle has rejected.
     rejected: f64,
 }
 
@@ -68,7 +69,8 @@ impl Policy {
         self.config.enabled && self.last_overload.is_some()
     }
 
-    /// Returns the probability that a call is rejected, after `began` calls have passed in all.
+    /// Returns the probability that a call is rejected. `began` is the total number of calls sent
+    /// so far.
     pub(super) fn probability(&mut self, began: u64, now: Instant) -> f64 {
         if !self.may_reject() {
             return 0.0;
@@ -119,12 +121,12 @@ impl Policy {
     }
 
     fn recover(&mut self, now: Instant) {
-        let is_recent = |overload| now.saturating_duration_since(overload) < QUIET;
+        let is_recent = |overload| now.saturating_duration_since(overload) < RECOVERY_DELAY;
         if self.last_overload.is_none_or(is_recent) {
             return;
         }
         self.halvings = self.halvings.saturating_add(1);
-        if self.halvings == RECOVERED {
+        if self.halvings == HALVINGS_TO_RECOVER {
             self.last_overload = None;
             for counts in &mut self.buckets {
                 counts.rejected = 0.0;

@@ -10,7 +10,7 @@ use crate::telemetry::{self, Scope};
 use crate::value::{Name, Rng};
 
 use super::normalize::normalize;
-use super::origin::{Contexts, Origin};
+use super::origin::{Origin, OriginCounters};
 use super::{Baggage, Never, Sampler, TraceContext, TraceHandle, TraceState, policy};
 
 /// Makes [`TraceClient`] services.
@@ -27,7 +27,7 @@ pub struct TraceClientLayer<M = Never> {
 #[derive(Clone, Debug)]
 struct Shared {
     handle: TraceHandle,
-    contexts: Contexts,
+    counters: OriginCounters,
     rng: Rng,
     /// False until a sampler is set. The type parameter is `Never` until then, and is not called.
     has_sampler: bool,
@@ -36,8 +36,8 @@ struct Shared {
 }
 
 impl TraceClientLayer {
-    /// Creates a layer that sends each call a child of the context it belongs to. `name` identifies
-    /// the called service.
+    /// Creates a layer that sends a child of the current trace context with each call. `name`
+    /// identifies the called service.
     pub fn new(name: impl Into<Name>) -> Self {
         let scope = Scope::new("trace_client", name.into());
         let origins = [
@@ -48,7 +48,7 @@ impl TraceClientLayer {
             Origin::Malformed,
         ];
         let shared = Shared {
-            contexts: Contexts::new(&scope, &origins),
+            counters: OriginCounters::new(&scope, &origins),
             rng: Rng::thread(),
             has_sampler: false,
             carries_baggage: false,
@@ -118,7 +118,8 @@ impl<S, M: Clone> Layer<S> for TraceClientLayer<M> {
     }
 }
 
-/// Which layer writes the trace context of outgoing requests. Exactly one may.
+/// Selects the layer that writes the trace context of outgoing requests. Only one layer may write
+/// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Writer {
@@ -170,7 +171,7 @@ where
         if self.shared.handle.is_on() {
             match self.shared.writer {
                 Writer::Own | Writer::Forward => self.send(&mut request),
-                Writer::Other => normalize(&mut request, TraceState::LIMIT, &self.shared.contexts),
+                Writer::Other => normalize(&mut request, TraceState::LIMIT, &self.shared.counters),
             }
         }
         self.inner.call(request)
@@ -203,7 +204,7 @@ impl<S, M: Sampler> TraceClient<S, M> {
             request.attach(root.clone());
             (root, Origin::Minted)
         };
-        shared.contexts.count(origin);
+        shared.counters.count(origin);
         let id_field = if forwards { "parent_id" } else { "span_id" };
         telemetry::record([("trace_id", &call.trace_id()), (id_field, &call.span_id())]);
         call.inject(request);

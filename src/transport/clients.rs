@@ -131,7 +131,7 @@ mod hyper_util {
 
     fn of_client(error: &Error) -> Outcome {
         match client_error(error) {
-            ClientError::OfCaller => return Outcome::Ignored,
+            ClientError::InvalidRequest => return Outcome::Ignored,
             ClientError::LostConnection => return Outcome::Failure(NOT_SENT.with_counted(false)),
             ClientError::NoConnection => return Outcome::Failure(NOT_SENT),
             ClientError::Other => {}
@@ -204,7 +204,8 @@ mod tonic {
         stack::inner::<Error>(error)
     }
 
-    /// An error without a source is a mistake in the endpoint, such as a URI without a host.
+    /// An error without a source is a mistake in the endpoint's configuration, such as a URI
+    /// without a host.
     fn of_channel(error: &Error) -> Outcome {
         match error.source() {
             None => Outcome::Ignored,

@@ -57,8 +57,9 @@ impl Quantiles {
         u64::from(self.current).saturating_add(self.previous.into())
     }
 
-    /// Returns a duration that at most this share of the recorded ones reach. Returns `None` if
-    /// nothing was recorded, or if the duration is too long for the histogram.
+    /// Returns an upper quantile: at most `share` of the recorded durations are this long or
+    /// longer. Returns `None` if nothing was recorded, or if the quantile is too long for the
+    /// histogram.
     pub(crate) fn reached_by(&self, share: Ratio) -> Option<Duration> {
         let allowed = share.of(self.count());
         let mut longer = 0_u64;
@@ -93,8 +94,8 @@ mod tests {
     fn quantile_is_at_most_a_sixteenth_too_long() {
         for seed in 0..32 {
             let (rng, mut quantiles) = (Rng::seeded(seed), Quantiles::new());
-            let draw = |_| rng.duration(Duration::ZERO..=MICRO * (1 << seed));
-            let mut all: Vec<_> = (0..1000).map(draw).collect();
+            let random_duration = |_| rng.duration(Duration::ZERO..=MICRO * (1 << seed));
+            let mut all: Vec<_> = (0..1000).map(random_duration).collect();
             for duration in &all {
                 quantiles.record(*duration);
             }

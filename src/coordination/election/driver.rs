@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::sleep_until;
 
 use crate::coordination::protocol::Grant;
-use crate::coordination::timing::nth;
+use crate::coordination::timing::divide;
 use crate::coordination::{AcquireError, Clock, LeaseStore, Timing};
 use crate::telemetry::Causes;
 use crate::time::{self, Instant};
@@ -18,7 +18,7 @@ use crate::value::Rng;
 
 use super::events::ElectionEvents;
 use super::guard::{Floor, MinHold};
-use super::held_lease::{HeldLease, TermEnd, bounded};
+use super::held_lease::{HeldLease, TermEnd, clamp_grant};
 use super::seal::{Seal, Unsealed};
 use super::wait::{Either, join, pause, race};
 use super::{CampaignError, ElectionConfig, LeaseGuard};
@@ -26,11 +26,12 @@ use super::{CampaignError, ElectionConfig, LeaseGuard};
 /// A request to be elected. It is cancelled when the receiver of `reply` is dropped.
 #[derive(Debug)]
 pub(super) struct CampaignRequest {
-    /// Sends `None` only to a campaign that does not wait, when another node leads.
+    /// Carries the result. It is `Ok(None)` only for `try_campaign`, when another node leads.
     pub(super) reply: Reply,
     pub(super) waits: bool,
-    /// Released when the campaign is over and its lease was released.
-    pub(super) turn: OwnedSemaphorePermit,
+    /// The permit that allows one campaign at a time. Dropped when the campaign is over and its
+    /// lease was released.
+    pub(super) campaign_permit: OwnedSemaphorePermit,
 }
 
 type Reply = oneshot::Sender<Result<Option<LeaseGuard>, CampaignError>>;
@@ -81,11 +82,15 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         let stop = self.stop.clone();
         while let Either::Right(Some(campaign)) = race(stop.requested(), self.requests.recv()).await
         {
-            let CampaignRequest { reply, waits, turn } = campaign;
+            let CampaignRequest {
+                reply,
+                waits,
+                campaign_permit,
+            } = campaign;
             let mut waiting = Some(reply);
             while let Some(mut reply) = waiting.take() {
-                let unwanted = race(stop.requested(), reply.closed());
-                match race(unwanted, self.acquire(waits)).await {
+                let cancelled = race(stop.requested(), reply.closed());
+                match race(cancelled, self.acquire(waits)).await {
                     Either::Left(_) => self.release_lease().await,
                     Either::Right(Err(error)) => drop(reply.send(Err(error))),
                     Either::Right(Ok(None)) => drop(reply.send(Ok(None))),
@@ -95,14 +100,14 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     }
                 }
             }
-            drop(turn);
+            drop(campaign_permit);
         }
     }
 
     /// Requests the lease until it is granted. If `waits` is false, returns `None` when another
     /// node leads. If the future is dropped, the store may still get the lease.
     async fn acquire(&mut self, waits: bool) -> Result<Option<Grant>, CampaignError> {
-        let mut was_there = true;
+        let mut was_available = true;
         loop {
             if let Some(next_request) = self.next_request {
                 sleep_until(next_request).await;
@@ -110,34 +115,34 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 // next one waits for the rest of it.
                 self.next_request = None;
             }
-            if self.floor.forget_the_last() {
+            if self.floor.clear_if_exhausted() {
                 self.back_off();
                 return Err(CampaignError::Exhausted);
             }
-            let began = self.clock.now();
+            let requested_at = self.clock.now();
             match self.request().await {
                 Some(Ok(grant)) => return Ok(Some(grant)),
                 // The request took longer than a lease lasts. A granted lease is useless now, and
                 // it would block other nodes.
                 None => {
-                    self.events.unanswered();
+                    self.events.request_timed_out();
                     self.release_lease().await;
                 }
                 Some(Err(AcquireError::Taken { leader, retry })) => {
-                    self.events.follows(leader);
+                    self.events.other_node_leads(leader);
                     if !waits && self.store.found_leader() {
                         return Ok(None);
                     }
                     let retry = if waits {
                         retry
                     } else {
-                        retry.min(self.recheck_delay(self.clock.now().since(began)))
+                        retry.min(self.recheck_delay(self.clock.now().since(requested_at)))
                     };
                     self.wait_to_retry(retry).await;
                 }
                 Some(Err(error @ AcquireError::Unavailable { retry, .. })) => {
-                    self.events.unavailable(&error, was_there);
-                    was_there = false;
+                    self.events.unavailable(&error, was_available);
+                    was_available = false;
                     self.wait_to_retry(retry).await;
                     continue;
                 }
@@ -146,7 +151,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                     return Err(CampaignError::Exhausted);
                 }
             }
-            was_there = true;
+            was_available = true;
         }
     }
 
@@ -155,36 +160,36 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
     async fn request(&mut self) -> Option<Result<Grant, AcquireError>> {
         self.may_hold_lease = true;
         let requested_at = self.clock.now();
-        let asking = self.store.acquire(self.floor.get());
-        match race(asking, pause(self.timing.ttl())).await {
+        let acquiring = self.store.acquire(self.floor.get());
+        match race(acquiring, pause(self.timing.ttl())).await {
             Either::Left(response) => {
-                Some(response.map(|grant| bounded(grant, requested_at, &self.timing)))
+                Some(response.map(|grant| clamp_grant(grant, requested_at, &self.timing)))
             }
             Either::Right(()) => None,
         }
     }
 
-    /// Returns the delay before a campaign that does not wait checks again for a leader. If it
-    /// waited for the end of the lease, it could miss the whole term, and run the same job again.
+    /// Returns the delay before `try_campaign` checks again for a leader. If it waited for the end
+    /// of the lease, it could miss the whole term, and run the same job again.
     ///
     /// There is no early check if the request `took` half of the ttl. On such slow links, it would
     /// outbid a candidate that is about to win.
     fn recheck_delay(&self, took: Duration) -> Duration {
         let ttl = self.timing.ttl();
-        if took >= nth(ttl, 2) {
+        if took >= divide(ttl, 2) {
             return Duration::MAX;
         }
-        self.rng.duration(Duration::ZERO..=nth(ttl, 5))
+        self.rng.duration(Duration::ZERO..=divide(ttl, 5))
     }
 
     /// Waits for the time that the store suggests, or until the lease is released. The wait has a
     /// lower limit to avoid a flood of requests. Its upper limit is the longest time that a lease
     /// can last.
     async fn wait_to_retry(&mut self, retry: Duration) {
-        let least = nth(self.timing.ttl(), 100);
-        let most = self.timing.held();
-        let hinted = race(self.store.freed(), pause(retry.min(most)));
-        join(hinted, pause(least)).await;
+        let min_wait = divide(self.timing.ttl(), 100);
+        let max_wait = self.timing.held();
+        let hinted_wait = race(self.store.freed(), pause(retry.min(max_wait)));
+        join(hinted_wait, pause(min_wait)).await;
     }
 
     /// Leads for one term. Takes the sender out of `reply` when the term begins.
@@ -207,8 +212,8 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
                 }
             };
             let beginning = race(given_up, beginning);
-            let ending = race(held.watch_deadlines(), held.renew_when_due(&mut self.store));
-            match race(ending, beginning).await {
+            let keeping_lease = race(held.watch_deadlines(), held.renew_when_due(&mut self.store));
+            match race(keeping_lease, beginning).await {
                 Either::Left(Either::Left(end) | Either::Right(end))
                 | Either::Right(Either::Left(end) | Either::Right(end)) => end,
             }
@@ -233,7 +238,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         race(ended, self.release_lease()).await;
         // The process may end after this, together with its own acceptor. So the release must have
         // reached all other acceptors first. Wait for that, but at most for a tenth of the ttl.
-        race(pause(nth(self.timing.ttl(), 10)), self.store.released()).await;
+        race(pause(divide(self.timing.ttl(), 10)), self.store.released()).await;
         drop(held);
         _ = release.send(());
         if end != TermEnd::Resigned || self.floor.get() != floor {
@@ -251,7 +256,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
 
     /// Delays the next request.
     fn back_off(&mut self) {
-        self.next_request = time::after(time::now(), self.timing.again(self.rng.bits()));
+        self.next_request = time::after(time::now(), self.timing.retry_interval(self.rng.bits()));
     }
 }
 

@@ -27,7 +27,7 @@ use super::{LeadershipLost, Term};
 pub struct Guarded<F> {
     #[pin]
     inner: Option<F>,
-    /// Last field: the inner future is dropped before it stops to count as work of the term.
+    /// Must be the last field, so that the term's work guard is dropped after the inner future.
     #[pin]
     lost: Lost,
 }
@@ -47,7 +47,7 @@ impl<F> Guarded<F> {
 impl<F: Future> Guarded<F> {
     /// Like `poll`, but keeps the inner future after it has ended. The future stays accessible, and
     /// counts as work of the term until this value is dropped.
-    pub(in crate::coordination) fn poll_keeping(
+    pub(in crate::coordination) fn poll_and_keep_inner(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<F::Output, LeadershipLost>> {
@@ -73,7 +73,7 @@ impl<F: Future> Future for Guarded<F> {
     type Output = Result<F::Output, LeadershipLost>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let response = ready!(self.as_mut().poll_keeping(cx));
+        let response = ready!(self.as_mut().poll_and_keep_inner(cx));
         let mut this = self.project();
         this.inner.set(None);
         this.lost.project().work.end();
@@ -81,7 +81,7 @@ impl<F: Future> Future for Guarded<F> {
     }
 }
 
-/// A term, and whether this value counts as its work until it is dropped.
+/// Holds a term. If `is_counted` is true, a resigning leader waits until this guard is dropped.
 #[derive(Debug)]
 pub(in crate::coordination) struct WorkGuard {
     term: Term,
@@ -104,7 +104,7 @@ impl WorkGuard {
         }
     }
 
-    /// Adds the future that does the work.
+    /// Wraps `future`, so that it runs under the term and owns this guard.
     pub(in crate::coordination) fn run<F>(self, future: F) -> Guarded<F> {
         Guarded {
             inner: Some(future),

@@ -74,8 +74,9 @@ impl Term {
     /// is given up. Renewals postpone it.
     ///
     /// It needs tokio's timer from its first poll. After the machine was suspended, it can be late
-    /// by the time that was left of the lease before. It completes at the latest at the next
-    /// renewal attempt, a third of the ttl later. [`is_valid`](Self::is_valid) is correct at once.
+    /// by as much as the time that remained of the lease at the suspension. It completes at the
+    /// latest at the next renewal attempt, a third of the ttl later. [`is_valid`](Self::is_valid)
+    /// is correct at once.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect on the term.
@@ -93,11 +94,12 @@ impl Term {
     /// Dropping `future` does not stop work that it has started elsewhere, such as a spawned task,
     /// a blocking thread or a request that was sent.
     pub fn run<F: Future>(&self, future: F) -> Guarded<F> {
-        self.begin().run(future)
+        self.begin_work().run(future)
     }
 
-    /// Registers work of the term that has no future yet.
-    pub(in crate::coordination) fn begin(&self) -> WorkGuard {
+    /// Registers work under the term before its future exists. A resigning leader waits for the
+    /// returned guard.
+    pub(in crate::coordination) fn begin_work(&self) -> WorkGuard {
         WorkGuard::begin(self.clone())
     }
 
@@ -130,16 +132,17 @@ impl Term {
     /// Ends the term, and returns the time at which its lease ends. If the term was already over,
     /// this is an upper limit.
     pub(super) fn resign(&self, margin: Duration) -> Moment {
-        let soft = self.end();
-        soft.unwrap_or_else(|| self.shared.clock.now())
+        let soft_deadline = self.end();
+        soft_deadline
+            .unwrap_or_else(|| self.shared.clock.now())
             .after(margin)
     }
 
     /// Ends the term. Returns its soft deadline, or `None` if it was already over.
     fn end(&self) -> Option<Moment> {
-        let soft = self.shared.deadline.give_up();
+        let soft_deadline = self.shared.deadline.give_up();
         wake(|| self.shared.given_up.notify_waiters());
-        soft
+        soft_deadline
     }
 
     /// Waits until no work runs under the term.

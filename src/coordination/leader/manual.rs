@@ -1,4 +1,4 @@
-//! A seat that a test controls.
+//! A leadership state that a test sets by hand.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use crate::sync::Lock;
 
 use super::Seat;
 
-/// A [`Seat`] that a test controls without an election. It starts as a follower with an unknown
-/// leader. Clones share their state.
+/// A leadership state ([`Seat`]) that a test controls without an election. It starts as a follower
+/// with an unknown leader. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ManualSeat {
     timing: Timing,
@@ -19,24 +19,24 @@ pub struct ManualSeat {
 
 #[derive(Debug)]
 enum State {
-    Leads(Term),
-    Follows(Option<NodeId>),
+    Leader(Term),
+    Follower(Option<NodeId>),
 }
 
 impl ManualSeat {
-    /// Creates the seat of a follower. Its terms end by `clock`.
+    /// Creates the state of a follower. `clock` determines when its terms end.
     pub fn new(timing: Timing, clock: impl Clock) -> Self {
         Self {
             timing,
             clock: Arc::new(clock),
-            state: Arc::new(Lock::new(State::Follows(None))),
+            state: Arc::new(Lock::new(State::Follower(None))),
         }
     }
 
     /// Begins a term with a lease that was requested now. Ends the current term, if there is one.
     pub fn lead(&self, token: FencingToken) -> Term {
         let term = Term::new(Arc::clone(&self.clock), &self.grant(token));
-        self.change(State::Leads(term.clone()));
+        self.change(State::Leader(term.clone()));
         term
     }
 
@@ -48,7 +48,7 @@ impl ManualSeat {
 
     /// Ends the current term, if there is one, and becomes a follower of `leader`.
     pub fn follow(&self, leader: Option<NodeId>) {
-        self.change(State::Follows(leader));
+        self.change(State::Follower(leader));
     }
 
     fn grant(&self, token: FencingToken) -> Grant {
@@ -62,7 +62,7 @@ impl ManualSeat {
 
     fn change(&self, state: State) {
         let before = std::mem::replace(&mut *self.state.lock(), state);
-        if let State::Leads(term) = before {
+        if let State::Leader(term) = before {
             term.give_up();
         }
     }
@@ -71,15 +71,15 @@ impl ManualSeat {
 impl Seat for ManualSeat {
     fn term(&self) -> Option<Term> {
         match &*self.state.lock() {
-            State::Leads(term) => Some(term.clone()),
-            State::Follows(_) => None,
+            State::Leader(term) => Some(term.clone()),
+            State::Follower(_) => None,
         }
     }
 
     fn leader(&self) -> Option<NodeId> {
         match &*self.state.lock() {
-            State::Leads(_) => None,
-            State::Follows(leader) => *leader,
+            State::Leader(_) => None,
+            State::Follower(leader) => *leader,
         }
     }
 

@@ -66,8 +66,9 @@ pub trait LeaseStore: Send + 'static {
     fn release(&mut self) -> impl Future<Output = ()> + Send;
 
     /// Returns true if the last [`Taken`](AcquireError::Taken) is certain: another node holds the
-    /// lease, and is not only requesting it at the same time. A campaign that does not wait ends in
-    /// this case. Default: `true`.
+    /// lease, and is not only requesting it at the same time.
+    /// [`try_campaign`](crate::coordination::LeaderElection::try_campaign) then returns `None`.
+    /// Default: `true`.
     fn found_leader(&self) -> bool {
         true
     }
@@ -110,7 +111,7 @@ pub enum AcquireError {
         /// The cause, if known.
         source: Option<Arc<dyn StdError + Send + Sync>>,
     },
-    /// No token or attempt is left. No new term can begin.
+    /// All tokens or all attempt numbers are used up. No new term can begin.
     Exhausted,
 }
 
@@ -150,14 +151,16 @@ impl fmt::Display for RenewError {
     }
 }
 
-fn below(source: Option<&Arc<dyn StdError + Send + Sync>>) -> Option<&(dyn StdError + 'static)> {
+fn as_source(
+    source: Option<&Arc<dyn StdError + Send + Sync>>,
+) -> Option<&(dyn StdError + 'static)> {
     source.map(|source| &**source as &(dyn StdError + 'static))
 }
 
 impl StdError for AcquireError {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
-            Self::Unavailable { source, .. } => below(source.as_ref()),
+            Self::Unavailable { source, .. } => as_source(source.as_ref()),
             Self::Taken { .. } | Self::Exhausted => None,
         }
     }
@@ -166,7 +169,7 @@ impl StdError for AcquireError {
 impl StdError for RenewError {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
-            Self::Unknown { source } => below(source.as_ref()),
+            Self::Unknown { source } => as_source(source.as_ref()),
             Self::Lost => None,
         }
     }

@@ -9,8 +9,8 @@
 //!   duplicate replies do not count.
 //! - I5: the lease is no longer held when its release is sent. A release covers every grant to any
 //!   attempt before it. It is sent only when none of these grants is needed.
-//! - I6: rejections and other hints change the time and the numbers of the next request. They never
-//!   change the lease that is held.
+//! - I6: rejections and other hints change the time, the ballot and the token of the next request.
+//!   They never change the lease that is held.
 //! - I7: a candidate gives up if its resend timer fires without a majority, and one acceptor has
 //!   permanently rejected the attempt. It releases its grants and starts again. This resolves split
 //!   votes while the deciding acceptors are down.
@@ -18,7 +18,7 @@
 use std::time::Duration;
 
 use crate::coordination::members::Votes;
-use crate::coordination::timing::{nth, random_part};
+use crate::coordination::timing::{divide, random_part};
 use crate::coordination::{
     Accepted, Ballot, FencingToken, Live, Members, Message, Moment, Nack, Owner, Promise, Release,
     Reply, Timing,
@@ -27,9 +27,9 @@ use crate::coordination::{
 use super::attempt::{Attempt, HeldLease, Phase};
 use super::event::{Abandoned, Event, Grant, Step};
 
-/// The highest ballot counter that is believed. No proposer can reach it by counting, so a higher
-/// value is an error. Without this limit, one wrong message could use up all ballots of this
-/// process.
+/// The highest ballot counter that a proposer accepts from an acceptor. No proposer can reach it by
+/// counting, so a higher value is an error. Without this limit, one wrong message could use up all
+/// ballots of this process.
 pub(super) const MAX_COUNTER: u64 = u64::MAX / 2;
 
 /// Requests the lease of one resource for one incarnation. It has no clock and does no I/O.
@@ -44,18 +44,18 @@ pub struct Proposer {
     pub(super) timing: Timing,
     /// The highest counter of its own ballots and of the ballots that acceptors have reported.
     pub(super) counter: u64,
-    /// The highest token that it has requested or that acceptors have reported.
+    /// The highest token that this proposer has requested or that acceptors have reported.
     pub(super) floor: Option<FencingToken>,
     pub(super) failures: u32,
     pub(super) attempt: Option<Attempt>,
     pub(super) held: Option<HeldLease>,
     /// When the attempt sends its message again.
-    next: Moment,
+    resend_at: Moment,
 }
 
 impl Proposer {
-    /// Creates a proposer without a lease. `me` identifies this start of the node: draw a new
-    /// random incarnation each time.
+    /// Creates a proposer without a lease. `me` identifies this start of the node: use a new random
+    /// incarnation each time.
     pub const fn new(me: Owner, members: Members, timing: Timing) -> Self {
         Self {
             me,
@@ -66,7 +66,7 @@ impl Proposer {
             failures: 0,
             attempt: None,
             held: None,
-            next: Moment::ORIGIN,
+            resend_at: Moment::ORIGIN,
         }
     }
 
@@ -104,7 +104,7 @@ impl Proposer {
     /// attempts.
     pub fn wakes(&self) -> Option<Moment> {
         self.attempt
-            .map(|attempt| self.deadline(&attempt).min(self.next))
+            .map(|attempt| self.deadline(&attempt).min(self.resend_at))
     }
 
     /// Starts an attempt, and replaces a running one. It renews the lease if one is held, and
@@ -148,7 +148,7 @@ impl Proposer {
             return Err(self.abandon(Abandoned::Exhausted, jitter));
         };
         self.counter = counter;
-        self.next = now.after(self.timing.again(jitter));
+        self.resend_at = now.after(self.timing.retry_interval(jitter));
         let attempt = Attempt {
             ballot: Ballot {
                 counter,
@@ -160,7 +160,7 @@ impl Proposer {
             votes: Votes::default(),
             rejections: Votes::default(),
             has_permanent_nack: false,
-            taken: None,
+            blocking_lease: None,
             jitter,
             phase: Phase::Prepare { high: None },
         };
@@ -171,7 +171,7 @@ impl Proposer {
     /// Handles a reply that arrived at `now`.
     pub fn handle(&mut self, reply: Reply, now: Moment) -> Step {
         if let Reply::Nack(nack) = reply {
-            self.learn(nack);
+            self.apply_nack_hints(nack);
         }
         self.drop_expired_lease(now);
         let ballot = match reply {
@@ -209,14 +209,14 @@ impl Proposer {
         if let Some(why) = self.expired(&attempt, now) {
             return self.abandon(why, jitter);
         }
-        if now < self.next {
+        if now < self.resend_at {
             return Step::NONE;
         }
         // I7.
         if attempt.has_permanent_nack && attempt.base.is_none() {
             return self.abandon(attempt.failure(), jitter);
         }
-        self.next = now.after(self.timing.again(jitter));
+        self.resend_at = now.after(self.timing.retry_interval(jitter));
         Step::send(attempt.message(self.timing.ttl()))
     }
 
@@ -226,8 +226,8 @@ impl Proposer {
         let attempt = self.attempt.take();
         // I5.
         let held = self.held.take();
-        // At least as high as every attempt of this owner. This includes abandoned renewals that
-        // some acceptors granted.
+        // The ballot of the release is at least as high as that of every attempt of this owner.
+        // This includes abandoned renewals that some acceptors granted.
         let ballot = Ballot {
             counter: self.counter,
             owner: self.me,
@@ -251,7 +251,7 @@ impl Proposer {
         match live {
             Some(live) if !self.may_replace(&attempt, live) => {
                 attempt.rejections.add(&self.members, from);
-                attempt.record_taken(live);
+                attempt.record_blocking_lease(live);
             }
             _ => {
                 attempt.votes.add(&self.members, from);
@@ -273,7 +273,7 @@ impl Proposer {
         let Some(token) = self.token(high) else {
             return self.abandon(Abandoned::Exhausted, attempt.jitter);
         };
-        // I2: recorded before the message is sent.
+        // I2: record the token before it is sent, so that no later attempt requests it again.
         self.floor = self.floor.max(Some(token));
         attempt.phase = Phase::Accept { token };
         attempt.votes = Votes::default();
@@ -323,7 +323,7 @@ impl Proposer {
         attempt.rejections.add(&self.members, nack.from);
         attempt.has_permanent_nack |= attempt.is_permanent(nack);
         if let Some(live) = nack.live.filter(|live| live.ballot.owner() != self.me) {
-            attempt.record_taken(live);
+            attempt.record_blocking_lease(live);
         }
         self.attempt = Some(attempt);
         if attempt.rejections.blocks_quorum(&self.members) {
@@ -332,8 +332,8 @@ impl Proposer {
         Step::NONE
     }
 
-    /// I6.
-    fn learn(&mut self, nack: Nack) {
+    /// I6: raises the next ballot and token above those that a rejection reports.
+    fn apply_nack_hints(&mut self, nack: Nack) {
         if nack.ballot.owner() != self.me || !self.members.ids().contains(&nack.from) {
             return;
         }
@@ -352,7 +352,7 @@ impl Proposer {
         live.ballot.owner() == self.me && attempt.base.is_some()
     }
 
-    /// I2, I3.
+    /// I2, I3: returns the current token for a renewal, and otherwise one above all tokens seen.
     fn token(&self, high: Option<FencingToken>) -> Option<FencingToken> {
         if let Some(held) = self.held {
             return Some(held.token);
@@ -391,17 +391,17 @@ impl Proposer {
             self.floor = self.floor.max(high);
         }
         self.failures = match why {
-            // The contest is decided, so earlier failures no longer count.
+            // The lease has an owner now, so the backoff starts again.
             Abandoned::Taken { .. } => 1,
             _ => self.failures.saturating_add(1),
         };
         // The remaining time is a hint from an acceptor. It is limited to the longest time that a
         // lease can last.
-        let taken = attempt.and_then(|attempt| attempt.taken);
-        let taken = taken.map_or(Duration::ZERO, |live| {
+        let blocking_lease = attempt.and_then(|attempt| attempt.blocking_lease);
+        let blocking_lease = blocking_lease.map_or(Duration::ZERO, |live| {
             live.remaining.min(self.timing.held())
         });
-        let retry = taken.saturating_add(random_part(self.backoff(), jitter));
+        let retry = blocking_lease.saturating_add(random_part(self.backoff(), jitter));
         // I5: a lease that only some acceptors granted is useless, so it is released. While this
         //     proposer holds the lease, their grants may protect it and must stay.
         let granted = attempt
@@ -416,8 +416,8 @@ impl Proposer {
     /// below it.
     fn backoff(&self) -> Duration {
         let doublings = self.failures.min(5);
-        let longest = nth(self.timing.ttl(), 20).saturating_mul(1 << doublings);
-        longest.min(nth(self.timing.ttl(), 2))
+        let longest = divide(self.timing.ttl(), 20).saturating_mul(1 << doublings);
+        longest.min(divide(self.timing.ttl(), 2))
     }
 }
 

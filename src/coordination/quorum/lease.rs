@@ -15,8 +15,8 @@ use crate::value::{Name, Rng};
 
 use super::attempt::{BackgroundTasks, FailedAttempt};
 use super::clients::AcceptorClients;
-use super::freed::Hints;
 use super::metrics::QuorumMetrics;
+use super::release_hints::ReleaseHints;
 use super::{LeaseRequest, LeaseResponse, QuorumConfig};
 
 /// The lease of one resource, granted by a majority of acceptors.
@@ -25,9 +25,9 @@ use super::{LeaseRequest, LeaseResponse, QuorumConfig};
 /// [`AcceptorService`](super::AcceptorService), or a client for one in another process, with any
 /// layers around it.
 ///
-/// Add a timeout that is well below the ttl. A running call is not repeated, so an attempt cannot
-/// recover a call that is lost without an error. A retry layer is not needed: failed calls are
-/// repeated every tenth of the ttl.
+/// Add a timeout that is well below the ttl. A request is not sent again while its call is running,
+/// so an attempt cannot recover a call that is lost without an error. A retry layer is not needed:
+/// failed calls are retried every tenth of the ttl.
 ///
 /// ```
 /// use mainstay::coordination::{
@@ -81,7 +81,7 @@ pub struct QuorumLease<S: Service<LeaseRequest>> {
     pub(super) members: Members,
     pub(super) proposer: Proposer,
     pub(super) clients: AcceptorClients<S>,
-    pub(super) hints: Hints,
+    pub(super) hints: ReleaseHints,
     pub(super) metrics: QuorumMetrics,
     pub(super) background: BackgroundTasks,
     /// True if the last attempt found that a majority has granted the lease to another node.
@@ -119,7 +119,7 @@ where
             members = members.allow_even();
         }
         let members = Members::new(members)?;
-        // Not drawn from the configured `rng`: a seeded generator would repeat the number.
+        // Not taken from the configured `rng`: a seeded generator would repeat the number.
         let incarnation = incarnation.unwrap_or_else(Incarnation::random);
         let owner = Owner { node, incarnation };
         let resource = resource.into();
@@ -131,7 +131,7 @@ where
             proposer: Proposer::new(owner, members.clone(), timing),
             members,
             clients: AcceptorClients::new(resource, metrics.errors.clone(), acceptors),
-            hints: Hints::new(wait),
+            hints: ReleaseHints::new(wait),
             metrics,
             background: BackgroundTasks::default(),
             found_leader: false,
@@ -204,7 +204,7 @@ where
         let now = self.clock.now();
         let is_held =
             |proposer: &Proposer, now| proposer.held_until().is_some_and(|ends| now < ends);
-        // Otherwise the attempt would start a new term.
+        // Renew only a usable lease. Without one, the attempt could start a new term.
         if self.proposer.grant(now).is_none() {
             return Err(if is_held(&self.proposer, now) {
                 RenewError::Unknown { source: None }
@@ -239,7 +239,7 @@ where
     }
 
     async fn freed(&mut self) {
-        self.await_freed().await;
+        self.wait_for_release_hint().await;
     }
 }
 

@@ -12,26 +12,26 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{Method, Uri};
 
-use crate::cache::{Bypass, Demand, Route, Wishes};
+use crate::cache::{AgeLimits, Bypass, CallerLimits, Route};
 use crate::context::{Baggage, Deadline, Priority};
 
 use super::ByUrl;
 use super::directives::Directives;
-use super::identity::{self, Sender, push};
+use super::identity::{self, ClientIdentity, push};
 use super::reqwest_url::normalised;
 
-/// Only the service can answer a request with one of these headers.
-const FOR_SERVICE: [HeaderName; 5] = [RANGE, IF_RANGE, IF_MATCH, IF_UNMODIFIED_SINCE, UPGRADE];
+/// A request with one of these headers bypasses the cache.
+const BYPASS_HEADERS: [HeaderName; 5] = [RANGE, IF_RANGE, IF_MATCH, IF_UNMODIFIED_SINCE, UPGRADE];
 
-/// All of a GET that selects its response.
+/// Everything in a GET request that determines which stored response it may get.
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub struct Query {
     pub(super) url: Arc<str>,
-    /// Must be equal for any shared response.
+    /// Two requests can share a response only if their scopes are equal.
     pub(super) scope: Vec<u8>,
-    /// The scope and the headers. Must be equal for a response that is not public.
+    /// The scope and the headers. Two requests share a non-public response only if this is equal.
     pub(super) identity: Arc<[u8]>,
-    /// The caller's own conditions, or nothing. Must be equal for a 304 of the service.
+    /// The caller's conditional headers, if any. Two requests share a 304 only if these are equal.
     pub(super) conditions: Vec<u8>,
     pub(super) headers: HeaderMap,
     pub(super) baggage: Baggage,
@@ -41,32 +41,32 @@ pub struct Query {
 }
 
 impl ByUrl {
-    pub(super) fn route_of(&self, head: &Parts, body: &dyn Any, service: u64) -> Route<Self> {
-        let (headers, directives) = (&head.headers, Directives::of(&head.headers));
-        let url = || cache_key(whole_uri(head), headers.get(HOST));
-        if !head.method.is_safe() {
+    pub(super) fn route_of(&self, parts: &Parts, body: &dyn Any, service: u64) -> Route<Self> {
+        let (headers, directives) = (&parts.headers, Directives::of(&parts.headers));
+        let url = || cache_key(uri_with_prefix(parts), headers.get(HOST));
+        if !parts.method.is_safe() {
             return Route::Write(url());
         }
-        if head.method != Method::GET
+        if parts.method != Method::GET
             || directives.has("no-store")
-            || FOR_SERVICE.iter().any(|name| headers.contains_key(name))
-            || identity::has_body(head, body)
+            || BYPASS_HEADERS.iter().any(|name| headers.contains_key(name))
+            || identity::has_body(parts, body)
         {
             return Route::Pass(Bypass::Request);
         }
         let is_declared = self.scope.is_some();
-        if let Some(reason) = identity::hidden(head, body).filter(|_| !is_declared) {
+        if let Some(reason) = identity::hidden_identity(parts, body).filter(|_| !is_declared) {
             return Route::Pass(reason);
         }
-        let scope = self.scope_of(head, if is_declared { 0 } else { service });
+        let scope = self.scope_of(parts, if is_declared { 0 } else { service });
         let mut identity = scope.clone();
-        let baggage = head.extensions.get().cloned();
+        let baggage = parts.extensions.get().cloned();
         let baggage = baggage.unwrap_or_else(Baggage::current);
-        for (name, value) in identity::compared(headers, &baggage) {
+        for (name, value) in identity::identity_headers(headers, &baggage) {
             push(&mut identity, name.as_bytes());
             push(&mut identity, value);
         }
-        let sender = head.extensions.get::<Sender>();
+        let client = parts.extensions.get::<ClientIdentity>();
         let query = Query {
             url: url(),
             scope,
@@ -74,30 +74,30 @@ impl ByUrl {
             conditions: conditions(headers),
             headers: headers.clone(),
             baggage,
-            client_adds_credentials: sender.is_some_and(|sender| sender.adds_credentials),
+            client_adds_credentials: client.is_some_and(|client| client.adds_credentials),
             is_shared_cache: self.is_shared,
             only_if_cached: directives.has("only-if-cached"),
         };
-        Route::Lookup(query, wishes(head, &directives))
+        Route::Lookup(query, caller_limits(parts, &directives))
     }
 
-    fn scope_of(&self, head: &Parts, service: u64) -> Vec<u8> {
+    fn scope_of(&self, parts: &Parts, service: u64) -> Vec<u8> {
         let mut key = Vec::new();
-        match head.extensions.get::<Sender>() {
-            Some(sender) => push(&mut key, &sender.id),
+        match parts.extensions.get::<ClientIdentity>() {
+            Some(client) => push(&mut key, &client.id),
             None => push(&mut key, &service.to_le_bytes()),
         }
-        let own = self.scope.as_ref().map(|scope| scope(head));
+        let own = self.scope.as_ref().map(|scope| scope(parts));
         push(&mut key, &own.unwrap_or_default());
-        // The key has only one of these two, and each can select the response.
-        let original = identity::original_uri(head).unwrap_or(&head.uri);
-        for uri in [original, &head.uri] {
+        // The URL key has only one of these two paths, but the response can depend on either.
+        let original = identity::original_uri(parts).unwrap_or(&parts.uri);
+        for uri in [original, &parts.uri] {
             push(&mut key, uri.path().as_bytes());
         }
-        let authority = head.uri.authority().map_or("", Authority::as_str);
+        let authority = parts.uri.authority().map_or("", Authority::as_str);
         let user = authority.rsplit_once('@').map_or("", |(user, _)| user);
         push(&mut key, user.as_bytes());
-        let hosts = head.headers.get_all(HOST);
+        let hosts = parts.headers.get_all(HOST);
         push(&mut key, &hosts.iter().count().to_le_bytes());
         for host in hosts {
             push(&mut key, host.as_bytes());
@@ -106,7 +106,7 @@ impl ByUrl {
     }
 }
 
-/// Returns the conditions of a request as the last part of a key.
+/// Encodes the conditional headers of a request, for the end of a key.
 pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
     let mut key = Vec::new();
     for name in [IF_NONE_MATCH, IF_MODIFIED_SINCE] {
@@ -118,39 +118,44 @@ pub(super) fn conditions(headers: &HeaderMap) -> Vec<u8> {
     key
 }
 
-fn wishes(head: &Parts, directives: &Directives<'_>) -> Wishes {
+fn caller_limits(parts: &Parts, directives: &Directives<'_>) -> CallerLimits {
     let no_cache = directives.has("no-cache").then_some(Duration::ZERO);
     let any_stale = directives.is_bare("max-stale").then_some(Duration::MAX);
-    let timeout = head.extensions.get::<Sender>().and_then(|it| it.timeout);
+    let timeout = parts
+        .extensions
+        .get::<ClientIdentity>()
+        .and_then(|it| it.timeout);
     let deadlines = [
-        Deadline::of(&head.extensions),
+        Deadline::of(&parts.extensions),
         Deadline::current(),
         timeout.map(Deadline::within),
     ];
-    Wishes {
-        demand: Demand {
+    CallerLimits {
+        age_limits: AgeLimits {
             max_age: no_cache.or_else(|| directives.time("max-age")),
             min_fresh: directives.time("min-fresh"),
             max_stale: any_stale.or_else(|| directives.time("max-stale")),
         },
         deadline: deadlines.into_iter().flatten().reduce(Deadline::sooner),
-        priority: head.extensions.get().copied().or_else(Priority::current),
+        priority: parts.extensions.get().copied().or_else(Priority::current),
     }
 }
 
 /// Returns the URL with the prefix that a nested router of axum has removed.
-fn whole_uri(head: &Parts) -> &Uri {
-    let (uri, rest) = (&head.uri, head.uri.path().trim_end_matches('/'));
+fn uri_with_prefix(parts: &Parts) -> &Uri {
+    let (uri, rest) = (&parts.uri, parts.uri.path().trim_end_matches('/'));
     let is_whole = |original: &&Uri| {
         (original.authority(), original.query()) == (uri.authority(), uri.query())
             && original.path().trim_end_matches('/').ends_with(rest)
     };
-    identity::original_uri(head).filter(is_whole).unwrap_or(uri)
+    identity::original_uri(parts)
+        .filter(is_whole)
+        .unwrap_or(uri)
 }
 
-/// Returns the keys that requests for the URL `key` can have. Only invalidation may treat them as
-/// one: hyper sends `/a/../b` as it is, and the service may not take it for `/b`.
-pub(crate) fn spellings(key: Arc<str>) -> impl Iterator<Item = Arc<str>> {
+/// Returns `key`, and its normalised form if that differs. Only invalidation may treat the two as
+/// equal: hyper sends `/a/../b` unchanged, and the service may not treat it as `/b`.
+pub(crate) fn equivalent_keys(key: Arc<str>) -> impl Iterator<Item = Arc<str>> {
     let other = normalised(&key).filter(|other| *other != key);
     other.into_iter().chain([key])
 }

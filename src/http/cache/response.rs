@@ -1,4 +1,4 @@
-//! Decides from its head whether a response is stored, for whom, and for how long.
+//! Decides from its status and headers whether a response is stored, for whom, and for how long.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,45 +15,48 @@ use crate::http::retry_after::{date, received};
 
 use super::ByUrl;
 use super::directives::{Directives, members, seconds};
-use super::identity::{BAGGAGE, is_of_call};
+use super::identity::{BAGGAGE, is_per_call_header};
 
-/// The headers that only the caller sets, and that a service's CORS and compression vary on.
-const OF_CALLER: [&str; 4] = [
+/// Headers that only the caller sets, never an inner layer. Services list them in `Vary` for CORS
+/// and compression.
+const CALLER_ONLY_HEADERS: [&str; 4] = [
     "accept-encoding",
     "access-control-request-headers",
     "access-control-request-method",
     "origin",
 ];
 
-/// The terms on which other calls may get a response.
-pub(super) struct Terms {
+/// Which other calls may get a response, and for how long.
+pub(super) struct ReuseRules {
     pub(super) life: Life,
-    /// The reason for which only the calls that wait for the response may get it.
+    /// Why the response cannot be stored, if it cannot. Calls that already wait for it may still
+    /// get it.
     pub(super) unstorable: Option<&'static str>,
-    /// The `Vary` of a response that users with other headers may get.
+    /// The headers in `Vary`, if the response is public. Users with different headers may then get
+    /// it.
     pub(super) public: Option<Arc<[HeaderName]>>,
 }
 
-impl Terms {
+impl ReuseRules {
     /// # Errors
-    /// The reason for which the response is only for its own caller.
-    pub(super) fn of(head: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
-        let (headers, directives) = (&head.headers, Directives::of(&head.headers));
-        let status = head.status.as_u16();
+    /// If only the original caller may get the response. The error is the reason.
+    pub(super) fn of(parts: &Parts, fetch: &Fetched<'_, ByUrl>) -> Result<Self, &'static str> {
+        let (headers, directives) = (&parts.headers, Directives::of(&parts.headers));
+        let status = parts.status.as_u16();
         first_reason([
             (matches!(status, ..200 | 206), "status"),
-            // A 304 is a response of its own only for the conditions of a caller.
+            // A 304 can be reused only if the caller set the conditional headers itself.
             (status == 304 && fetch.query.conditions.is_empty(), "status"),
             (directives.has("no-store"), "no-store"),
             (headers.contains_key(SET_COOKIE), "set-cookie"),
-            (head.extensions.get::<Degraded>().is_some(), "fallback"),
+            (parts.extensions.get::<Degraded>().is_some(), "fallback"),
             (is_event_stream(headers), "body"),
         ])?;
         let vary = vary(headers).ok_or("vary")?;
         let life = life(headers, &directives, fetch);
         let has_lifetime = lifetime(headers, &directives, fetch.query.is_shared_cache).is_some();
         let has_validator = headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED);
-        let is_unknown = head.status.canonical_reason().is_none();
+        let is_unknown = parts.status.canonical_reason().is_none();
         let storable = first_reason([
             // RFC 6585 forbids storing the last three.
             (matches!(status, 500..|408| 428 | 429 | 431), "status"),
@@ -92,12 +95,13 @@ fn first_reason<const N: usize>(all: [(bool, &'static str); N]) -> Result<(), &'
     first.map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
-/// Returns true if the service may have seen another value of the header than the cache. An inner
-/// layer can make it from any other header, so the response then needs all of them to be equal.
+/// Returns true if an inner layer may set or change this header after the cache has seen the
+/// request. The layer could derive it from any other header, so only requests with equal headers
+/// may then share the response.
 fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) -> bool {
     let (text, is_there) = (name.as_str(), request.contains_key(name));
     if has_layers {
-        !(OF_CALLER.contains(&text) || (is_there && text.starts_with("accept")))
+        !(CALLER_ONLY_HEADERS.contains(&text) || (is_there && text.starts_with("accept")))
     } else {
         // The transport may have layers too.
         name == AUTHORIZATION || name == BAGGAGE || (!is_there && text.starts_with("x-"))
@@ -108,7 +112,7 @@ fn may_be_set_later(name: &HeaderName, request: &HeaderMap, has_layers: bool) ->
 fn vary(headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
     let names = members(headers, VARY).map(|name| {
         let name = HeaderName::from_bytes(name).ok()?;
-        (name != "*" && !is_of_call(&name)).then_some(name)
+        (name != "*" && !is_per_call_header(&name)).then_some(name)
     });
     let mut names: Vec<_> = names.collect::<Option<_>>()?;
     names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
@@ -120,7 +124,8 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     let is_shared = fetch.query.is_shared_cache;
     let no_cache = directives.has("no-cache");
     let windows = ["stale-while-revalidate", "stale-if-error"].map(|name| directives.time(name));
-    // `s-maxage` forbids each stale use that the response does not allow by name.
+    // `s-maxage` forbids serving a stale response, except as a `stale-*` directive explicitly
+    // allows.
     let no_window = (is_shared && directives.has("s-maxage")).then_some(Duration::ZERO);
     let forbids_stale = no_cache
         || directives.has("must-revalidate")
@@ -130,7 +135,8 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     let age = members(headers, AGE).next().and_then(seconds);
     let no_lifetime = no_cache.then_some(Duration::ZERO);
     Life {
-        // RFC 9111 §4.2.3, without the apparent age: it would depend on two clocks that agree.
+        // RFC 9111 §4.2.3, without the apparent age: that needs the clocks of client and server to
+        // agree.
         initial_age: age.unwrap_or_default().saturating_add(fetch.fetch_time),
         lifetime: no_lifetime.or_else(|| lifetime(headers, directives, is_shared)),
         while_revalidate,
@@ -140,7 +146,7 @@ fn life(headers: &HeaderMap, directives: &Directives<'_>, fetch: &Fetched<'_, By
     }
 }
 
-/// Returns the lifetime that the service gave. An `Expires` that cannot be read is in the past.
+/// Returns the lifetime that the service gave. A malformed `Expires` counts as already expired.
 fn lifetime(headers: &HeaderMap, directives: &Directives<'_>, is_shared: bool) -> Option<Duration> {
     let by_expires = || {
         let sent = || time_of(headers, DATE).unwrap_or_else(received);

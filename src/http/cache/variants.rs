@@ -1,7 +1,7 @@
 //! Stores the responses of one URL for different users.
 //!
-//! Each URL has an index. It names the two groups of the store that hold the URL's personal and
-//! public responses, and a group is part of a response's key.
+//! Each URL has an index with two group ids: one for its personal responses, and one for its public
+//! responses. The group id is part of a response's key in the store.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, RandomState};
 use std::sync::Arc;
@@ -9,23 +9,25 @@ use std::time::Duration;
 
 use http::header::{ACCEPT_ENCODING, ACCEPT_LANGUAGE, HeaderName, HeaderValue};
 
-use crate::cache::{EntryOf, Expires, Life, Miss, Room, Storage, StoreOf};
+use crate::cache::{EntryOf, Expires, Footprint, Life, Miss, Storage, StoreOf};
 use crate::time;
 
 use super::ByUrl;
-use super::identity::{compared, push};
+use super::identity::{identity_headers, push};
 use super::request::Query;
 use super::stored::Stored;
 
-/// The bytes that moka and the ledger need for an item. `tests/cache/memory.rs` checks the sum.
+/// The overhead of an item in moka and in the store's bookkeeping. `tests/cache/memory.rs` checks
+/// the sum.
 const ITEM_BYTES: usize = 680;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
 pub enum Slot {
     Index(Arc<str>),
-    /// By group, and by the identity or else the scope and the headers that `Vary` names. A 304 is
-    /// stored by the identity and the conditions.
+    /// The group id and a key. The key of a personal response is the identity, plus the conditional
+    /// headers for a 304. The key of a public response is the scope and the headers that `Vary`
+    /// names.
     Response(u64, Arc<[u8]>),
 }
 
@@ -40,7 +42,8 @@ impl Expires for Item {
     fn life(&self) -> Option<&Life> {
         match self {
             Self::Index(index) => index.life.as_ref(),
-            // A 304 can renew a response of any age.
+            // A response with a validator has no expiry time, because a 304 can renew it at any
+            // age.
             Self::Response(entry) => {
                 (entry.life()).filter(|_| entry.value.conditions().count() == 0)
             }
@@ -54,9 +57,10 @@ pub struct Index {
     public: u64,
     /// The `Vary` of the last public response.
     vary: Option<Arc<[HeaderName]>>,
-    /// True if the last response could answer other users, so that waiting for them is of use.
+    /// True if the last response was public and fresh. Calls of different users can then share one
+    /// fetch.
     was_reusable: bool,
-    /// The times of the response that lasts longest.
+    /// The lifetime of the longest-lived response. The index must be kept that long.
     life: Option<Life>,
     /// The hashes of the scope and of each header of the last request, to explain a miss.
     last: (u64, Vec<u64>),
@@ -64,7 +68,7 @@ pub struct Index {
 
 impl Index {
     fn new() -> Self {
-        // Each `RandomState` has other keys.
+        // Each `RandomState` has different keys, so the group ids are random.
         let [personal, public] = [(); 2].map(|()| RandomState::new().hash_one(()));
         Self {
             personal,
@@ -99,7 +103,7 @@ impl Index {
 
     fn public(&self, query: &Query) -> Option<Slot> {
         let vary = self.vary.as_ref().filter(|_| query.is_shared_cache)?;
-        Some(Slot::Response(self.public, selected(query, vary).into()))
+        Some(Slot::Response(self.public, vary_key(query, vary).into()))
     }
 
     fn is_empty(&self, store: &StoreOf<ByUrl>) -> bool {
@@ -114,8 +118,8 @@ impl Index {
             self.vary = vary.cloned();
         }
         let (group, key) = match vary {
-            Some(vary) => (self.public, selected(query, vary).into()),
-            None if entry.value.is_for_conditions() => {
+            Some(vary) => (self.public, vary_key(query, vary).into()),
+            None if entry.value.is_not_modified() => {
                 let key = with_conditions(&query.identity, query);
                 (self.personal, key.into())
             }
@@ -132,9 +136,13 @@ impl Index {
             (Some(_), old) => old,
             (None, _) => None,
         };
-        let headers = compared(&query.headers, &query.baggage);
+        let headers = identity_headers(&query.headers, &query.baggage);
         self.last = (hash(&query.scope), headers.iter().map(hash).collect());
-        store.insert(Slot::Response(group, key), item, room(sizes, Some(group)));
+        store.insert(
+            Slot::Response(group, key),
+            item,
+            footprint(sizes, Some(group)),
+        );
     }
 }
 
@@ -142,14 +150,15 @@ fn hash(part: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(part)
 }
 
-/// Appends the caller's own conditions to a key. No identity has their headers.
+/// Appends the caller's conditional headers to a key. An identity never contains these headers, so
+/// keys cannot collide.
 fn with_conditions(key: &[u8], query: &Query) -> Vec<u8> {
     [key, &query.conditions].concat()
 }
 
 /// Returns the scope and the values of the headers in `vary`, with the normal forms of
 /// RFC 9111 §4.1.
-fn selected(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
+fn vary_key(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
     let mut key = query.scope.clone();
     for name in vary.iter().filter(|name| query.headers.contains_key(*name)) {
         let lines = query.headers.get_all(name).iter();
@@ -169,9 +178,10 @@ fn selected(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
     key
 }
 
-/// Only responses have a group.
-fn room(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Room {
-    Room {
+/// Returns an item's size and group for the store. An index has no group, and does not count as an
+/// entry.
+fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Footprint {
+    Footprint {
         bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
         is_entry: group.is_some(),
         group,
@@ -211,11 +221,8 @@ impl Storage for ByUrl {
             None if entry.is_none() && !query.is_shared_cache => return,
             None => Index::new(),
         };
-        // A 304 for a caller's own copy replaces no response with a body.
-        if !entry
-            .as_ref()
-            .is_some_and(|it| it.value.is_for_conditions())
-        {
+        // A 304 for the caller's own copy must not replace a stored response that has a body.
+        if !entry.as_ref().is_some_and(|it| it.value.is_not_modified()) {
             store.remove(&index.personal(query));
         }
         if let Some(slot) = index.not_modified(query) {
@@ -243,9 +250,9 @@ impl Storage for ByUrl {
             size_of_val(&*index.last.1),
             query.url.len(),
         ];
-        let room = room(names.chain(own), None);
+        let footprint = footprint(names.chain(own), None);
         let slot = Slot::Index(Arc::clone(&query.url));
-        store.insert(slot, Item::Index(Arc::new(index)), room);
+        store.insert(slot, Item::Index(Arc::new(index)), footprint);
     }
 
     fn remove(store: &StoreOf<Self>, url: &Arc<str>) {
@@ -262,7 +269,7 @@ impl Storage for ByUrl {
         if *scope != hash(&query.scope) {
             return Some("scope".into());
         }
-        let own = compared(&query.headers, &query.baggage);
+        let own = identity_headers(&query.headers, &query.baggage);
         let differing = own.iter().filter(|header| !last.contains(&hash(header)));
         let mut headers: Vec<_> = differing.map(|(name, _)| (*name).to_owned()).collect();
         headers.dedup();
@@ -273,7 +280,8 @@ impl Storage for ByUrl {
     }
 
     fn variant(store: &StoreOf<Self>, query: &Query, only_equal: bool) -> Vec<u8> {
-        // A fetch has the conditions of its caller, so its 304 suits no call with others.
+        // A fetch sends its caller's conditional headers. Only calls with the same conditional
+        // headers can share its 304.
         if only_equal || !query.is_shared_cache {
             return with_conditions(&query.identity, query);
         }
@@ -283,7 +291,7 @@ impl Storage for ByUrl {
                 vary: Some(vary),
                 was_reusable: true,
                 ..
-            }) => with_conditions(&selected(query, vary), query),
+            }) => with_conditions(&vary_key(query, vary), query),
             Some(_) => with_conditions(&query.identity, query),
         }
     }

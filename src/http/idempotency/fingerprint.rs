@@ -7,15 +7,15 @@ use crate::idempotency::{Fingerprint, Hasher};
 
 use super::multipart::Multipart;
 
-/// The parts of a request's head that count.
+/// The method, URI and headers of a request, from which its fingerprint is computed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Head<'a> {
+pub(super) struct RequestFields<'a> {
     method: &'a Method,
     uri: &'a Uri,
     headers: &'a HeaderMap,
 }
 
-impl<'a> Head<'a> {
+impl<'a> RequestFields<'a> {
     pub(super) fn of<B>(request: &'a Request<B>) -> Self {
         Self {
             method: request.method(),
@@ -34,7 +34,7 @@ impl<'a> Head<'a> {
     /// Returns the fingerprint of all bytes. It must never change, because stores contain such
     /// fingerprints.
     pub(super) fn fingerprint_all_bytes(self, body: &[u8]) -> Fingerprint {
-        // The body is the last part, so the parts before it are clearly content types.
+        // The body is hashed last, so any number of content types before it is unambiguous.
         let kinds = self.headers.get_all(CONTENT_TYPE).into_iter();
         let hash = kinds.fold(self.hash("http"), |hash, kind| hash.part(kind.as_bytes()));
         Fingerprint::hashed(hash.part(body))
@@ -68,9 +68,12 @@ mod tests {
     fn fingerprint_never_changes() {
         let request = Request::post("/charges?a=1").header(CONTENT_TYPE, "application/json");
         let request = request.body(()).unwrap();
-        let head = Head::of(&request);
-        let fingerprint = head.fingerprint(b"{\"cents\":500}");
-        assert_eq!(fingerprint, head.fingerprint_all_bytes(b"{\"cents\":500}"));
+        let fields = RequestFields::of(&request);
+        let fingerprint = fields.fingerprint(b"{\"cents\":500}");
+        assert_eq!(
+            fingerprint,
+            fields.fingerprint_all_bytes(b"{\"cents\":500}")
+        );
         let digits = fingerprint
             .as_bytes()
             .iter()

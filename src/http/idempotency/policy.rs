@@ -6,7 +6,7 @@ use crate::idempotency::{Disposition, OnError, Tombstone};
 
 /// The decision about a key after its request got a response.
 ///
-/// A handler that knows more than the status shows can put a `Verdict` into the extensions of its
+/// To override the decision by status, a handler can put a `Verdict` into the extensions of its
 /// response. If nothing was done, [`Executed::No`](crate::Executed) works too. The layer removes
 /// both before it forwards the response.
 ///
@@ -39,8 +39,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the disposition for decisions that do not need the body. Returns `None` if the
-    /// response itself is stored.
+    /// Returns the disposition of a verdict that does not need the response body. Returns `None` if
+    /// the response itself is stored.
     pub(super) const fn without_reading(self) -> Option<Disposition> {
         match self {
             Self::Keep => None,
@@ -82,13 +82,14 @@ impl Verdict {
 /// - `Cache-Control: no-store` does not prevent storing, because it applies to caches only.
 /// - 1xx is never stored.
 ///
-/// The default follows the layer's [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
+/// The default is derived from the layer's
+/// [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).
 #[derive(Clone, Debug, Default)]
 pub struct ResultPolicy(Verdicts<StatusCode>);
 
 impl ResultPolicy {
-    /// Never runs a request again after it has started. In a layer that takes lapsed keys over, a
-    /// status that asks for a retry therefore leaves a tombstone.
+    /// Never runs a request again after it has started. If the layer takes over keys whose lease
+    /// has expired, a status that asks for a retry therefore leaves a tombstone.
     pub const fn at_most_once() -> Self {
         Self(Verdicts::new(Some(OnError::Tombstone)))
     }
@@ -123,37 +124,37 @@ impl ResultPolicy {
     }
 
     fn of_status(&self, status: StatusCode) -> Verdict {
-        let ending = match status.as_u16() {
-            408 | 425 | 429 | 503 => Ending::TryAgain,
-            500..=599 => Ending::Failure,
-            409 => Ending::Conflict,
-            _ => Ending::Answer,
+        let class = match status.as_u16() {
+            408 | 425 | 429 | 503 => StatusClass::TryAgain,
+            500..=599 => StatusClass::Failure,
+            409 => StatusClass::Conflict,
+            _ => StatusClass::Completed,
         };
-        self.0.decide(&status, ending)
+        self.0.decide(&status, class)
     }
 }
 
-/// The meaning of a status, in any protocol.
+/// What an HTTP or gRPC status shows about the handler's work.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum StatusClass {
     /// The request is complete, whether it was granted or not.
-    Answer,
+    Completed,
     /// The handler rejected the request because of a state that may change.
     Conflict,
     /// The handler failed, after any part of its work.
     Failure,
-    /// The same, and the status asks the client to send the request again.
+    /// Like `Failure`, but the status asks the client to send the request again.
     TryAgain,
     /// The handler stopped waiting for work that may still take effect.
     Interrupted,
 }
 
-/// The policy of HTTP and gRPC, for statuses of the type `C`.
+/// Maps statuses of type `C` to verdicts. The HTTP and gRPC result policies both use it.
 #[derive(Clone, Debug)]
 pub(crate) struct Verdicts<C> {
     /// The effect of a failure. `None` means the setting of the layer.
     pub(crate) failure: Option<OnError>,
-    chosen: Vec<(C, Verdict)>,
+    overrides: Vec<(C, Verdict)>,
 }
 
 impl<C: PartialEq> Default for Verdicts<C> {
@@ -164,13 +165,13 @@ impl<C: PartialEq> Default for Verdicts<C> {
 
 impl<C: PartialEq> Verdicts<C> {
     pub(crate) const fn new(failure: Option<OnError>) -> Self {
-        let chosen = Vec::new();
-        Self { failure, chosen }
+        let overrides = Vec::new();
+        Self { failure, overrides }
     }
 
     pub(crate) fn set(&mut self, status: C, verdict: Verdict) {
-        self.chosen.retain(|(known, _)| *known != status);
-        self.chosen.push((status, verdict));
+        self.overrides.retain(|(known, _)| *known != status);
+        self.overrides.push((status, verdict));
     }
 
     pub(crate) fn on_error(&self) -> OnError {
@@ -178,43 +179,51 @@ impl<C: PartialEq> Verdicts<C> {
     }
 
     /// Returns the verdict that the user has set for this status.
-    pub(crate) fn chosen(&self, status: &C) -> Option<Verdict> {
-        let found = self.chosen.iter().find(|(known, _)| known == status);
+    pub(crate) fn user_verdict(&self, status: &C) -> Option<Verdict> {
+        let found = self.overrides.iter().find(|(known, _)| known == status);
         found.map(|(_, verdict)| *verdict)
     }
 
-    pub(crate) fn decide(&self, status: &C, ending: Ending) -> Verdict {
-        if let Some(verdict) = self.chosen(status) {
+    pub(crate) fn decide(&self, status: &C, class: StatusClass) -> Verdict {
+        if let Some(verdict) = self.user_verdict(status) {
             return verdict;
         }
-        match (ending, self.on_error()) {
-            (Ending::Conflict | Ending::Failure | Ending::TryAgain, OnError::Release) => {
-                Verdict::Release
-            }
-            // The layer takes an unknown outcome over, which this policy forbids.
-            (Ending::TryAgain, OnError::Tombstone) if OnError::configured() == OnError::Release => {
+        match (class, self.on_error()) {
+            (
+                StatusClass::Conflict | StatusClass::Failure | StatusClass::TryAgain,
+                OnError::Release,
+            ) => Verdict::Release,
+            // This layer would run the request again after an unknown outcome. The policy forbids
+            // that, so it leaves a tombstone.
+            (StatusClass::TryAgain, OnError::Tombstone)
+                if OnError::configured() == OnError::Release =>
+            {
                 Verdict::Tombstone
             }
-            (Ending::Answer | Ending::Conflict, _)
-            | (Ending::Failure | Ending::Interrupted, OnError::Tombstone) => Verdict::Keep,
-            (Ending::Failure | Ending::TryAgain | Ending::Interrupted, _) => Verdict::Unknown,
+            (StatusClass::Completed | StatusClass::Conflict, _)
+            | (StatusClass::Failure | StatusClass::Interrupted, OnError::Tombstone) => {
+                Verdict::Keep
+            }
+            (StatusClass::Failure | StatusClass::TryAgain | StatusClass::Interrupted, _) => {
+                Verdict::Unknown
+            }
         }
     }
 }
 
 /// Decides by a protocol's status which responses are stored.
-pub(crate) trait Judge: Send + Sync + 'static {
+pub(crate) trait StoragePolicy: Send + Sync + 'static {
     /// Returns the effect of an error that is not a rejection.
     fn on_error(&self) -> OnError;
 
-    /// Returns the verdict that the user has set for the status of this head.
-    fn chosen(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+    /// Returns the verdict that the user has set for the status of this response.
+    fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
-    /// Asks the client not to retry, if this head would cause a retry.
+    /// Asks the client not to retry, if this response would cause a retry.
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap);
 
-    /// Decides by the response head. Returns `None` if the trailers decide.
-    fn of_head(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+    /// Decides by the status and the headers. Returns `None` if the trailers decide.
+    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
 
     /// Decides by the trailers, if any.
     fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict;
@@ -224,13 +233,13 @@ pub(crate) trait Judge: Send + Sync + 'static {
     fn server_error<'a>(&self, status: &'a StatusCode, fields: &HeaderMap) -> Option<&'a str>;
 }
 
-impl Judge for ResultPolicy {
+impl StoragePolicy for ResultPolicy {
     fn on_error(&self) -> OnError {
         self.0.on_error()
     }
 
-    fn chosen(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
-        self.0.chosen(&status)
+    fn user_verdict(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
+        self.0.user_verdict(&status)
     }
 
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap) {
@@ -239,7 +248,7 @@ impl Judge for ResultPolicy {
         }
     }
 
-    fn of_head(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
+    fn of_headers(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
         Some(self.of_status(status))
     }
 
@@ -262,8 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn every_status_has_the_documented_verdict_in_each_preset() {
-        let presets = [
+    fn every_status_has_the_documented_verdict_in_each_mode() {
+        let modes = [
             (ResultPolicy::default(), OnError::Tombstone),
             (ResultPolicy::at_most_once(), OnError::Tombstone),
             (ResultPolicy::at_least_once(), OnError::Release),
@@ -276,7 +285,7 @@ mod tests {
                 OnError::Release,
             ),
         ];
-        for (policy, failure) in presets {
+        for (policy, failure) in modes {
             let [conflict, broken, busy] = match failure {
                 OnError::Tombstone => [Keep, Keep, Unknown],
                 OnError::Release => [Release, Release, Release],

@@ -14,8 +14,8 @@ use crate::http::respond::NotRun;
 use crate::idempotency::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
 use crate::telemetry::{Scope, warning};
 
-use super::policy::Judge;
-use super::recorder::{self, Extent, Recorder};
+use super::policy::StoragePolicy;
+use super::recorder::{self, ReadProgress, Recorder};
 use super::{ReadBody, ResultPolicy, Verdict};
 
 /// Stores responses, and replays them to duplicates.
@@ -56,7 +56,7 @@ use super::{ReadBody, ResultPolicy, Verdict};
 pub struct RecordResponse<P = ResultPolicy> {
     policy: P,
     recorder: Recorder,
-    /// The warning about a rejection whose key stays claimed.
+    /// Ensures that the warning about a rejection whose key stays claimed is logged only once.
     warning: Arc<Once>,
 }
 
@@ -87,10 +87,10 @@ impl<P> RecordResponse<P> {
         self
     }
 
-    /// The maximum wait for the end of a body, counted from the response head. Default: 1 s.
+    /// The maximum wait for the end of a body, counted from the response headers. Default: 1 s.
     ///
     /// A body that takes longer is treated as a stream: it is forwarded and not stored. With zero,
-    /// only a body that is available together with its head is stored.
+    /// only a body that is available together with its headers is stored.
     #[must_use]
     pub const fn stream_after(mut self, wait: Duration) -> Self {
         self.recorder.stream_after(wait);
@@ -119,17 +119,17 @@ impl<P> RecordResponse<P> {
         self
     }
 
-    /// Returns a response with the record that this would store for it.
+    /// Reads a response, and returns it together with the record that the layer would store.
     ///
-    /// For handlers that finish their key themselves, in the transaction that has their other
-    /// effects: see [`Execution::claim`](crate::idempotency::Execution::claim). Call it on the same
+    /// For handlers that store the result themselves, in the same transaction as their other
+    /// writes: see [`Execution::claim`](crate::idempotency::Execution::claim). Call it on the same
     /// settings as those of the layer. A response that cannot be stored leaves a tombstone.
     pub async fn record<B>(&self, response: Response<B>) -> (Response<ReadBody<B>>, Stored)
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let (response, extent) = self.recorder.read(response).await;
-        let stored = match self.recorder.keep(&response, extent) {
+        let (response, progress) = self.recorder.read(response).await;
+        let stored = match self.recorder.keep(&response, progress) {
             Disposition::Keep(record) => Stored::Record(record),
             Disposition::Tombstone(reason) => Stored::Tombstone(reason),
             // The body has failed.
@@ -142,29 +142,31 @@ impl<P> RecordResponse<P> {
 }
 
 impl<P> RecordResponse<P> {
-    /// Returns the verdict for a response, or `None` if its trailers decide. The verdicts of the
-    /// user come first.
+    /// Returns the verdict for a response, or `None` if its trailers decide. A verdict that the
+    /// user has set takes precedence.
     fn verdict<B>(&self, response: &mut Response<B>) -> Option<Verdict>
     where
-        P: Judge,
+        P: StoragePolicy,
     {
         let has_not_run = take_not_run(response);
         let of_handler = take_verdict(response.extensions_mut());
         let (status, headers) = (response.status(), response.headers());
-        if let Some(chosen) = of_handler.or_else(|| self.policy.chosen(status, headers)) {
-            return Some(chosen);
+        if let Some(user_verdict) = of_handler.or_else(|| self.policy.user_verdict(status, headers))
+        {
+            return Some(user_verdict);
         }
         if has_not_run {
             return Some(Verdict::Release);
         }
-        let verdict = self.policy.of_head(status, headers);
+        let verdict = self.policy.of_headers(status, headers);
         if verdict != Some(Verdict::Release) {
             self.warn_of_rejection(response.extensions());
         }
         verdict
     }
 
-    /// Logs one warning if a rejection that may have come before any effect keeps its key.
+    /// Warns once if a request keeps its key after a rejection with `Executed::No`, because its
+    /// retry will not run.
     fn warn_of_rejection(&self, extensions: &Extensions) {
         let Some(rejection) = extensions.get::<Rejection>() else {
             return;
@@ -187,7 +189,7 @@ impl<P> RecordResponse<P> {
 
 impl<P, B, E> Capture<Response<B>, E> for RecordResponse<P>
 where
-    P: Judge,
+    P: StoragePolicy,
     B: Body<Data = Bytes, Error: Send> + Unpin + Send,
     E: StackError + Send,
 {
@@ -213,18 +215,18 @@ where
             }
             return (Ok(response.map(ReadBody::new)), disposition);
         }
-        let (response, extent) = self.recorder.read(response).await;
+        let (response, progress) = self.recorder.read(response).await;
         if let Some(trailers) = response.body().trailers() {
             report_failure(&self.policy, response.status(), trailers);
         }
-        let disposition = match (verdict, &extent) {
-            (None, Extent::Whole(_)) => {
+        let disposition = match (verdict, &progress) {
+            (None, ReadProgress::Whole(_)) => {
                 let verdict = self.policy.of_trailers(response.body().trailers());
                 verdict.without_reading()
             }
             _ => None,
         };
-        let disposition = disposition.unwrap_or_else(|| self.recorder.keep(&response, extent));
+        let disposition = disposition.unwrap_or_else(|| self.recorder.keep(&response, progress));
         (Ok(response), disposition)
     }
 
@@ -259,16 +261,18 @@ fn blocks_duplicates(disposition: &Disposition) -> bool {
     is_final && keeps_key()
 }
 
-/// Removes the mark of `frees_key`, and returns true if the response is still that rejection. A
-/// middleware that turns it into a success has handled the request itself.
+/// Removes the `NotRun` marker that `frees_key` adds. Returns true if the response had it, and is
+/// still a rejection. A middleware that turned the rejection into a success has handled the request
+/// itself.
 fn take_not_run<B>(response: &mut Response<B>) -> bool {
     let status = response.status();
     let mark = response.extensions_mut().remove::<NotRun>();
     mark.is_some_and(|mark| status == mark.status || status.as_u16() >= 400)
 }
 
-/// Reports a fault of the server for the trace, because the caller may have left.
-fn report_failure(policy: &impl Judge, status: StatusCode, fields: &HeaderMap) {
+/// Records a server error for the trace now, because the caller may disconnect before it gets the
+/// response.
+fn report_failure(policy: &impl StoragePolicy, status: StatusCode, fields: &HeaderMap) {
     let Some(error_type) = policy.server_error(&status, fields) else {
         return;
     };

@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{Answer, Answers, Registries, Respond};
+use super::{Answer, Registries, Respond, RespondSettings};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -48,7 +48,7 @@ use super::{Answer, Answers, Registries, Respond};
 ///
 /// A response contains no details of layers or errors behind the service, except the name of the
 /// layer if [`name_layers`](Self::name_layers) is set. The response to a HEAD request has the same
-/// head and no content.
+/// status and headers, and no content.
 ///
 /// `safe_new_key` shows whether the client can send the request again with a new key:
 ///
@@ -68,8 +68,8 @@ use super::{Answer, Answers, Registries, Respond};
 /// The values of the last two headers are numbers that only cluster members can interpret.
 ///
 /// # Inside an idempotency layer
-/// The idempotency layer gets only a response, and cannot know what ran before the rejection. So
-/// the key stays claimed, unless you declare [`frees_key`](Self::frees_key).
+/// The idempotency layer gets only a response, which does not show what ran before the rejection.
+/// So the key stays claimed, unless you declare [`frees_key`](Self::frees_key).
 ///
 /// # During a shutdown
 /// From the start of a `shutdown::Shutdown`, each response over HTTP/1 has `Connection: close`,
@@ -93,13 +93,13 @@ use super::{Answer, Answers, Registries, Respond};
 /// ```
 #[derive(Clone, Debug)]
 pub struct RespondLayer {
-    answers: Arc<Answers<StatusCode>>,
+    settings: Arc<RespondSettings<StatusCode>>,
 }
 
 impl Default for RespondLayer {
     fn default() -> Self {
         Self {
-            answers: Arc::new(Answers::new("http")),
+            settings: Arc::new(RespondSettings::new("http")),
         }
     }
 }
@@ -119,7 +119,7 @@ impl RespondLayer {
         if !status.is_client_error() && !status.is_server_error() {
             return Err(ConfigError::new("status", status, "4xx or 5xx"));
         }
-        Arc::make_mut(&mut self.answers).set(kind, status);
+        Arc::make_mut(&mut self.settings).set(kind, status);
         Ok(self)
     }
 
@@ -127,7 +127,7 @@ impl RespondLayer {
     /// callers may learn the names of your layers. Default: off.
     #[must_use]
     pub fn name_layers(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).name_layers();
+        Arc::make_mut(&mut self.settings).name_layers();
         self
     }
 
@@ -135,13 +135,13 @@ impl RespondLayer {
     /// `https://errors.example/` gives `https://errors.example/key_reused`. Default: `about:blank`.
     #[must_use]
     pub fn type_base(mut self, base: impl Into<Arc<str>>) -> Self {
-        Arc::make_mut(&mut self.answers).set_type_base(base.into());
+        Arc::make_mut(&mut self.settings).set_type_base(base.into());
         self
     }
 
     /// Declares that **nothing between the idempotency layer and a rejection of this layer has an
-    /// effect.** A rejection with [`Executed::No`](crate::Executed::No) then frees the key, so the
-    /// client can send its request again. Default: the key stays claimed.
+    /// effect.** A rejection with [`Executed::No`](crate::Executed::No) then releases the key, so
+    /// the client can send its request again. Default: the key stays claimed.
     ///
     /// ```
     /// use axum::{Router, routing::post};
@@ -163,18 +163,19 @@ impl RespondLayer {
     /// - A middleware or tower's `retry` sends the request more than once.
     /// - The handler can fail with a rejection, and `error::layer()` is missing above it.
     ///
-    /// The nearest idempotency layer that holds a key frees it. A `Verdict` in the response, or one
-    /// that its `ResultPolicy` has for the status, takes precedence. A middleware that writes its
-    /// own error page must keep the extensions of the response.
+    /// The nearest idempotency layer that holds a key releases it. A `Verdict` in the response, or
+    /// one that its `ResultPolicy` has for the status, takes precedence. A middleware that writes
+    /// its own error page must keep the extensions of the response.
     #[must_use]
     pub fn frees_key(mut self) -> Self {
-        Arc::make_mut(&mut self.answers).free_key();
+        Arc::make_mut(&mut self.settings).free_key();
         self
     }
 
-    /// Makes this the layer of a stack, which these registries list.
+    /// Sets the registries that list this layer's stack. They decide which shutdowns apply to the
+    /// layer.
     pub(crate) fn listed_in(mut self, registries: Registries) -> Self {
-        Arc::make_mut(&mut self.answers).set_registries(registries);
+        Arc::make_mut(&mut self.settings).set_registries(registries);
         self
     }
 }
@@ -201,18 +202,21 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
 impl<B: From<Bytes>> Answer<B> for StatusCode {
     type Reads = Method;
 
-    fn answer(rejection: Option<&Rejection>, answers: &Answers<Self>) -> Response<B> {
+    fn error_response(
+        rejection: Option<&Rejection>,
+        settings: &RespondSettings<Self>,
+    ) -> Response<B> {
         let problem = match rejection {
             None => Problem::unexpected(),
             Some(rejection) => {
-                let status = answers.code(rejection.kind());
+                let status = settings.code(rejection.kind());
                 let status = status.unwrap_or_else(|| default_status(rejection));
-                Problem::of(rejection, status, answers.names_layers())
-                    .type_base(answers.type_base())
+                Problem::of(rejection, status, settings.names_layers())
+                    .type_base(settings.type_base())
             }
         };
-        if answers.omits_content() {
-            problem.into_head()
+        if settings.omits_content() {
+            problem.into_response_without_content()
         } else {
             problem.into_response()
         }
@@ -230,6 +234,6 @@ impl<S> Layer<S> for RespondLayer {
     type Service = Respond<S>;
 
     fn layer(&self, inner: S) -> Respond<S> {
-        Respond::new(inner, Arc::clone(&self.answers))
+        Respond::new(inner, Arc::clone(&self.settings))
     }
 }

@@ -10,10 +10,10 @@ mod service;
 
 #[cfg(feature = "idempotency")]
 pub(crate) use answers::NotRun;
-pub(crate) use answers::{Answer, Answers, hint};
+pub(crate) use answers::{Answer, RespondSettings, coordination_header};
 use answers::{ContentRule, RequestView, write_limits};
 pub use layer::{RespondLayer, route};
-#[cfg(feature = "shutdown")]
-pub(crate) use notice::Notice;
 pub(crate) use notice::Registries;
+#[cfg(feature = "shutdown")]
+pub(crate) use notice::ShutdownNotice;
 pub use service::{Respond, ResponseFuture};

@@ -17,13 +17,15 @@ use tower::{BoxError, Service, ServiceExt};
 use crate::context::Deadline;
 use crate::error::{Error, Executed, Kind, StackError as _};
 use crate::guess;
-use crate::http::{BodyLimits, Fetch, ReplayBody, Spare, TimedBody, UploadBody, at_url, with_url};
+use crate::http::{
+    BodyLimits, CacheFetch, ReplayBody, TimedBody, UnconditionalCopy, UploadBody, at_url, with_url,
+};
 use crate::sync::Lock;
 use crate::transport::Unsent;
 
 use super::Sending;
-use super::origin::Origin;
-use super::witness::Witness;
+use super::client_info::ClientInfo;
+use super::redirect_check::RedirectCheck;
 
 pub(super) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -35,14 +37,15 @@ pub(super) type Sent<'a> = BoxFuture<'a, Result<Response, BoxError>>;
 /// Sends one request, with a client or with the rest of a middleware chain.
 pub(super) type Sender<'a> = dyn Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a;
 
-/// The longest recording of a stream, in bytes.
+/// The maximum size of a streamed body that is recorded for retries, in bytes.
 const STREAM_MAX: usize = 64 << 10;
 
-/// The same for a multipart body of a known length. reqwest streams it even if it is in memory.
+/// The same maximum for a multipart body of a known length. reqwest streams it even if it is in
+/// memory.
 const MULTIPART_MAX: usize = 64 << 20;
 
-/// The longest body in memory that `while_uploading` leaves whole, in bytes. The buffers of a
-/// connection take about as much at once, so its chunks would show no progress.
+/// The largest in-memory body that `while_uploading` sends as one chunk, in bytes. A connection's
+/// buffers take about as much at once, so smaller chunks would not show any progress.
 const WHOLE_UPLOAD_MAX: usize = 256 << 10;
 
 /// Converts the caller's request, so that the layers can copy it.
@@ -94,7 +97,7 @@ pub(super) struct Original {
     timeout: Option<Duration>,
     /// True if a later middleware can read the extensions of an attempt. A client reads none but
     /// the timeout.
-    has_readers: bool,
+    keeps_extensions: bool,
 }
 
 impl Original {
@@ -105,31 +108,31 @@ impl Original {
         Self {
             url,
             timeout: request.timeout().copied(),
-            has_readers: false,
+            keeps_extensions: false,
         }
     }
 
     #[cfg(feature = "reqwest-middleware")]
     pub(super) fn for_chain(request: &reqwest::Request) -> Self {
         Self {
-            has_readers: true,
+            keeps_extensions: true,
             ..Self::for_client(request)
         }
     }
 
-    /// Converts the head of an attempt. reqwest's conversion prints and parses the URL, which takes
-    /// 7,600 instructions (`benches/server`, table `reqwest`).
-    fn restore(&self, head: http::request::Parts) -> reqwest::Result<reqwest::Request> {
-        let convert = |head| reqwest::Request::try_from(http::Request::from_parts(head, ""));
-        if head.uri != self.url.as_str() {
-            return convert(head);
+    /// Converts the method, URL and headers of an attempt. reqwest's conversion prints and parses
+    /// the URL, which takes 7,600 instructions (`benches/server`, table `reqwest`).
+    fn restore(&self, parts: http::request::Parts) -> reqwest::Result<reqwest::Request> {
+        let convert = |parts| reqwest::Request::try_from(http::Request::from_parts(parts, ""));
+        if parts.uri != self.url.as_str() {
+            return convert(parts);
         }
-        if self.has_readers {
-            return guess::reqwest::request_at(head, &self.url);
+        if self.keeps_extensions {
+            return guess::reqwest::request_at(parts, &self.url);
         }
-        let mut request = reqwest::Request::new(head.method, self.url.clone());
-        *request.headers_mut() = head.headers;
-        *request.version_mut() = head.version;
+        let mut request = reqwest::Request::new(parts.method, self.url.clone());
+        *request.headers_mut() = parts.headers;
+        *request.version_mut() = parts.version;
         if self.timeout.is_some() {
             *request.timeout_mut() = self.timeout;
         }
@@ -150,30 +153,30 @@ fn in_memory(body: &dyn Any) -> Option<&Bytes> {
 /// A request that is ready to be sent.
 pub(super) struct Outgoing {
     request: reqwest::Request,
-    /// `None` for a second request of one attempt.
-    witness: Option<Witness>,
+    /// `None` if this is the second request of one attempt, which only a cache's fetch can send.
+    redirect_check: Option<RedirectCheck>,
 }
 
 impl Outgoing {
-    /// Converts the request of one attempt. A body in memory stays one: reqwest follows a 307 only
-    /// with such a body, and a middleware that signs requests reads it.
+    /// Converts the request of one attempt. An in-memory body is not turned into a stream: reqwest
+    /// follows a 307 only with such a body, and a middleware that signs requests reads it.
     fn new<B>(request: http::Request<B>, original: &Original) -> reqwest::Result<Self>
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
-        let (head, body) = request.into_parts();
-        let mut witness = Witness::default();
+        let (parts, body) = request.into_parts();
+        let mut redirect_check = RedirectCheck::default();
         let body: Option<Body> = match in_memory(&body) {
-            Some(bytes) if bytes.is_empty() && head.method.is_safe() => None,
-            Some(bytes) => Some(Bytes::from_owner(witness.mark(bytes.clone())).into()),
-            None => Some(Body::wrap(witness.mark(body))),
+            Some(bytes) if bytes.is_empty() && parts.method.is_safe() => None,
+            Some(bytes) => Some(Bytes::from_owner(redirect_check.mark(bytes.clone())).into()),
+            None => Some(Body::wrap(redirect_check.mark(body))),
         };
-        let mut request = original.restore(head)?;
+        let mut request = original.restore(parts)?;
         *request.body_mut() = body;
-        witness.note(&request);
+        redirect_check.record_request(&request);
         Ok(Self {
             request,
-            witness: Some(witness),
+            redirect_check: Some(redirect_check),
         })
     }
 
@@ -187,8 +190,8 @@ impl Outgoing {
     {
         Box::pin(async move {
             let attempt = pin!(send(self.request));
-            match &mut self.witness {
-                Some(witness) => witness.watch(attempt).await,
+            match &mut self.redirect_check {
+                Some(redirect_check) => redirect_check.watch(attempt).await,
                 None => attempt.await,
             }
         })
@@ -246,11 +249,11 @@ impl<B: http_body::Body<Error: Into<BoxError>>> http_body::Body for ShowsTimeout
 
 /// The attempts of one call.
 struct Attempts<F: ?Sized> {
-    /// The attempts that have started, without those that are known to have stayed here.
+    /// The number of attempts that have started, minus those that provably were not sent.
     sent: Lock<u32>,
-    /// The end of the request's own timeout, if a cache's fetch runs without it.
-    lifted: Lock<Option<Deadline>>,
-    origin: Origin,
+    /// When the request's own timeout expires, if that timeout was removed for a cache's fetch.
+    request_deadline: Lock<Option<Deadline>>,
+    client_info: ClientInfo,
     original: Original,
     send: F,
 }
@@ -263,22 +266,22 @@ pub struct Transport<'a> {
 
 impl<'a> Transport<'a> {
     pub(super) fn new(
-        origin: Origin,
+        client_info: ClientInfo,
         original: Original,
         send: impl Fn(Outgoing) -> Sent<'a> + Send + Sync + 'a,
     ) -> Self {
         let attempts = Arc::new(Attempts {
             sent: Lock::new(0),
-            lifted: Lock::new(None),
-            origin,
+            request_deadline: Lock::new(None),
+            client_info,
             original,
             send,
         });
         Self { attempts }
     }
 
-    pub(super) fn origin(&self) -> &Origin {
-        &self.attempts.origin
+    pub(super) fn client_info(&self) -> &ClientInfo {
+        &self.attempts.client_info
     }
 
     /// Returns whether any attempt so far can have run.
@@ -316,13 +319,14 @@ impl<'a> Transport<'a> {
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
     {
         // Only a request with a timeout needs the lock.
-        let lifted = self
+        let request_deadline = self
             .attempts
             .original
             .timeout
-            .and_then(|_| *self.attempts.lifted.lock());
-        let response = Response::from(response.map(|body| match lifted {
-            // A cache passes a stream on to its caller, whose timeout covers the body too.
+            .and_then(|_| *self.attempts.request_deadline.lock());
+        let response = Response::from(response.map(|body| match request_deadline {
+            // A cache may forward a streamed body to the caller, so the caller's timeout must still
+            // limit that body.
             Some(end) => {
                 let body = TimedBody::new(body, BodyLimits::until(end), "request");
                 Body::wrap(ShowsTimeouts { body })
@@ -335,11 +339,12 @@ impl<'a> Transport<'a> {
         response
     }
 
-    /// Gives a cache's fetch no limit in place of one caller's timeout. With `None`, the client's
-    /// timeout would apply, which may be shorter. The stack's own limits bound the fetch.
-    fn lift_timeout(&self, fetch: &mut reqwest::Request) {
+    /// Removes one caller's timeout from a cache's fetch, which the stack's own limits bound. It
+    /// sets `Duration::MAX`, because with `None` the client's timeout would apply, and that may be
+    /// shorter.
+    fn remove_timeout(&self, fetch: &mut reqwest::Request) {
         let timeout = self.attempts.original.timeout;
-        *self.attempts.lifted.lock() = timeout.map(Deadline::within);
+        *self.attempts.request_deadline.lock() = timeout.map(Deadline::within);
         *fetch.timeout_mut() = timeout.map(|_| Duration::MAX);
     }
 }
@@ -364,13 +369,13 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let fetch = Fetch::of(request.extensions());
-        let mut spare = None;
+        let fetch = CacheFetch::of(request.extensions());
+        let mut unconditional_copy = None;
         let sent: Sent<'a> = match Outgoing::new(request, &self.attempts.original) {
             Ok(mut outgoing) => {
                 if let Some(fetch) = fetch {
-                    spare = Some(Spare::of(&outgoing.request, fetch));
-                    self.lift_timeout(&mut outgoing.request);
+                    unconditional_copy = Some(UnconditionalCopy::of(&outgoing.request, fetch));
+                    self.remove_timeout(&mut outgoing.request);
                 }
                 (self.attempts.send)(outgoing)
             }
@@ -379,7 +384,7 @@ where
         AttemptFuture {
             transport: self.clone(),
             sent,
-            spare,
+            unconditional_copy,
             is_counted: false,
         }
     }
@@ -389,8 +394,8 @@ where
 pub struct AttemptFuture<'a> {
     transport: Transport<'a>,
     sent: Sent<'a>,
-    /// Only for the fetch of a cache.
-    spare: Option<Spare>,
+    /// A copy to send if the request is redirected and gets a 304. Only a cache's fetch has one.
+    unconditional_copy: Option<UnconditionalCopy>,
     /// True from the first poll, which sends the request.
     is_counted: bool,
 }
@@ -400,7 +405,7 @@ impl<'a> AttemptFuture<'a> {
         Self {
             transport,
             sent: Box::pin(async { Err(error.into()) }),
-            spare: None,
+            unconditional_copy: None,
             is_counted: true,
         }
     }
@@ -421,14 +426,16 @@ impl Future for AttemptFuture<'_> {
                 this.transport.count(-1);
             }
             let mut response = result?;
-            let spare = this.spare.take();
-            let Some(mut request) = spare.and_then(|it| it.needed_after(&mut response)) else {
+            let unconditional_copy = this.unconditional_copy.take();
+            let Some(mut request) =
+                unconditional_copy.and_then(|it| it.needed_after(&mut response))
+            else {
                 return Poll::Ready(Ok(with_url(response)));
             };
-            this.transport.lift_timeout(&mut request);
+            this.transport.remove_timeout(&mut request);
             let outgoing = Outgoing {
                 request,
-                witness: None,
+                redirect_check: None,
             };
             this.sent = (this.transport.attempts.send)(outgoing);
         }

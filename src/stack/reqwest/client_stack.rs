@@ -1,4 +1,4 @@
-//! One type for all stacks of HTTP clients.
+//! A type-erased stack for HTTP clients.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::stack::{PerKeyLayer, StackHandle, StackLayer};
 use super::call::{Request, Transport};
 use super::{HttpStack, Sending};
 
-/// Any stack of [`Stack::client`](crate::stack::Stack::client), whichever parts it has, or a
+/// Any stack of [`Stack::client`](crate::stack::Stack::client), whichever layers it has, or a
 /// [`PerKeyLayer`] of such stacks. Its clones share all state.
 ///
 /// It works with [`send_with`](super::SendWith::send_with), and as a middleware of
@@ -36,18 +36,18 @@ use super::{HttpStack, Sending};
 /// ```
 #[derive(Clone)]
 pub struct ClientStack {
-    parts: Arc<Parts<dyn HttpStack>>,
+    shared: Arc<Shared<dyn HttpStack>>,
 }
 
-struct Parts<S: ?Sized> {
+struct Shared<S: ?Sized> {
     handle: StackHandle,
     stack: S,
 }
 
 impl ClientStack {
-    /// Returns a handle that reads and changes the settings of all parts, and of all keys.
+    /// Returns a handle that reads and changes the settings of all layers, and of all keys.
     pub fn handle(&self) -> &StackHandle {
-        &self.parts.handle
+        &self.shared.handle
     }
 }
 
@@ -58,7 +58,7 @@ where
     fn from(stack: StackLayer<L>) -> Self {
         let handle = stack.handle().clone();
         Self {
-            parts: Arc::new(Parts { handle, stack }),
+            shared: Arc::new(Shared { handle, stack }),
         }
     }
 }
@@ -70,7 +70,7 @@ where
     fn from(stack: PerKeyLayer<K, L>) -> Self {
         let handle = stack.handle();
         Self {
-            parts: Arc::new(Parts { handle, stack }),
+            shared: Arc::new(Shared { handle, stack }),
         }
     }
 }
@@ -78,7 +78,7 @@ where
 #[diagnostic::do_not_recommend]
 impl HttpStack for ClientStack {
     fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
-        self.parts.stack.send(transport, request)
+        self.shared.stack.send(transport, request)
     }
 }
 

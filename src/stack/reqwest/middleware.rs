@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::Extensions;
 use reqwest::{Request, Response};
 use reqwest_middleware::{
-    ClientBuilder, ClientWithMiddleware, Error as TheirError, Middleware, Next,
+    ClientBuilder, ClientWithMiddleware, Error as MiddlewareError, Middleware, Next,
 };
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, Service};
@@ -18,9 +18,9 @@ use crate::stack::readable::Readable;
 use crate::stack::{Client, HasFront, KeyOf, PerKeyLayer, StackLayer};
 use crate::sync::{Lock, unsharded};
 
+use super::attempt_queue::run_queued;
 use super::call::{self, Original, Outgoing, Sent, Transport};
-use super::origin::Origin;
-use super::relay::relay;
+use super::client_info::ClientInfo;
 use super::{ClientStack, ForHttp, HttpStack, Sending};
 
 /// Sends each request as [`send_with`](super::SendWith::send_with) does. A middleware that is added
@@ -39,14 +39,14 @@ where
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         let extensions = Lock::new(extensions);
         let sending = start(self, request, &next, &extensions)?;
-        sending.await.map_err(to_theirs)
+        sending.await.map_err(to_middleware_error)
     }
 }
 
-/// The same with a stack for each key.
+/// Sends each request through the stack of its key, as the middleware of [`StackLayer`] does.
 #[async_trait]
 impl<K: 'static, L: 'static> Middleware for PerKeyLayer<K, L>
 where
@@ -57,14 +57,15 @@ where
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         let extensions = Lock::new(extensions);
         let sending = start(self, request, &next, &extensions)?;
-        sending.await.map_err(to_theirs)
+        sending.await.map_err(to_middleware_error)
     }
 }
 
-/// The same for a stack of any type. If it has a cache, each call fails: use [`BuildWith`].
+/// Sends each request as the middleware of [`StackLayer`] does. If the stack has a cache, each call
+/// fails: use [`BuildWith`].
 #[async_trait]
 impl Middleware for ClientStack {
     async fn handle(
@@ -72,19 +73,19 @@ impl Middleware for ClientStack {
         request: Request,
         extensions: &mut Extensions,
         next: Next<'_>,
-    ) -> Result<Response, TheirError> {
+    ) -> Result<Response, MiddlewareError> {
         if self.handle().parts().iter().any(|it| it.kind() == "cache") {
             let allowed = "added by `stack::BuildWith::build_with`";
-            let wrong = ConfigError::new("a stack with a cache", "added by `with`", allowed);
-            return Err(TheirError::middleware(wrong));
+            let error = ConfigError::new("a stack with a cache", "added by `with`", allowed);
+            return Err(MiddlewareError::middleware(error));
         }
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let extensions = Lock::new(extensions);
         let send = |outgoing| send_next(outgoing, &next, &extensions);
-        relay(self, original, request, send)
+        run_queued(self, original, request, send)
             .await
-            .map_err(to_theirs)
+            .map_err(to_middleware_error)
     }
 }
 
@@ -96,7 +97,7 @@ fn start<'a>(
     extensions: &'a Lock<&mut Extensions>,
 ) -> reqwest::Result<Sending<'a>> {
     let send = move |outgoing| send_next(outgoing, next, extensions);
-    let transport = Transport::new(Origin::default(), Original::for_chain(&request), send);
+    let transport = Transport::new(ClientInfo::default(), Original::for_chain(&request), send);
     let request = to_http(request, &extensions.lock())?;
     Ok(stack.send(transport, request))
 }
@@ -107,13 +108,14 @@ fn send_next<'a>(
     next: &Next<'a>,
     extensions: &'a Lock<&mut Extensions>,
 ) -> Sent<'a> {
-    // A hedge runs beside another attempt, so each attempt has a copy and writes it back.
+    // A hedge runs concurrently with another attempt. So each attempt works on a copy of the
+    // extensions, and writes it back.
     let next = next.clone();
     outgoing.send(move |request| async move {
         let mut own = extensions.lock().clone();
         let result = next.run(request, &mut own).await;
         **extensions.lock() = own;
-        result.map_err(from_theirs)
+        result.map_err(from_middleware_error)
     })
 }
 
@@ -138,50 +140,51 @@ impl BuildWith for ClientBuilder {
         attempts: impl FnOnce(Self) -> Self,
     ) -> ClientWithMiddleware {
         let outer = self.build();
-        let last = Last {
+        let last = StackMiddleware {
             stack: Box::new(stack),
             client: attempts(Self::new(outer.as_ref().clone())).build(),
-            // Each `RandomState` has other keys.
+            // A random id: each `RandomState` has different hash keys.
             id: RandomState::new().hash_one(()),
         };
         Self::from_client(outer).with(last).build()
     }
 }
 
-/// The end of a chain. It owns the chain of the attempts.
-struct Last {
+/// The last middleware of the outer chain. It owns the stack, and the chain that runs for each
+/// attempt.
+struct StackMiddleware {
     stack: Box<dyn HttpStack>,
     client: ClientWithMiddleware,
     id: u64,
 }
 
 #[async_trait]
-impl Middleware for Last {
+impl Middleware for StackMiddleware {
     async fn handle(
         &self,
         request: Request,
         extensions: &mut Extensions,
         _: Next<'_>,
-    ) -> Result<Response, TheirError> {
-        let origin = Origin::known(self.id, self.client.as_ref(), &request);
+    ) -> Result<Response, MiddlewareError> {
+        let client_info = ClientInfo::known(self.id, self.client.as_ref(), &request);
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let written = Arc::new(Lock::new(extensions.clone()));
         let client = self.client.clone();
         let latest = Arc::clone(&written);
-        let transport = Transport::new(origin, original, move |outgoing| {
+        let transport = Transport::new(client_info, original, move |outgoing| {
             let client = client.clone();
             let latest = Arc::clone(&latest);
             outgoing.send(move |request| async move {
                 let mut own = latest.lock().clone();
                 let result = client.execute_with_extensions(request, &mut own).await;
                 *latest.lock() = own;
-                result.map_err(from_theirs)
+                result.map_err(from_middleware_error)
             })
         });
         let result = self.stack.send(transport, request).await;
         *extensions = written.lock().clone();
-        result.map_err(to_theirs)
+        result.map_err(to_middleware_error)
     }
 }
 
@@ -192,30 +195,31 @@ fn to_http(request: Request, extensions: &Extensions) -> reqwest::Result<call::R
     Ok(request)
 }
 
-/// The classifier reads reqwest's error only if nothing wraps it.
-fn from_theirs(error: TheirError) -> BoxError {
+/// Unwraps reqwest's error, because the classifier does not recognise it inside a wrapper.
+fn from_middleware_error(error: MiddlewareError) -> BoxError {
     match error {
-        TheirError::Reqwest(error) => error.into(),
-        other @ TheirError::Middleware(_) => other.into(),
+        MiddlewareError::Reqwest(error) => error.into(),
+        other @ MiddlewareError::Middleware(_) => other.into(),
     }
 }
 
-fn to_theirs(error: Error<BoxError>) -> TheirError {
+fn to_middleware_error(error: Error<BoxError>) -> MiddlewareError {
     match error {
-        Error::Rejected(rejection) => TheirError::middleware(rejection),
+        Error::Rejected(rejection) => MiddlewareError::middleware(rejection),
         Error::Inner(error) => match error.downcast() {
-            Ok(theirs) => *theirs,
+            Ok(original) => *original,
             Err(error) => call::to_reqwest_error(error).into(),
         },
     }
 }
 
-/// A stack that can send with the rest of a chain, which it only borrows.
+/// A stack that can send its attempts through the borrowed rest of a middleware chain.
 pub trait InChain: Send + Sync {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a>;
 }
 
-/// Turns an error about lifetimes into one that shows the bound [`InChain`] and its comment.
+/// Layers that include no cache. This bound turns a compiler error about lifetimes into one that
+/// shows the bound [`InChain`] and its comment.
 pub trait WithoutCache {}
 
 impl<A, D, B, R, M, K, C, Y, T, I> WithoutCache for Client<(A, D, B), R, M, K, C, Y, T, I> where
@@ -247,7 +251,7 @@ where
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
         let stack = self.stack_of(&request);
-        // The key keeps its stack while this future holds it.
+        // The key's stack is not evicted while this future holds it.
         Box::pin(async move { InChain::send((*stack).as_ref(), transport, request).await })
     }
 }

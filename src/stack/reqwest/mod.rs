@@ -1,13 +1,13 @@
 //! Sends reqwest's own requests through a stack.
 
+#[cfg(feature = "reqwest-middleware")]
+mod attempt_queue;
 mod call;
+mod client_info;
 mod client_stack;
 #[cfg(feature = "reqwest-middleware")]
 mod middleware;
-mod origin;
-#[cfg(feature = "reqwest-middleware")]
-mod relay;
-mod witness;
+mod redirect_check;
 
 use std::error::Error as _;
 use std::iter::successors;
@@ -29,7 +29,7 @@ use super::outage::of_last_attempt;
 use super::readable::Readable;
 use super::{CallError, Client, KeyOf, PerKeyLayer, StackLayer};
 use call::{BoxFuture, Original, Request, Transport};
-use origin::Origin;
+use client_info::ClientInfo;
 
 pub use client_stack::ClientStack;
 #[cfg(feature = "reqwest-middleware")]
@@ -53,12 +53,12 @@ pub trait SendWith {
     /// | Body | Can be sent again |
     /// |---|---|
     /// | in memory: JSON, a form, bytes, text | at any size, without a copy |
-    /// | multipart of a known length | up to 64 MiB and 1024 pieces: about 250 parts, or 4 MiB of a file |
+    /// | multipart of a known length | up to 64 MiB and 1024 chunks: about 250 parts, or 4 MiB of a file |
     /// | any other stream | up to 64 KiB |
     ///
     /// A longer body is sent once.
     ///
-    /// # A POST without a key
+    /// # A POST without an idempotency key
     /// It is sent again if the TCP connection to its own address failed. It is not sent again after
     /// a failure of DNS, TLS or a proxy, or after the client's connect timeout: reqwest's error
     /// does not show whether a redirect came first. If the client follows no redirects,
@@ -122,20 +122,24 @@ fn start(
     stack: &dyn HttpStack,
 ) -> reqwest::Result<(Transport<'static>, Sending<'static>)> {
     let (client, request) = builder.build_split();
-    let origin = Origin::any(&client, request.as_ref().ok());
+    let client_info = ClientInfo::any(&client, request.as_ref().ok());
     let request = request?;
-    let attempts = Transport::new(origin, Original::for_client(&request), move |outgoing| {
-        let client = client.clone();
-        outgoing.send(move |request| {
-            let response = client.execute(request);
-            async { Ok(response.await?) }
-        })
-    });
+    let attempts = Transport::new(
+        client_info,
+        Original::for_client(&request),
+        move |outgoing| {
+            let client = client.clone();
+            outgoing.send(move |request| {
+                let response = client.execute(request);
+                async { Ok(response.await?) }
+            })
+        },
+    );
     let sending = stack.send(attempts.clone(), call::to_http(request)?);
     Ok((attempts, sending))
 }
 
-/// The questions that callers ask of reqwest's own error. [`inner`](Self::inner) has the others.
+/// Shortcuts for common checks of reqwest's error. For the others, use [`inner`](Self::inner).
 impl CallError<reqwest::Error> {
     /// Returns true if the last attempt failed to connect.
     pub fn is_connect(&self) -> bool {
@@ -215,8 +219,12 @@ where
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send(&self, transport: Transport<'static>, mut request: Request) -> Sending<'static> {
-        transport.origin().add_users(self.handle(), &mut request);
-        transport.origin().describe(self.handle(), &mut request);
+        transport
+            .client_info()
+            .add_users(self.handle(), &mut request);
+        transport
+            .client_info()
+            .describe(self.handle(), &mut request);
         let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
         transport.call_through(service, request)
     }
@@ -231,7 +239,7 @@ where
 {
     fn send(&self, transport: Transport<'static>, request: Request) -> Sending<'static> {
         let stack = self.stack_of(&request);
-        // The key keeps its stack while this future holds it.
+        // The key's stack is not evicted while this future holds it.
         Box::pin(async move { (*stack).as_ref().send(transport, request).await })
     }
 }

@@ -10,17 +10,17 @@ use crate::deadline::Cover;
 use crate::telemetry::Tally;
 use crate::value::Name;
 
-use super::body_metrics::Bodies;
+use super::body_metrics::BodyMetrics;
 use super::{BodyLimits, TimedBody};
 
-/// Ends a response body with an error when the deadline passes, even while the body streams. See
-/// [`TimedBody`].
+/// A body deadline: ends a response body with an error when the deadline passes, even while the
+/// body streams. See [`TimedBody`].
 ///
 /// Calls are counted when their bodies end, with `layer="body_deadline"`. This label is the same on
 /// the client and the server, so give the two layers different names.
 #[derive(Clone, Debug)]
 pub struct CoverBody {
-    bodies: Arc<Bodies>,
+    metrics: Arc<BodyMetrics>,
 }
 
 impl CoverBody {
@@ -28,7 +28,7 @@ impl CoverBody {
     /// deadline layer.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
-            bodies: Arc::new(Bodies::new("body_deadline", name.into())),
+            metrics: Arc::new(BodyMetrics::new("body_deadline", name.into())),
         }
     }
 
@@ -39,7 +39,7 @@ impl CoverBody {
     /// this saves an allocation for each response.
     pub const fn same_type<B>(self, convert: fn(TimedBody<B>) -> B) -> CoverSameBody<B> {
         CoverSameBody {
-            cover: self,
+            inner: self,
             convert,
         }
     }
@@ -51,8 +51,8 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let tally = Tally::new(&self.bodies);
-        response.map(|body| TimedBody::counted(body, limits, tally))
+        let call_guard = Tally::new(&self.metrics);
+        response.map(|body| TimedBody::counted(body, limits, call_guard))
     }
 
     fn judge(&self, response: &http::Response<B>) -> Outcome {
@@ -67,14 +67,14 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
 /// Created by [`CoverBody::same_type`].
 #[derive(Debug)]
 pub struct CoverSameBody<B> {
-    cover: CoverBody,
+    inner: CoverBody,
     convert: fn(TimedBody<B>) -> B,
 }
 
 /// Manual impl, because the body need not be `Clone`.
 impl<B> Clone for CoverSameBody<B> {
     fn clone(&self) -> Self {
-        self.cover.clone().same_type(self.convert)
+        self.inner.clone().same_type(self.convert)
     }
 }
 
@@ -85,10 +85,10 @@ impl<B: Body> Cover<http::Response<B>> for CoverSameBody<B> {
         if deadline == Deadline::NEVER {
             return response;
         }
-        self.cover.cover(response, deadline).map(self.convert)
+        self.inner.cover(response, deadline).map(self.convert)
     }
 
     fn judge(&self, response: &http::Response<B>) -> Outcome {
-        self.cover.judge(response)
+        self.inner.judge(response)
     }
 }

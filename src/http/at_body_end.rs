@@ -22,12 +22,12 @@ use super::BodyEnd;
 ///
 /// | Response | Recorded | As |
 /// |---|---|---|
-/// | its head is a failure | with the head | as classified by the breaker |
+/// | its status or headers show a failure | when the headers arrive | as classified by the breaker |
 /// | has no body, or is read to its end | at the end | success |
 /// | belongs to a probe, and delivers data | with the first data | success |
 /// | fails while it is read | with the error | transient failure |
 /// | is ended by the caller's deadline | then | cancelled |
-/// | is dropped before its body was polled | then | success: the caller needed only the head |
+/// | is dropped before its body was polled | then | success: the caller needed only the headers |
 /// | is dropped later, before its end | then | cancelled: see [`BreakerConfig::cancelled`](crate::breaker::BreakerConfig::cancelled) |
 /// | panics | then | transient failure |
 ///
@@ -64,18 +64,18 @@ impl<B: Body> Settle<http::Response<B>> for AtBodyEnd {
 }
 
 /// Determines the outcome of a call from the end of its response body.
-pub trait JudgeEnd {
+pub trait ClassifyEnd {
     /// True if a response counts as a success when its body is dropped without being polled.
-    const HEAD_SUFFICES: bool;
+    const UNREAD_IS_SUCCESS: bool;
 
     /// Returns the outcome of a call after its body ended without an error.
-    fn judge(&self, trailers: Option<&HeaderMap>) -> Outcome;
+    fn classify_end(&self, trailers: Option<&HeaderMap>) -> Outcome;
 }
 
-impl JudgeEnd for AtBodyEnd {
-    const HEAD_SUFFICES: bool = true;
+impl ClassifyEnd for AtBodyEnd {
+    const UNREAD_IS_SUCCESS: bool = true;
 
-    fn judge(&self, _trailers: Option<&HeaderMap>) -> Outcome {
+    fn classify_end(&self, _trailers: Option<&HeaderMap>) -> Outcome {
         Outcome::Success
     }
 }
@@ -83,28 +83,28 @@ impl JudgeEnd for AtBodyEnd {
 /// A response body that records the outcome of its call. Created by [`AtBodyEnd`], and for gRPC by
 /// `grpc::AtTrailers`.
 ///
-/// The body is dropped before the call is settled, so its resources are free when the next probe is
-/// admitted.
+/// The body is dropped before the result is recorded, so its resources are free when the next probe
+/// is admitted.
 #[pin_project]
 #[derive(Debug)]
 pub struct SettledBody<B, J = AtBodyEnd> {
     #[pin]
     inner: B,
     call: Call,
-    judge: J,
+    classifier: J,
 }
 
-/// The call, until its outcome is recorded.
+/// The breaker's call. Held until its outcome is recorded.
 #[derive(Debug, Default)]
 struct Call {
     unsettled: Option<Unsettled>,
     report: Option<BodyReport>,
     /// True if dropping the body now counts as a success.
-    head_suffices: bool,
+    drop_is_success: bool,
 }
 
 impl Call {
-    fn settle(&mut self, outcome: Outcome) {
+    fn record(&mut self, outcome: Outcome) {
         if let Some(call) = self.unsettled.take() {
             call.settle(outcome);
             if let (Some(report), Outcome::Failure(failure)) = (self.report.take(), outcome) {
@@ -118,29 +118,33 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if self.head_suffices {
-            self.settle(Outcome::Success);
+        if self.drop_is_success {
+            self.record(Outcome::Success);
         }
     }
 }
 
-impl<B: Body, J: JudgeEnd> SettledBody<B, J> {
+impl<B: Body, J: ClassifyEnd> SettledBody<B, J> {
     pub(crate) fn new(
         inner: B,
         unsettled: Option<Unsettled>,
         report: Option<BodyReport>,
-        judge: J,
+        classifier: J,
     ) -> Self {
-        let head_suffices = J::HEAD_SUFFICES;
+        let drop_is_success = J::UNREAD_IS_SUCCESS;
         let mut call = Call {
             unsettled,
             report: report.map(BodyReport::followed),
-            head_suffices,
+            drop_is_success,
         };
         if inner.is_end_stream() {
-            call.settle(judge.judge(None));
+            call.record(classifier.classify_end(None));
         }
-        Self { inner, call, judge }
+        Self {
+            inner,
+            call,
+            classifier,
+        }
     }
 }
 
@@ -150,20 +154,24 @@ impl<B, J> SettledBody<B, J> {
         self.call.unsettled.is_none()
     }
 
-    fn without_call(inner: B, judge: J) -> Self {
+    fn without_call(inner: B, classifier: J) -> Self {
         let call = Call::default();
-        Self { inner, call, judge }
+        Self {
+            inner,
+            call,
+            classifier,
+        }
     }
 }
 
-/// A body without a call, for the responses of [`RespondLayer`](super::RespondLayer).
+/// A body that records no outcome, for the responses of [`RespondLayer`](super::RespondLayer).
 impl<B: From<Bytes>, J: Default> From<Bytes> for SettledBody<B, J> {
     fn from(bytes: Bytes) -> Self {
         Self::without_call(bytes.into(), J::default())
     }
 }
 
-/// A body without a call, for gRPC responses without a body.
+/// A body that records no outcome, for gRPC responses without a body.
 impl<B: Default, J: Default> Default for SettledBody<B, J> {
     fn default() -> Self {
         Self::without_call(B::default(), J::default())
@@ -181,7 +189,7 @@ fn is_deadline_exceeded<E: 'static>(error: &E) -> bool {
 impl<B, J> Body for SettledBody<B, J>
 where
     B: Body<Error: 'static>,
-    J: JudgeEnd,
+    J: ClassifyEnd,
 {
     type Data = B::Data;
     type Error = B::Error;
@@ -195,26 +203,26 @@ where
         let Some(unsettled) = &mut call.unsettled else {
             return inner.poll_frame(cx);
         };
-        call.head_suffices = false;
+        call.drop_is_success = false;
         let item = ready!(unsettled.run(|| inner.as_mut().poll_frame(cx)));
         match BodyEnd::of(item.as_ref(), &*inner) {
             // A stream may go on for hours, and the circuit would stay half-open until then.
-            None if unsettled.is_probe() => call.settle(Outcome::Success),
+            None if unsettled.is_probe() => call.record(Outcome::Success),
             None => {}
             Some(BodyEnd::Complete(trailers)) => {
-                let outcome = this.judge.judge(trailers);
+                let outcome = this.classifier.classify_end(trailers);
                 let status = trailers.and_then(|trailers| trailers.get("grpc-status"));
                 let has_failed = outcome.failure().is_some_and(Failure::is_counted);
                 if !has_failed && status.is_some_and(|status| status != "0") {
                     call.report.iter().for_each(BodyReport::error_status);
                 }
-                call.settle(outcome);
+                call.record(outcome);
             }
             // Dropping the call records it as cancelled.
             Some(BodyEnd::Failed(error)) if is_deadline_exceeded(error) => {
                 drop(call.unsettled.take());
             }
-            Some(BodyEnd::Failed(_)) => call.settle(Outcome::Failure(Failure::transient())),
+            Some(BodyEnd::Failed(_)) => call.record(Outcome::Failure(Failure::transient())),
         }
         Poll::Ready(item)
     }

@@ -1,0 +1,86 @@
+//! Chooses the layers that measure the calls of a whole stack.
+//!
+//! A stack cannot add a dedicated layer for this, because its type is public.
+
+use std::sync::Arc;
+
+use crate::telemetry::{Calls, Recent};
+
+use super::{Part, StackHandle};
+
+/// The counters of a stack that a status page shows.
+#[derive(Clone, Debug)]
+pub(crate) struct StackCounters {
+    /// The counters of the outermost layer, which sees each call as its caller does.
+    pub(crate) calls: Arc<Recent>,
+    /// The counters of the layer that classifies responses. `None` if that is the outermost layer,
+    /// or if there is no such layer.
+    pub(crate) responses: Option<Arc<Recent>>,
+    /// The counters of the layer that sees each attempt and its timeout.
+    pub(crate) attempts: Option<Arc<Recent>>,
+}
+
+/// The kinds of layers that see whole calls, the outermost first.
+const CALL_COUNTING_LAYERS: [&str; 12] = [
+    "deadline_server",
+    "retry",
+    "hedge",
+    "throttle",
+    "rate",
+    "quota",
+    "bulkhead",
+    "breaker",
+    "timeout",
+    "leader",
+    "idempotency",
+    "deadline_client",
+];
+
+/// The kinds of layers that classify responses as failures.
+const CLASSIFYING_LAYERS: [&str; 6] = [
+    "deadline_server",
+    "retry",
+    "hedge",
+    "throttle",
+    "breaker",
+    "bulkhead",
+];
+
+impl StackHandle {
+    /// Returns the counters of the first of these kinds that the stack has.
+    fn first_of(&self, kinds: &[&str]) -> Option<&Calls> {
+        let of_kind = |kind: &&str| self.parts().iter().find(|part| part.kind() == *kind);
+        kinds.iter().filter_map(of_kind).find_map(Part::calls)
+    }
+
+    /// Makes the outermost layer record the latency histogram.
+    pub(super) fn sample_durations(&self) {
+        if let Some(calls) = self.first_of(&CALL_COUNTING_LAYERS) {
+            calls.sample_durations();
+        }
+    }
+
+    /// Starts counting calls for a status page. Returns `None` if no layer of the stack counts
+    /// calls.
+    pub(crate) fn start_counting(&self) -> Option<StackCounters> {
+        let start = |kinds| self.first_of(kinds).map(|calls| Arc::clone(calls.show()));
+        let calls = start(&CALL_COUNTING_LAYERS)?;
+        Some(StackCounters {
+            responses: start(&CLASSIFYING_LAYERS)
+                .filter(|responses| !Arc::ptr_eq(responses, &calls)),
+            attempts: start(&["breaker", "timeout"]),
+            calls,
+        })
+    }
+
+    /// Starts counting calls for a status page, if `other` is already counting them.
+    pub(super) fn start_counting_with(&self, other: &Self) {
+        if other
+            .first_of(&CALL_COUNTING_LAYERS)
+            .and_then(Calls::shown)
+            .is_some()
+        {
+            self.start_counting();
+        }
+    }
+}
