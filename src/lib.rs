@@ -103,6 +103,8 @@
 //! }
 //! ```
 //!
+//! A [rate limit](guide::limits) is `rate::RateLayer::http("api", Rate::per_second(10))?`. The
+//! ready-made stacks for tonic are `Stack::grpc_server` and `Stack::tonic_client`.
 //! [Servers](guide::servers) and [gRPC](guide::grpc) show where authentication and interceptors go,
 //! and how to send your own error responses. [Migrating](guide::migrating#towers-layers-in-axum)
 //! replaces tower's layers and `HandleErrorLayer`.
@@ -129,7 +131,7 @@
 //! breaker. [Settings](stack::StackBuilder) go before `build`:
 //! `.timeout(Duration::from_secs(2)).retry(4)` allows 4 attempts in total, of 2 seconds each. There
 //! are also stacks for [reqwest-middleware](guide::migrating#reqwest-retry), [tonic](guide::grpc)
-//! and [any async function](guide::clients#functions).
+//! and [any async function](guide::clients#functions), which is `Stack::plain_client`.
 //!
 //! This **axum server** sheds excess load, and times out slow requests:
 //!

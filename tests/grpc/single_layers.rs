@@ -13,12 +13,14 @@ use mainstay::retry::RetryLayer;
 use mainstay::stack::{Stack, TonicChannel};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Kind, Rejection};
+use tonic::body::Body;
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{InterceptorLayer, LayerExt as _, Routes};
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
 use tower::Layer as _;
 use tower::load_shed::LoadShedLayer;
+use tower::util::MapResponseLayer;
 
 use super::connection::connection;
 use super::tonic_kit::{Kit, KitClient, one};
@@ -249,4 +251,23 @@ async fn tonic_client_stack_retries_a_read() {
     let mut client = KitClient::new(stack.layer(serve(Routes::new(kit))));
     assert_eq!(client.unary(GET, "hi".into()).await.unwrap(), "hi");
     assert_eq!(calls.load(SeqCst), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn outer_layer_can_replace_the_status_of_a_rejection() {
+    fn own_status(response: http::Response<Body>) -> http::Response<Body> {
+        match response.extensions().get().map(Rejection::kind) {
+            Some(Kind::Timeout) => Status::unavailable("too slow").into_http(),
+            _ => response,
+        }
+    }
+
+    let layers = grpc::server(TimeoutLayer::grpc("kit", SECOND).unwrap());
+    let mut server = Server::builder().layer((MapResponseLayer::new(own_status), layers));
+    let (channel, incoming) = connection();
+    tokio::spawn(server.add_service(kit(0).0).serve_with_incoming(incoming));
+    let result = KitClient::new(channel).unary(HANG, Bytes::new()).await;
+    let status = result.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable);
+    assert_eq!(status.message(), "too slow");
 }

@@ -1,13 +1,16 @@
 //! The cures of the errors in `tests/compile_fail/axum_guesses.rs`.
 
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 use axum::error_handling::HandleErrorLayer;
 use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Router, extract::Request, http::StatusCode, routing::get};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
-use mainstay::http::{RequestContext, route};
+use mainstay::http::{ReplayBodyLayer, RequestContext, route};
+use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::timeout::{Fixed, TimeoutLayer};
 use mainstay::{Kind, Rejection};
@@ -122,4 +125,17 @@ async fn trace_layer_in_its_own_call_wraps_a_stack() {
     let stack = Stack::server("api").map_respond(to_408).build().unwrap();
     let app = routes().layer(stack).layer(TraceLayer::new_for_http());
     assert_eq!(statuses(&app).await, [200, 408]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_on_a_route_works_with_a_replayed_body() {
+    let calls = Arc::new(AtomicU32::new(0));
+    let handler = async move || match calls.fetch_add(1, SeqCst) {
+        0 | 1 => StatusCode::BAD_GATEWAY,
+        _ => StatusCode::OK,
+    };
+    let retry = RetryLayer::http("proxy", 3).unwrap();
+    let layers = route((ReplayBodyLayer::new(), retry));
+    let app = Router::new().route("/", get(handler).layer(layers));
+    assert_eq!(status(&app, request("/", &[])).await, 200);
 }
