@@ -11,9 +11,9 @@ use crate::value::Rng;
 use super::execution::{
     CallerContext, ClaimReply, ExecutionPermit, replay, run_detached, send_claim,
 };
-use super::limit::{before, has_passed, too_late};
 use super::rejection::{CallError, RejectReason};
 use super::shared::{Parts, Shared};
+use super::time_limit::{deadline_exceeded, has_passed, until_deadline};
 use super::wait::DuplicateWait;
 use super::{
     Capture, Claim, Duplicates, IdempotencyConfig, Owner, Prepare, Store, StoreDown, StoreKey,
@@ -45,11 +45,13 @@ where
     let deadline = caller.deadline();
     async move {
         if has_passed(deadline) {
-            return Err(RejectReason::too_late().into());
+            return Err(RejectReason::deadline_exceeded().into());
         }
 
-        let read = before(deadline, parts.prepare.fingerprint(request)).await;
-        let (request, fingerprint) = read.map_err(too_late)?.map_err(RejectReason::from)?;
+        let read = until_deadline(deadline, parts.prepare.fingerprint(request)).await;
+        let (request, fingerprint) = read
+            .map_err(deadline_exceeded)?
+            .map_err(RejectReason::from)?;
 
         let shared = &parts.shared;
         let mut claim = Claim {
@@ -60,16 +62,16 @@ where
             retention: config.retention,
             on_lapse: config.on_lapse,
         };
-        let mut reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+        let mut reply = until_deadline(deadline, claim_or_wait(shared, &claim, &config, &rng))
             .await
-            .map_err(too_late)??;
+            .map_err(deadline_exceeded)??;
         if matches!(reply, ClaimReply::Mismatch) {
             let former = parts.prepare.former_fingerprint(&request);
             if let Some(fingerprint) = former {
                 claim.fingerprint = fingerprint;
-                reply = before(deadline, claim_or_wait(shared, &claim, &config, &rng))
+                reply = until_deadline(deadline, claim_or_wait(shared, &claim, &config, &rng))
                     .await
-                    .map_err(too_late)??;
+                    .map_err(deadline_exceeded)??;
             }
         }
 
@@ -81,7 +83,9 @@ where
             }
             ClaimReply::Done(stored) => return replay(shared, &*parts.capture, stored),
             ClaimReply::InFlight(_) => Err(RejectReason::in_flight()),
-            ClaimReply::Lapsed => Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown)),
+            ClaimReply::LeaseExpired => {
+                Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown))
+            }
             ClaimReply::Mismatch => Err(RejectReason::new(Kind::KeyReused, Executed::No)),
             // The store has room again when a key expires. That time is unknown, so there is no
             // retry hint.

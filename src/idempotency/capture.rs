@@ -87,10 +87,10 @@ impl Disposition {
             Some(Proof::None) | None => {}
         }
         // A boxed `CallError` is an error of the handler.
-        let of_layer = error.rejection().filter(|found| !found.is_forwarded());
+        let from_layer = error.rejection().filter(|found| !found.is_forwarded());
         // Only the proof above can show that a boxed rejection is about this request.
         let boxed = || boxed_rejection(error).filter(|found| found.executed() != Executed::No);
-        let executed = of_layer.or_else(boxed).map(crate::Rejection::executed);
+        let executed = from_layer.or_else(boxed).map(crate::Rejection::executed);
         let has_elapsed = error
             .service_error()
             .is_some_and(<dyn StdError>::is::<Elapsed>);

@@ -183,20 +183,20 @@ impl IdempotencyConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let wrong = |field, value, allowed| Err(ConfigError::duration(field, value, allowed));
+        let invalid = |field, value, allowed| Err(ConfigError::duration(field, value, allowed));
         if self.lease < LEASE_MIN {
-            return wrong("lease", self.lease, "at least 1 s");
+            return invalid("lease", self.lease, "at least 1 s");
         }
         if self.ceiling < self.lease {
-            return wrong("ceiling", self.ceiling, "at least the lease");
+            return invalid("ceiling", self.ceiling, "at least the lease");
         }
         if self.retention < self.ceiling || self.retention > RETENTION_MAX {
             let allowed = "at least the ceiling and at most 36500 days";
-            return wrong("retention", self.retention, allowed);
+            return invalid("retention", self.retention, allowed);
         }
         if self.store_timeout.is_zero() || self.store_timeout >= self.lease {
             let allowed = "above zero and below the lease";
-            return wrong("store_timeout", self.store_timeout, allowed);
+            return invalid("store_timeout", self.store_timeout, allowed);
         }
         if self.executions == 0 {
             return Err(ConfigError::new("executions", 0, "at least 1"));
@@ -204,7 +204,7 @@ impl IdempotencyConfig {
         match self.duplicates {
             Duplicates::Wait { max } if max.is_zero() => {
                 let allowed = "above zero (to reject duplicates at once, set `refuse`)";
-                wrong("duplicates.wait.max", max, allowed)
+                invalid("duplicates.wait.max", max, allowed)
             }
             Duplicates::Wait { .. } | Duplicates::Refuse => Ok(()),
         }

@@ -33,7 +33,7 @@ pub struct ResponseFuture<S: Service<I>, I, C, T, O> {
     // Dropped before the call is counted as cancelled.
     #[pin]
     state: State<S, I, C, O>,
-    tally: Tally<Shared<T>>,
+    call_guard: Tally<Shared<T>>,
 }
 
 #[pin_project(project = StateProjection)]
@@ -50,8 +50,8 @@ pub(super) enum State<S: Service<I>, I, C, O> {
 pub(super) type BoxedCall<O, E> = Pin<Box<dyn Future<Output = Result<O, CallError<E>>> + Send>>;
 
 impl<S: Service<I>, I, C, T, O> ResponseFuture<S, I, C, T, O> {
-    pub(super) const fn new(state: State<S, I, C, O>, tally: Tally<Shared<T>>) -> Self {
-        Self { state, tally }
+    pub(super) const fn new(state: State<S, I, C, O>, call_guard: Tally<Shared<T>>) -> Self {
+        Self { state, call_guard }
     }
 }
 
@@ -80,10 +80,10 @@ where
         this.state.set(State::Ended(None));
         Poll::Ready(match result {
             Ok(response) => {
-                this.tally.end(End::Ok);
+                this.call_guard.end(End::Ok);
                 Ok(response)
             }
-            Err(failure) => Err(failure.count(this.tally)),
+            Err(failure) => Err(failure.count(this.call_guard)),
         })
     }
 }

@@ -65,11 +65,13 @@ impl Namespace {
     /// The length of the name is hashed before it, so padded names stay distinct.
     pub(super) fn new(name: &str) -> Self {
         const BLOCK: usize = 64;
-        const LENGTHS: usize = 2 * size_of::<u64>();
+        const LENGTH_PREFIXES: usize = 2 * size_of::<u64>();
         let purpose = "store";
         let Hasher(mut hash) = Hasher::new(purpose).part(name.as_bytes());
-        let taken = LENGTHS.wrapping_add(purpose.len()).wrapping_add(name.len());
-        for _ in 0..taken.wrapping_neg() % BLOCK {
+        let hashed_bytes = LENGTH_PREFIXES
+            .wrapping_add(purpose.len())
+            .wrapping_add(name.len());
+        for _ in 0..hashed_bytes.wrapping_neg() % BLOCK {
             hash.update([0]);
         }
         Self(hash)
@@ -162,7 +164,7 @@ impl Owner {
 }
 
 /// Prints the first four bytes, enough to distinguish two values in a log.
-fn short(bytes: &[u8], name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn fmt_prefix(bytes: &[u8], name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{name}(")?;
     for byte in bytes.iter().take(4) {
         write!(f, "{byte:02x}")?;
@@ -176,13 +178,13 @@ pub(super) struct Redacted<'a>(pub(super) &'a [u8]);
 impl fmt::Debug for Redacted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes, ", self.0.len())?;
-        short(&Hasher::new("untold").part(self.0).finish(), "hash", f)
+        fmt_prefix(&Hasher::new("untold").part(self.0).finish(), "hash", f)
     }
 }
 
 impl fmt::Debug for ClientKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        short(&self.0, "ClientKey", f)
+        fmt_prefix(&self.0, "ClientKey", f)
     }
 }
 
@@ -196,19 +198,19 @@ impl fmt::Display for StoreKey {
 
 impl fmt::Debug for StoreKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        short(&self.0, "StoreKey", f)
+        fmt_prefix(&self.0, "StoreKey", f)
     }
 }
 
 impl fmt::Debug for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        short(&self.0, "Fingerprint", f)
+        fmt_prefix(&self.0, "Fingerprint", f)
     }
 }
 
 impl fmt::Debug for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        short(&self.0, "Owner", f)
+        fmt_prefix(&self.0, "Owner", f)
     }
 }
 

@@ -351,7 +351,6 @@ mod future;
 mod handle;
 mod key;
 mod layer;
-mod limit;
 mod memory;
 mod messages;
 mod policy;
@@ -369,6 +368,7 @@ mod scope;
 mod service;
 mod shared;
 mod store;
+mod time_limit;
 mod wait;
 
 pub use capture::{Capture, Disposition, OnError, Unreadable};

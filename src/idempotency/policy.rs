@@ -34,10 +34,10 @@ use super::{Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Stored, 
 
 /// The state of one key. Absent by default.
 #[derive(Debug, Default)]
-pub(super) struct Entry(Option<Known>);
+pub(super) struct Entry(Option<KnownKey>);
 
 #[derive(Debug)]
-struct Known {
+struct KnownKey {
     fingerprint: Fingerprint,
     /// The last owner that acquired the key. Storing it here instead of in each state makes an
     /// entry a sixth smaller.
@@ -84,7 +84,7 @@ impl Entry {
                 rejected => return rejected, // I7
             },
         };
-        self.0 = Some(Known {
+        self.0 = Some(KnownKey {
             fingerprint: claim.fingerprint,
             owner: claim.owner,
             expires: kept_until(claim, now),
@@ -130,10 +130,10 @@ impl Entry {
     #[must_use]
     pub(super) fn finish(&mut self, claim: &Claim, result: Stored, now: Instant) -> Fenced {
         let _ = self.expire(now);
-        if let Some(rejected) = self.unchanged_finish(claim) {
+        if let Some(rejected) = self.noop_finish_response(claim) {
             return rejected;
         }
-        self.0 = Some(Known {
+        self.0 = Some(KnownKey {
             fingerprint: claim.fingerprint,
             owner: claim.owner,
             expires: time::after(now, claim.retention),
@@ -144,7 +144,7 @@ impl Entry {
 
     /// Returns the response to a finish that would store nothing, or `None` if the finish would
     /// store its result.
-    pub(super) fn unchanged_finish(&self, claim: &Claim) -> Option<Fenced> {
+    pub(super) fn noop_finish_response(&self, claim: &Claim) -> Option<Fenced> {
         let known = self.0.as_ref()?;
         let is_owner = known.owner == claim.owner;
         match known.state {
@@ -180,11 +180,11 @@ impl Entry {
     /// Forgets the key if it has expired, and returns true if it had.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        let is_over = self.has_expired(now);
-        if is_over {
+        let has_expired = self.has_expired(now);
+        if has_expired {
             self.0 = None;
         }
-        is_over
+        has_expired
     }
 
     pub(super) fn has_expired(&self, now: Instant) -> bool {
@@ -211,7 +211,7 @@ impl Entry {
     /// Returns the remaining time of the lease, or `None` if no lease is running.
     pub(super) fn lease_left(&self, now: Instant) -> Option<Duration> {
         match self.0.as_ref()?.state {
-            State::Pending { lease_ends, .. } => left(lease_ends, now),
+            State::Pending { lease_ends, .. } => time_left(lease_ends, now),
             State::Unknown { .. } | State::Done(_) => None,
         }
     }
@@ -228,13 +228,13 @@ impl Entry {
     }
 }
 
-impl Known {
+impl KnownKey {
     /// Returns the response to a claim. `Acquired` means that the claim may have the key.
     fn claim_result(&self, claim: &Claim, now: Instant) -> Claimed {
         if self.fingerprint != claim.fingerprint {
             return Claimed::Mismatch; // I1
         }
-        let lapsed = match &self.state {
+        let last_attempt = match &self.state {
             State::Done(result) => return Claimed::Done(result.clone()),
             State::Unknown { attempt } => *attempt,
             State::Pending {
@@ -244,16 +244,18 @@ impl Known {
                 if self.owner == claim.owner {
                     return Claimed::Acquired { attempt: *attempt }; // I3
                 }
-                if let Some(lease_left) = left(*lease_ends, now) {
+                if let Some(lease_left) = time_left(*lease_ends, now) {
                     return Claimed::InFlight { lease_left };
                 }
                 *attempt
             }
         };
         match claim.on_lapse {
-            OnLeaseExpired::Indeterminate => Claimed::OutcomeUnknown { attempt: lapsed },
+            OnLeaseExpired::Indeterminate => Claimed::OutcomeUnknown {
+                attempt: last_attempt,
+            },
             OnLeaseExpired::TakeOver => Claimed::Acquired {
-                attempt: lapsed.saturating_add(1),
+                attempt: last_attempt.saturating_add(1),
             },
         }
     }
@@ -269,7 +271,7 @@ impl Footprint {
 }
 
 /// Returns the time until `ends`, or `None` if `ends` has passed.
-fn left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
+fn time_left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
     match ends {
         Some(ends) if ends <= now => None,
         Some(ends) => Some(ends.saturating_duration_since(now)),

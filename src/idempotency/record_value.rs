@@ -122,7 +122,7 @@ impl RecordValue {
     /// For handlers that finish their key themselves, in the transaction that has their other
     /// effects: see [`Execution::claim`](super::Execution::claim).
     pub fn record<T: Serialize>(&self, response: &T) -> Stored {
-        let mut record = Bounded {
+        let mut record = BoundedBuffer {
             bytes: vec![FORMAT],
             max: self.record_max,
             is_exceeded: false,
@@ -206,13 +206,13 @@ where
 }
 
 /// A buffer that fails at its limit, so that a huge response is not copied.
-struct Bounded {
+struct BoundedBuffer {
     bytes: Vec<u8>,
     max: usize,
     is_exceeded: bool,
 }
 
-impl io::Write for Bounded {
+impl io::Write for BoundedBuffer {
     fn write(&mut self, more: &[u8]) -> io::Result<usize> {
         if self.bytes.len().saturating_add(more.len()) > self.max {
             self.is_exceeded = true;

@@ -44,7 +44,7 @@ impl RejectReason {
     }
 
     /// The caller's deadline has passed. Nothing ran.
-    pub(super) const fn too_late() -> Self {
+    pub(super) const fn deadline_exceeded() -> Self {
         Self::new(Kind::DeadlineExceeded, Executed::No)
     }
 
@@ -89,20 +89,20 @@ impl<E> From<RejectReason> for CallError<E> {
 
 impl<E: StackError> CallError<E> {
     /// Counts the error and converts it to the error type of the service.
-    pub(super) fn count<T: Metered, R: Deref<Target = T>>(self, tally: &mut Tally<T, R>) -> E {
+    pub(super) fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> E {
         match self {
             Self::Inner(error) => {
-                tally.end(End::Error);
+                call_guard.end(End::Error);
                 error
             }
-            Self::Rejected(rejection) => rejection.count(tally).into(),
+            Self::Rejected(rejection) => rejection.count(call_guard).into(),
         }
     }
 }
 
 impl RejectReason {
-    fn count<T: Metered, R: Deref<Target = T>>(self, tally: &mut Tally<T, R>) -> Rejection {
-        let mut rejection = tally.reject(self.kind, self.executed);
+    fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> Rejection {
+        let mut rejection = call_guard.reject(self.kind, self.executed);
         if let Some(wait) = self.retry_after {
             rejection = rejection.with_retry_after(wait);
         }

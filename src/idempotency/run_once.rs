@@ -41,8 +41,9 @@ use super::{
 /// Make one for each kind of work, under its own name: a key has one stored value.
 #[must_use]
 pub struct RunOnce<T> {
-    layer: IdempotencyLayer<OfCall, RecordValue, T, By<OfCall>>,
-    service: Idempotency<ErrorService<Runner>, OfCall, RecordValue, T, OfCall>,
+    layer: IdempotencyLayer<CallKeyReader, RecordValue, T, By<CallKeyReader>>,
+    service:
+        Idempotency<ErrorService<FunctionService>, CallKeyReader, RecordValue, T, CallKeyReader>,
 }
 
 impl<T: Store> RunOnce<T> {
@@ -55,18 +56,20 @@ impl<T: Store> RunOnce<T> {
         config: impl Into<IdempotencyConfig>,
         store: T,
     ) -> Result<Self, ConfigError> {
-        let layer = IdempotencyLayer::new(name, config, OfCall, RecordValue::new(), store)?;
-        Ok(Self::of_layer(layer.scope(OfCall)))
+        let layer = IdempotencyLayer::new(name, config, CallKeyReader, RecordValue::new(), store)?;
+        Ok(Self::from_layer(layer.scope(CallKeyReader)))
     }
 
-    fn of_layer(layer: IdempotencyLayer<OfCall, RecordValue, T, By<OfCall>>) -> Self {
-        let service = layer.layer(ErrorLayer::new().layer(Runner));
+    fn from_layer(
+        layer: IdempotencyLayer<CallKeyReader, RecordValue, T, By<CallKeyReader>>,
+    ) -> Self {
+        let service = layer.layer(ErrorLayer::new().layer(FunctionService));
         Self { layer, service }
     }
 
     /// Sets the size limit of a value, and whether a function that failed runs again.
     pub fn capture(self, capture: RecordValue) -> Self {
-        Self::of_layer(self.layer.capture(capture))
+        Self::from_layer(self.layer.capture(capture))
     }
 
     /// Returns a handle that reads and changes the settings, and that a shutdown can wait for.
@@ -190,9 +193,9 @@ struct Call<F> {
 
 /// Reads the key, the tenant and the fingerprint of a [`Call`].
 #[derive(Clone, Copy)]
-struct OfCall;
+struct CallKeyReader;
 
-impl<F: Send> Prepare<Call<F>> for OfCall {
+impl<F: Send> Prepare<Call<F>> for CallKeyReader {
     type Inner = Call<F>;
 
     fn key(&self, call: &Call<F>) -> Result<Option<ClientKey>, Unfit> {
@@ -212,7 +215,7 @@ impl<F: Send> Prepare<Call<F>> for OfCall {
     }
 }
 
-impl<F> Scope<Call<F>> for OfCall {
+impl<F> Scope<Call<F>> for CallKeyReader {
     type Name = Vec<u8>;
 
     fn scope(&self, call: &Call<F>) -> Scoped<Vec<u8>> {
@@ -222,9 +225,9 @@ impl<F> Scope<Call<F>> for OfCall {
 
 /// The innermost service, which runs the function of each call.
 #[derive(Clone, Copy)]
-struct Runner;
+struct FunctionService;
 
-impl<F, Fut, V, E> Service<Call<F>> for Runner
+impl<F, Fut, V, E> Service<Call<F>> for FunctionService
 where
     F: FnOnce() -> Fut,
     Fut: Future<Output = Result<V, E>>,

@@ -13,9 +13,9 @@ use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope}
 use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::execution::{Pace, Permits, Releases, Updates, UserContext};
+use super::execution::{Permits, Releases, UpdateBackoff, UpdateKind, UserContext};
 use super::key::Namespace;
-use super::limit::TimeLimited;
+use super::time_limit::TimeLimited;
 use super::wait::Waiters;
 use super::{Disposition, IdempotencyConfig, IdempotencySnapshot, Scoped, StoreKey};
 
@@ -23,7 +23,7 @@ use super::{Disposition, IdempotencyConfig, IdempotencySnapshot, Scoped, StoreKe
 pub(super) type Cause = Arc<dyn StdError + Send + Sync>;
 
 /// How long a failure of the store counts. Requests that are further apart put no load on it.
-const RECENT: Duration = Duration::from_secs(1);
+const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared<T> {
     pub(super) store: T,
@@ -32,11 +32,11 @@ pub(super) struct Shared<T> {
     pub(super) permits: Permits,
     pub(super) releases: Releases,
     /// The pace of results that the store did not accept at once. They do not wait for releases.
-    pub(super) results: Pace,
+    pub(super) result_backoff: UpdateBackoff,
     pub(super) outages: OutageLog,
     last_failure: Lock<Option<Instant>>,
     /// The warning about a rejection whose key stays claimed.
-    pub(super) kept_rejection: Once,
+    pub(super) kept_key_warning: Once,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
     calls: Calls,
@@ -167,9 +167,9 @@ impl<T> Shared<T> {
             settings: Settings::new(config),
             permits: Permits::default(),
             releases: Releases::new(),
-            results: Pace::new(Updates::Results),
+            result_backoff: UpdateBackoff::new(UpdateKind::Results),
             outages: OutageLog::new(),
-            kept_rejection: Once::new(),
+            kept_key_warning: Once::new(),
             last_failure: Lock::new(None),
             waiters: Waiters::default(),
             metrics: Metrics::new(&scope),
@@ -182,7 +182,7 @@ impl<T> Shared<T> {
     }
 
     /// Logs the response of the store if it begins or ends an outage.
-    pub(super) fn observe<R>(&self, response: &Result<R, Cause>) {
+    pub(super) fn record_store_response<R>(&self, response: &Result<R, Cause>) {
         let scope = self.calls.scope();
         match response {
             Ok(_) => self.outages.succeeded(scope),
@@ -198,7 +198,8 @@ impl<T> Shared<T> {
     /// Returns true if the last request to the store has failed, and that was recently.
     pub(super) fn is_store_down(&self) -> bool {
         let last_failure = *self.last_failure.lock();
-        self.outages.is_failing() && last_failure.is_some_and(|at| at.elapsed() < RECENT)
+        self.outages.is_failing()
+            && last_failure.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW)
     }
 
     pub(super) fn snapshot(&self) -> IdempotencySnapshot {

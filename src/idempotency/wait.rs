@@ -23,34 +23,34 @@ pub(super) struct Waiters {
 
 #[derive(Debug, Default)]
 struct State {
-    all: u32,
+    total: u32,
     by_key: HashMap<StoreKey, u32>,
 }
 
 impl Waiters {
     pub(super) fn count(&self) -> u32 {
-        self.state.lock().all
+        self.state.lock().total
     }
 }
 
 impl State {
     /// Adds a waiter, and returns false if a limit is reached.
-    fn enter(&mut self, key: StoreKey, per_key: u32, all: u32) -> bool {
-        let here = self.by_key.get(&key).copied().unwrap_or(0);
-        if self.all >= all || here >= per_key {
+    fn enter(&mut self, key: StoreKey, per_key_max: u32, total_max: u32) -> bool {
+        let for_key = self.by_key.get(&key).copied().unwrap_or(0);
+        if self.total >= total_max || for_key >= per_key_max {
             return false;
         }
-        self.by_key.insert(key, here.saturating_add(1));
-        self.all = self.all.saturating_add(1);
+        self.by_key.insert(key, for_key.saturating_add(1));
+        self.total = self.total.saturating_add(1);
         true
     }
 
     fn leave(&mut self, key: StoreKey) {
-        self.all = self.all.saturating_sub(1);
-        if let Entry::Occupied(mut here) = self.by_key.entry(key) {
-            *here.get_mut() = here.get().saturating_sub(1);
-            if *here.get() == 0 {
-                here.remove();
+        self.total = self.total.saturating_sub(1);
+        if let Entry::Occupied(mut for_key) = self.by_key.entry(key) {
+            *for_key.get_mut() = for_key.get().saturating_sub(1);
+            if *for_key.get() == 0 {
+                for_key.remove();
             }
         }
     }
@@ -84,11 +84,11 @@ impl<T> Drop for WaiterPermit<T> {
 
 /// The longest pause before the next claim, if the store signals no change. It doubles from the
 /// first value to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MIN: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The shortest pause before the next claim. It limits the load if the store signals changes all
 /// the time.
-const REST: Duration = Duration::from_millis(5);
+const WAIT_MIN: Duration = Duration::from_millis(5);
 
 /// A duplicate that waits for a result.
 pub(super) struct DuplicateWait<'a, T> {
@@ -112,11 +112,11 @@ impl<T: Store> DuplicateWait<'_, T> {
         mut lease_left: Duration,
     ) -> Result<ClaimReply<T>, RejectReason> {
         let key = self.claim.key;
-        let Some(_place) = WaiterPermit::take(self.shared, key, self.config) else {
+        let Some(_permit) = WaiterPermit::take(self.shared, key, self.config) else {
             return Err(RejectReason::temporary(Kind::TooManyWaiters));
         };
         let ends = time::after(time::now(), max);
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let now = time::now();
             if ends.is_some_and(|ends| ends <= now) {
@@ -124,10 +124,10 @@ impl<T: Store> DuplicateWait<'_, T> {
             }
             // The jitter spreads the claims. The key cannot lapse before `lease_left` has passed,
             // unless the store signals a change.
-            let jittered = self.rng.duration(REST..=pause);
-            let wait = jittered.min(lease_left).max(REST);
+            let jittered = self.rng.duration(WAIT_MIN..=backoff);
+            let wait = jittered.min(lease_left).max(WAIT_MIN);
             self.wait_for_change(now, wait, ends).await;
-            pause = pause.saturating_mul(2).min(PAUSE_MAX);
+            backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
 
             let claiming = send_claim(self.shared, self.claim, self.config);
             let reply = match ends {
@@ -145,10 +145,10 @@ impl<T: Store> DuplicateWait<'_, T> {
         }
     }
 
-    /// Waits until the store signals a change of the key, for at least [`REST`] and at most `wait`.
+    /// Waits until the store signals a change of the key, for at least [`WAIT_MIN`] and at most `wait`.
     /// The wait also stops at `ends`, even if the store does not respond.
     async fn wait_for_change(&self, now: Instant, wait: Duration, ends: Option<Instant>) {
-        let earliest = time::sooner(time::after(now, REST), ends);
+        let earliest = time::sooner(time::after(now, WAIT_MIN), ends);
         let latest = time::sooner(time::after(now, wait), ends);
         let changed = self.shared.store.changed(&self.claim.key, wait);
         // Both are close to `now`, so neither overflows to `None`.
@@ -185,7 +185,7 @@ mod tests {
             state.leave(key(left));
         }
         assert!(state.by_key.is_empty());
-        assert_eq!(state.all, 0);
+        assert_eq!(state.total, 0);
     }
 
     #[test]

@@ -29,9 +29,9 @@ async fn first_claim_is_granted_and_others_find_it_in_flight<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.pending().await?;
-    subject.is_in_flight(&other_owner(&claim)).await?;
+    subject.expect_in_flight(&other_owner(&claim)).await?;
     // A running lease cannot be taken over.
-    subject.is_in_flight(&taking_over(&claim)).await
+    subject.expect_in_flight(&taking_over(&claim)).await
 }
 
 /// The response to the claim was lost, so the owner claims again.
@@ -39,26 +39,26 @@ async fn repeated_claim_is_granted_with_the_same_attempt<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.pending().await?;
-    subject.claims(&claim, acquired(1)).await?;
+    subject.expect_claim(&claim, acquired(1)).await?;
     // The lease restarts each time.
-    subject.pass(LEASE - 1).await;
-    subject.claims(&claim, acquired(1)).await?;
-    subject.pass(LEASE - 1).await;
-    subject.is_in_flight(&other_owner(&claim)).await?;
+    subject.wait_units(LEASE - 1).await;
+    subject.expect_claim(&claim, acquired(1)).await?;
+    subject.wait_units(LEASE - 1).await;
+    subject.expect_in_flight(&other_owner(&claim)).await?;
     // Also after the lease has lapsed, if no other owner took over.
-    subject.pass(LEASE).await;
-    subject.claims(&claim, acquired(1)).await?;
-    subject.is_in_flight(&other_owner(&claim)).await?;
+    subject.wait_units(LEASE).await;
+    subject.expect_claim(&claim, acquired(1)).await?;
+    subject.expect_in_flight(&other_owner(&claim)).await?;
 
-    let claim = subject.lapsed().await?;
+    let claim = subject.lease_expired().await?;
     let second = taking_over(&claim);
-    subject.claims(&second, acquired(2)).await?;
-    subject.claims(&second, acquired(2)).await
+    subject.expect_claim(&second, acquired(2)).await?;
+    subject.expect_claim(&second, acquired(2)).await
 }
 
 async fn dropped_claim_can_be_repeated<S: Store>(subject: &Subject<S>) -> CaseResult {
     for polls in 0..3 {
-        let claim = subject.first();
+        let claim = subject.new_claim();
         {
             let mut claim_future = pin!(subject.store().claim(&claim));
             for _ in 0..polls {
@@ -69,9 +69,11 @@ async fn dropped_claim_can_be_repeated<S: Store>(subject: &Subject<S>) -> CaseRe
                 }
             }
         }
-        subject.claims(&claim, acquired(1)).await?;
-        subject.claims(&claim, acquired(1)).await?;
-        subject.finishes(&claim, result(), Fenced::Applied).await?;
+        subject.expect_claim(&claim, acquired(1)).await?;
+        subject.expect_claim(&claim, acquired(1)).await?;
+        subject
+            .expect_finish(&claim, result(), Fenced::Applied)
+            .await?;
     }
     Ok(())
 }
@@ -81,64 +83,72 @@ async fn other_fingerprint_is_a_mismatch_while_claimed<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.pending().await?;
-    mismatches(subject, &claim).await?;
-    subject.finishes(&claim, result(), Fenced::Applied).await
+    expect_mismatches(subject, &claim).await?;
+    subject
+        .expect_finish(&claim, result(), Fenced::Applied)
+        .await
 }
 
 async fn other_fingerprint_is_a_mismatch_after_a_lapse<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.lapsed().await?;
-    mismatches(subject, &claim).await?;
+    let claim = subject.lease_expired().await?;
+    expect_mismatches(subject, &claim).await?;
     let second = taking_over(&claim);
-    subject.claims(&second, acquired(2)).await?;
-    mismatches(subject, &claim).await
+    subject.expect_claim(&second, acquired(2)).await?;
+    expect_mismatches(subject, &claim).await
 }
 
 async fn other_fingerprint_is_a_mismatch_when_finished<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.done().await?;
-    mismatches(subject, &claim).await?;
+    expect_mismatches(subject, &claim).await?;
     subject
-        .claims(&other_owner(&claim), Claimed::Done(result()))
+        .expect_claim(&other_owner(&claim), Claimed::Done(result()))
         .await?;
 
     let claim = subject.pending().await?;
     let tombstone = Stored::Tombstone(Tombstone::Streaming);
-    subject.finishes(&claim, tombstone, Fenced::Applied).await?;
-    mismatches(subject, &claim).await?;
+    subject
+        .expect_finish(&claim, tombstone, Fenced::Applied)
+        .await?;
+    expect_mismatches(subject, &claim).await?;
 
     // A key that was forgotten and finished later keeps the fingerprint of the finish.
-    let claim = subject.first();
-    subject.finishes(&claim, result(), Fenced::Applied).await?;
-    mismatches(subject, &claim).await
+    let claim = subject.new_claim();
+    subject
+        .expect_finish(&claim, result(), Fenced::Applied)
+        .await?;
+    expect_mismatches(subject, &claim).await
 }
 
-async fn mismatches<S: Store>(subject: &Subject<S>, claim: &Claim) -> CaseResult {
+async fn expect_mismatches<S: Store>(subject: &Subject<S>, claim: &Claim) -> CaseResult {
     let other = other_request(claim);
-    subject.claims(&other, Claimed::Mismatch).await?;
+    subject.expect_claim(&other, Claimed::Mismatch).await?;
     let fingerprint = other.fingerprint;
     let taking_over = Claim {
         fingerprint,
         ..taking_over(claim)
     };
-    subject.claims(&taking_over, Claimed::Mismatch).await?;
+    subject
+        .expect_claim(&taking_over, Claimed::Mismatch)
+        .await?;
     // The owner of the key is rejected as well.
     let mine = Claim {
         fingerprint,
         ..*claim
     };
-    subject.claims(&mine, Claimed::Mismatch).await
+    subject.expect_claim(&mine, Claimed::Mismatch).await
 }
 
 async fn keys_that_differ_in_one_bit_are_distinct<S: Store>(subject: &Subject<S>) -> CaseResult {
     let bytes = random();
     let claim = Claim {
         key: StoreKey::from_bytes(bytes),
-        ..subject.first()
+        ..subject.new_claim()
     };
-    subject.claims(&claim, acquired(1)).await?;
+    subject.expect_claim(&claim, acquired(1)).await?;
     for at in [0, 7, 8, 15, 16, 23, 24, 31] {
         for bit in [1, 0x80] {
             let mut bytes = bytes;
@@ -149,14 +159,16 @@ async fn keys_that_differ_in_one_bit_are_distinct<S: Store>(subject: &Subject<S>
                 key: StoreKey::from_bytes(bytes),
                 ..other_request(&claim)
             };
-            subject.claims(&near, acquired(1)).await?;
+            subject.expect_claim(&near, acquired(1)).await?;
             subject
-                .finishes(&near, record("near"), Fenced::Applied)
+                .expect_finish(&near, record("near"), Fenced::Applied)
                 .await?;
         }
     }
     // So many operations can outlast the lease, but its owner may still finish.
-    subject.finishes(&claim, result(), Fenced::Applied).await
+    subject
+        .expect_finish(&claim, result(), Fenced::Applied)
+        .await
 }
 
 async fn stored_result_equals_finished_result<S: Store>(subject: &Subject<S>) -> CaseResult {
@@ -173,11 +185,11 @@ async fn stored_result_equals_finished_result<S: Store>(subject: &Subject<S>) ->
     for stored in records.chain(reasons.map(Stored::Tombstone)) {
         let claim = subject.pending().await?;
         subject
-            .finishes(&claim, stored.clone(), Fenced::Applied)
+            .expect_finish(&claim, stored.clone(), Fenced::Applied)
             .await?;
         for claim in [other_owner(&claim), taking_over(&claim), claim] {
             subject
-                .claims(&claim, Claimed::Done(stored.clone()))
+                .expect_claim(&claim, Claimed::Done(stored.clone()))
                 .await?;
         }
     }

@@ -32,15 +32,15 @@
 //!   contains no instant.
 //! - That results are durable and visible on all replicas. Test this separately.
 
+mod capacity;
 mod claims;
-mod endings;
-mod lapses;
+mod expired_leases;
+mod finishes;
 mod races;
 mod report;
-mod room;
 mod subject;
 mod times;
 
 pub use crate::test_util::{Failure, Report};
+pub use capacity::check_room;
 pub use report::check;
-pub use room::check_room;

@@ -6,7 +6,9 @@ use crate::idempotency::{Claim, Claimed, Fenced, Store};
 use crate::test_util::Step;
 
 use super::report::cases;
-use super::subject::{CaseResult, LEASE, Subject, is, other_owner, record, step, taking_over};
+use super::subject::{
+    CaseResult, LEASE, Subject, expect_eq, failed_step, other_owner, record, taking_over,
+};
 
 cases![
     one_of_many_concurrent_claims_is_granted,
@@ -16,22 +18,22 @@ cases![
     one_of_many_concurrent_finishes_is_kept,
 ];
 
-const MANY: usize = 32;
+const CONCURRENCY: usize = 32;
 /// Repeated, to find races that are rarely lost.
 const ROUNDS: usize = 8;
 
 async fn one_of_many_concurrent_claims_is_granted<S: Store>(subject: &Subject<S>) -> CaseResult {
     for _ in 0..ROUNDS {
-        let claim = subject.first();
-        let claims = (0..MANY).map(|_| taking_over(&claim));
-        let answers = all_claim(subject, claims).await?;
-        let granted = attempts(&answers);
-        is("number of granted claims", &vec![1], &granted)?;
-        let in_flight = |answer: &&Claimed| matches!(answer, Claimed::InFlight { .. });
-        let others = answers.iter().filter(in_flight).count();
-        is(
+        let claim = subject.new_claim();
+        let claims = (0..CONCURRENCY).map(|_| taking_over(&claim));
+        let responses = claim_concurrently(subject, claims).await?;
+        let granted = attempts(&responses);
+        expect_eq("number of granted claims", &vec![1], &granted)?;
+        let in_flight = |response: &&Claimed| matches!(response, Claimed::InFlight { .. });
+        let others = responses.iter().filter(in_flight).count();
+        expect_eq(
             "number of claims that find the key in flight",
-            &(MANY - 1),
+            &(CONCURRENCY - 1),
             &others,
         )?;
     }
@@ -39,16 +41,16 @@ async fn one_of_many_concurrent_claims_is_granted<S: Store>(subject: &Subject<S>
 }
 
 async fn one_of_many_concurrent_takeovers_is_granted<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.lapsed().await?;
+    let claim = subject.lease_expired().await?;
     for attempt in 2..4 {
-        let claims = (0..MANY).map(|_| taking_over(&claim));
-        let answers = all_claim(subject, claims).await?;
-        is(
+        let claims = (0..CONCURRENCY).map(|_| taking_over(&claim));
+        let responses = claim_concurrently(subject, claims).await?;
+        expect_eq(
             "attempt of the granted takeover",
             &vec![attempt],
-            &attempts(&answers),
+            &attempts(&responses),
         )?;
-        subject.pass(LEASE + 1).await;
+        subject.wait_units(LEASE + 1).await;
     }
     Ok(())
 }
@@ -56,20 +58,20 @@ async fn one_of_many_concurrent_takeovers_is_granted<S: Store>(subject: &Subject
 async fn either_a_late_finish_or_one_takeover_succeeds<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let mut lapsed = Vec::new();
+    let mut expired = Vec::new();
     for _ in 0..ROUNDS {
-        lapsed.push(subject.pending().await?);
+        expired.push(subject.pending().await?);
     }
-    subject.pass(LEASE + 1).await;
-    for claim in lapsed {
+    subject.wait_units(LEASE + 1).await;
+    for claim in expired {
         let mut claims = JoinSet::new();
-        for _ in 0..MANY / 4 {
+        for _ in 0..CONCURRENCY / 4 {
             let (subject, next) = (subject.clone(), taking_over(&claim));
             claims.spawn(async move { subject.claim(&next).await });
         }
         let late = subject.clone();
         let finish = tokio::spawn(async move { late.finish(&claim, record("late")).await });
-        let answers = join_all(claims).await?;
+        let responses = join_all(claims).await?;
         let finished = finish.await.map_err(|_| panicked())??;
         let expected = match finished {
             Fenced::Applied => Vec::new(),
@@ -77,7 +79,7 @@ async fn either_a_late_finish_or_one_takeover_succeeds<S: Store>(
         };
         let what =
             format!("attempts of granted takeovers after a late finish returned {finished:?}");
-        is(&what, &expected, &attempts(&answers))?;
+        expect_eq(&what, &expected, &attempts(&responses))?;
     }
     Ok(())
 }
@@ -85,34 +87,34 @@ async fn either_a_late_finish_or_one_takeover_succeeds<S: Store>(
 async fn concurrent_repeats_of_one_claim_are_all_granted<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.first();
-    let answers = all_claim(subject, (0..MANY).map(|_| claim)).await?;
-    is(
+    let claim = subject.new_claim();
+    let responses = claim_concurrently(subject, (0..CONCURRENCY).map(|_| claim)).await?;
+    expect_eq(
         "attempts of all repeated claims",
-        &vec![1; MANY],
-        &attempts(&answers),
+        &vec![1; CONCURRENCY],
+        &attempts(&responses),
     )?;
-    subject.is_in_flight(&other_owner(&claim)).await
+    subject.expect_in_flight(&other_owner(&claim)).await
 }
 
 async fn one_of_many_concurrent_finishes_is_kept<S: Store>(subject: &Subject<S>) -> CaseResult {
     for _ in 0..ROUNDS {
-        let claim = subject.first();
+        let claim = subject.new_claim();
         let mut finishes = JoinSet::new();
-        for _ in 0..MANY / 4 {
+        for _ in 0..CONCURRENCY / 4 {
             let (subject, next) = (subject.clone(), other_owner(&claim));
             finishes.spawn(async move { subject.finish(&next, record("its own")).await });
         }
         let mut applied = 0_usize;
-        for answer in join_all(finishes).await? {
-            applied = applied.saturating_add(usize::from(answer == Fenced::Applied));
+        for response in join_all(finishes).await? {
+            applied = applied.saturating_add(usize::from(response == Fenced::Applied));
         }
-        is("number of applied finishes", &1, &applied)?;
+        expect_eq("number of applied finishes", &1, &applied)?;
     }
     Ok(())
 }
 
-async fn all_claim<S: Store>(
+async fn claim_concurrently<S: Store>(
     subject: &Subject<S>,
     claims: impl Iterator<Item = Claim>,
 ) -> CaseResult<Vec<Claimed>> {
@@ -125,20 +127,20 @@ async fn all_claim<S: Store>(
 }
 
 async fn join_all<T: 'static>(mut tasks: JoinSet<CaseResult<T>>) -> CaseResult<Vec<T>> {
-    let mut answers = Vec::new();
-    while let Some(answer) = tasks.join_next().await {
-        answers.push(answer.map_err(|_| panicked())??);
+    let mut responses = Vec::new();
+    while let Some(response) = tasks.join_next().await {
+        responses.push(response.map_err(|_| panicked())??);
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 fn panicked() -> Step {
-    step("concurrent operations", "responses", "a panic")
+    failed_step("concurrent operations", "responses", "a panic")
 }
 
 /// Returns the attempt numbers of the granted claims.
-fn attempts(answers: &[Claimed]) -> Vec<u64> {
-    let acquired = answers.iter().filter_map(|answer| match answer {
+fn attempts(responses: &[Claimed]) -> Vec<u64> {
+    let acquired = responses.iter().filter_map(|response| match response {
         Claimed::Acquired { attempt } => Some(*attempt),
         _ => None,
     });

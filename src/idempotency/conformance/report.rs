@@ -6,7 +6,7 @@ use crate::idempotency::Store;
 use crate::test_util::Report;
 
 use super::subject::Subject;
-use super::{claims, endings, lapses, races, times};
+use super::{claims, expired_leases, finishes, races, times};
 
 /// Runs every case against `store`, with leases and retentions of a few `unit`s.
 ///
@@ -19,8 +19,8 @@ pub async fn check<S: Store>(store: S, unit: Duration) -> Result<(), Report> {
     let subject = Subject::new(store, unit);
     let mut report = Report::empty();
     claims::run(&subject, &mut report).await;
-    lapses::run(&subject, &mut report).await;
-    endings::run(&subject, &mut report).await;
+    expired_leases::run(&subject, &mut report).await;
+    finishes::run(&subject, &mut report).await;
     times::run(&subject, &mut report).await;
     races::run(&subject, &mut report).await;
     report.into_result()

@@ -53,12 +53,12 @@ impl<S: Store> Subject<S> {
     }
 
     /// Waits for some units.
-    pub(super) async fn pass(&self, units: u32) {
+    pub(super) async fn wait_units(&self, units: u32) {
         tokio::time::sleep(self.units(units)).await;
     }
 
     /// Returns a claim to an unused key.
-    pub(super) fn first(&self) -> Claim {
+    pub(super) fn new_claim(&self) -> Claim {
         Claim {
             key: StoreKey::from_bytes(random()),
             fingerprint: Fingerprint::from_bytes(random()),
@@ -71,35 +71,36 @@ impl<S: Store> Subject<S> {
 
     /// Returns a claim that was granted.
     pub(super) async fn pending(&self) -> CaseResult<Claim> {
-        let claim = self.first();
-        self.claims(&claim, Claimed::Acquired { attempt: 1 })
+        let claim = self.new_claim();
+        self.expect_claim(&claim, Claimed::Acquired { attempt: 1 })
             .await?;
         Ok(claim)
     }
 
     /// Returns a claim that was granted and has lapsed.
-    pub(super) async fn lapsed(&self) -> CaseResult<Claim> {
+    pub(super) async fn lease_expired(&self) -> CaseResult<Claim> {
         let claim = self.pending().await?;
-        self.pass(LEASE + 1).await;
+        self.wait_units(LEASE + 1).await;
         Ok(claim)
     }
 
     /// Returns a claim that was finished with [`result`].
     pub(super) async fn done(&self) -> CaseResult<Claim> {
         let claim = self.pending().await?;
-        self.finishes(&claim, result(), Fenced::Applied).await?;
+        self.expect_finish(&claim, result(), Fenced::Applied)
+            .await?;
         Ok(claim)
     }
 
     /// Claims and compares the response.
-    pub(super) async fn claims(&self, claim: &Claim, expected: Claimed) -> CaseResult {
+    pub(super) async fn expect_claim(&self, claim: &Claim, expected: Claimed) -> CaseResult {
         let found = self.claim(claim).await?;
         let step = format!("claim, {:?}", claim.on_lapse);
-        is(&step, &expected, &found)
+        expect_eq(&step, &expected, &found)
     }
 
     /// Claims and checks that another owner holds the key, with a plausible remaining lease.
-    pub(super) async fn is_in_flight(&self, claim: &Claim) -> CaseResult {
+    pub(super) async fn expect_in_flight(&self, claim: &Claim) -> CaseResult {
         let found = self.claim(claim).await?;
         let most = self.units(LEASE);
         if let Claimed::InFlight { lease_left } = found {
@@ -108,44 +109,44 @@ impl<S: Store> Subject<S> {
             }
         }
         let expected = format!("InFlight, with more than zero and at most {most:?} left");
-        Err(step("claim", expected, format!("{found:?}")))
+        Err(failed_step("claim", expected, format!("{found:?}")))
     }
 
-    pub(super) async fn finishes(
+    pub(super) async fn expect_finish(
         &self,
         claim: &Claim,
         result: Stored,
         expected: Fenced,
     ) -> CaseResult {
         let found = self.store.finish(claim, result).await;
-        is("finish", &expected, &answer("finish", found)?)
+        expect_eq("finish", &expected, &require_response("finish", found)?)
     }
 
-    pub(super) async fn renews(&self, claim: &Claim, expected: Fenced) -> CaseResult {
-        let found = answer("renew", self.store.renew(claim).await)?;
-        is("renew", &expected, &found)
+    pub(super) async fn expect_renew(&self, claim: &Claim, expected: Fenced) -> CaseResult {
+        let found = require_response("renew", self.store.renew(claim).await)?;
+        expect_eq("renew", &expected, &found)
     }
 
-    pub(super) async fn releases(&self, claim: &Claim, expected: Fenced) -> CaseResult {
-        let found = answer("release", self.store.release(claim).await)?;
-        is("release", &expected, &found)
+    pub(super) async fn expect_release(&self, claim: &Claim, expected: Fenced) -> CaseResult {
+        let found = require_response("release", self.store.release(claim).await)?;
+        expect_eq("release", &expected, &found)
     }
 
-    pub(super) async fn purges(&self, claim: &Claim, expected: bool) -> CaseResult {
-        let found = answer("purge", self.store.purge(&claim.key).await)?;
-        is("purge", &expected, &found)
+    pub(super) async fn expect_purge(&self, claim: &Claim, expected: bool) -> CaseResult {
+        let found = require_response("purge", self.store.purge(&claim.key).await)?;
+        expect_eq("purge", &expected, &found)
     }
 
     pub(super) async fn claim(&self, claim: &Claim) -> CaseResult<Claimed> {
-        answer("claim", self.store.claim(claim).await)
+        require_response("claim", self.store.claim(claim).await)
     }
 
     pub(super) async fn finish(&self, claim: &Claim, result: Stored) -> CaseResult<Fenced> {
-        answer("finish", self.store.finish(claim, result).await)
+        require_response("finish", self.store.finish(claim, result).await)
     }
 
     pub(super) async fn release(&self, claim: &Claim) -> CaseResult<Fenced> {
-        answer("release", self.store.release(claim).await)
+        require_response("release", self.store.release(claim).await)
     }
 }
 
@@ -196,7 +197,11 @@ pub(super) fn random() -> [u8; 32] {
     bytes
 }
 
-pub(super) fn step(what: &str, expected: impl Into<String>, found: impl Into<String>) -> Step {
+pub(super) fn failed_step(
+    what: &str,
+    expected: impl Into<String>,
+    found: impl Into<String>,
+) -> Step {
     Step {
         what: what.to_owned(),
         expected: expected.into(),
@@ -204,16 +209,20 @@ pub(super) fn step(what: &str, expected: impl Into<String>, found: impl Into<Str
     }
 }
 
-pub(super) fn is<T: Debug + PartialEq>(what: &str, expected: &T, found: &T) -> CaseResult {
+pub(super) fn expect_eq<T: Debug + PartialEq>(what: &str, expected: &T, found: &T) -> CaseResult {
     if expected == found {
         return Ok(());
     }
-    Err(step(what, format!("{expected:?}"), format!("{found:?}")))
+    Err(failed_step(
+        what,
+        format!("{expected:?}"),
+        format!("{found:?}"),
+    ))
 }
 
-fn answer<T>(what: &str, answer: Result<T, impl Into<BoxError>>) -> CaseResult<T> {
-    answer.map_err(|error| {
+fn require_response<T>(what: &str, response: Result<T, impl Into<BoxError>>) -> CaseResult<T> {
+    response.map_err(|error| {
         let error: BoxError = error.into();
-        step(what, "a response", format!("the error {error}"))
+        failed_step(what, "a response", format!("the error {error}"))
     })
 }

@@ -6,8 +6,8 @@ use crate::idempotency::{Claim, Claimed, Fenced, Store};
 
 use super::report::cases;
 use super::subject::{
-    CaseResult, LEASE, RETENTION, Subject, acquired, other_owner, other_request, result, step,
-    taking_over,
+    CaseResult, LEASE, RETENTION, Subject, acquired, failed_step, other_owner, other_request,
+    result, taking_over,
 };
 
 cases![
@@ -26,16 +26,16 @@ async fn lease_starts_at_the_claim_and_at_each_renewal<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.pending().await?;
-    subject.pass(LEASE - 2).await;
-    subject.is_in_flight(&taking_over(&claim)).await?;
+    subject.wait_units(LEASE - 2).await;
+    subject.expect_in_flight(&taking_over(&claim)).await?;
     for _ in 0..3 {
-        subject.renews(&claim, Fenced::Applied).await?;
-        subject.pass(LEASE - 2).await;
+        subject.expect_renew(&claim, Fenced::Applied).await?;
+        subject.wait_units(LEASE - 2).await;
     }
-    subject.is_in_flight(&taking_over(&claim)).await?;
-    subject.pass(3).await;
+    subject.expect_in_flight(&taking_over(&claim)).await?;
+    subject.wait_units(3).await;
     let unknown = Claimed::OutcomeUnknown { attempt: 1 };
-    subject.claims(&other_owner(&claim), unknown).await
+    subject.expect_claim(&other_owner(&claim), unknown).await
 }
 
 /// Before the end of its retention, the result is replayed. Afterwards, the request runs again.
@@ -43,24 +43,30 @@ async fn finished_key_expires_when_its_retention_ends<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.done().await?;
-    subject.pass(RETENTION - 2).await;
+    subject.wait_units(RETENTION - 2).await;
     subject
-        .claims(&taking_over(&claim), Claimed::Done(result()))
+        .expect_claim(&taking_over(&claim), Claimed::Done(result()))
         .await?;
-    subject.pass(3).await;
-    subject.claims(&other_request(&claim), acquired(1)).await
+    subject.wait_units(3).await;
+    subject
+        .expect_claim(&other_request(&claim), acquired(1))
+        .await
 }
 
 async fn finish_starts_its_own_retention<S: Store>(subject: &Subject<S>) -> CaseResult {
     let claim = subject.pending().await?;
-    subject.pass(LEASE).await;
-    subject.finishes(&claim, result(), Fenced::Applied).await?;
-    subject.pass(RETENTION - 2).await;
+    subject.wait_units(LEASE).await;
     subject
-        .claims(&other_owner(&claim), Claimed::Done(result()))
+        .expect_finish(&claim, result(), Fenced::Applied)
         .await?;
-    subject.pass(3).await;
-    subject.claims(&other_owner(&claim), acquired(1)).await?;
+    subject.wait_units(RETENTION - 2).await;
+    subject
+        .expect_claim(&other_owner(&claim), Claimed::Done(result()))
+        .await?;
+    subject.wait_units(3).await;
+    subject
+        .expect_claim(&other_owner(&claim), acquired(1))
+        .await?;
 
     // A retention that is shorter than that of the claim.
     let claim = subject.pending().await?;
@@ -68,37 +74,43 @@ async fn finish_starts_its_own_retention<S: Store>(subject: &Subject<S>) -> Case
         retention: subject.units(2),
         ..claim
     };
-    subject.finishes(&brief, result(), Fenced::Applied).await?;
-    subject.pass(3).await;
-    subject.claims(&other_owner(&claim), acquired(1)).await
+    subject
+        .expect_finish(&brief, result(), Fenced::Applied)
+        .await?;
+    subject.wait_units(3).await;
+    subject
+        .expect_claim(&other_owner(&claim), acquired(1))
+        .await
 }
 
 async fn lapsed_claim_expires_when_its_retention_ends<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
     let claim = subject.pending().await?;
-    subject.pass(RETENTION - 2).await;
+    subject.wait_units(RETENTION - 2).await;
     subject
-        .claims(&other_request(&claim), Claimed::Mismatch)
+        .expect_claim(&other_request(&claim), Claimed::Mismatch)
         .await?;
     let unknown = Claimed::OutcomeUnknown { attempt: 1 };
-    subject.claims(&other_owner(&claim), unknown).await?;
-    subject.pass(3).await;
-    subject.claims(&other_request(&claim), acquired(1)).await
+    subject.expect_claim(&other_owner(&claim), unknown).await?;
+    subject.wait_units(3).await;
+    subject
+        .expect_claim(&other_request(&claim), acquired(1))
+        .await
 }
 
 /// An execution that runs longer than its retention keeps its key.
 async fn renewals_keep_a_claim_beyond_its_retention<S: Store>(subject: &Subject<S>) -> CaseResult {
     let claim = subject.pending().await?;
     for _ in 0..RETENTION {
-        subject.pass(LEASE - 2).await;
-        subject.renews(&claim, Fenced::Applied).await?;
+        subject.wait_units(LEASE - 2).await;
+        subject.expect_renew(&claim, Fenced::Applied).await?;
     }
-    subject.is_in_flight(&taking_over(&claim)).await?;
+    subject.expect_in_flight(&taking_over(&claim)).await?;
     // The last renewal starts a whole retention.
-    subject.pass(RETENTION - 2).await;
+    subject.wait_units(RETENTION - 2).await;
     let unknown = Claimed::OutcomeUnknown { attempt: 1 };
-    subject.claims(&other_owner(&claim), unknown).await
+    subject.expect_claim(&other_owner(&claim), unknown).await
 }
 
 async fn rejected_claims_do_not_prolong_the_retention<S: Store>(
@@ -110,72 +122,76 @@ async fn rejected_claims_do_not_prolong_the_retention<S: Store>(
             subject.claim(&other_owner(claim)).await?;
             subject.claim(&other_request(claim)).await?;
         }
-        subject.pass(LEASE).await;
+        subject.wait_units(LEASE).await;
     }
-    subject.pass(1).await;
-    subject.claims(&other_owner(&pending), acquired(1)).await?;
-    subject.claims(&other_owner(&done), acquired(1)).await
+    subject.wait_units(1).await;
+    subject
+        .expect_claim(&other_owner(&pending), acquired(1))
+        .await?;
+    subject.expect_claim(&other_owner(&done), acquired(1)).await
 }
 
 async fn key_is_kept_while_its_lease_runs<S: Store>(subject: &Subject<S>) -> CaseResult {
     let claim = Claim {
         retention: subject.units(1),
-        ..subject.first()
+        ..subject.new_claim()
     };
-    subject.claims(&claim, acquired(1)).await?;
-    subject.pass(2).await;
-    subject.is_in_flight(&taking_over(&claim)).await?;
-    subject.renews(&claim, Fenced::Applied).await?;
-    subject.pass(2).await;
-    subject.is_in_flight(&other_owner(&claim)).await
+    subject.expect_claim(&claim, acquired(1)).await?;
+    subject.wait_units(2).await;
+    subject.expect_in_flight(&taking_over(&claim)).await?;
+    subject.expect_renew(&claim, Fenced::Applied).await?;
+    subject.wait_units(2).await;
+    subject.expect_in_flight(&other_owner(&claim)).await
 }
 
 async fn zero_and_maximum_durations_are_accepted<S: Store>(subject: &Subject<S>) -> CaseResult {
     let endless = Claim {
         lease: Duration::MAX,
         retention: Duration::MAX,
-        ..subject.first()
+        ..subject.new_claim()
     };
-    subject.claims(&endless, acquired(1)).await?;
-    subject.renews(&endless, Fenced::Applied).await?;
-    subject.pass(1).await;
-    let answer = subject.claim(&taking_over(&endless)).await?;
-    if !matches!(answer, Claimed::InFlight { .. }) {
-        return Err(step("claim", "InFlight", format!("{answer:?}")));
+    subject.expect_claim(&endless, acquired(1)).await?;
+    subject.expect_renew(&endless, Fenced::Applied).await?;
+    subject.wait_units(1).await;
+    let response = subject.claim(&taking_over(&endless)).await?;
+    if !matches!(response, Claimed::InFlight { .. }) {
+        return Err(failed_step("claim", "InFlight", format!("{response:?}")));
     }
     subject
-        .finishes(&endless, result(), Fenced::Applied)
+        .expect_finish(&endless, result(), Fenced::Applied)
         .await?;
-    subject.pass(1).await;
+    subject.wait_units(1).await;
     subject
-        .claims(&other_owner(&endless), Claimed::Done(result()))
+        .expect_claim(&other_owner(&endless), Claimed::Done(result()))
         .await?;
-    subject.purges(&endless, true).await?;
+    subject.expect_purge(&endless, true).await?;
 
     // A lease that ends at once.
     let claim = Claim {
         lease: Duration::ZERO,
-        ..subject.first()
+        ..subject.new_claim()
     };
-    subject.claims(&claim, acquired(1)).await?;
+    subject.expect_claim(&claim, acquired(1)).await?;
     let unknown = Claimed::OutcomeUnknown { attempt: 1 };
-    subject.claims(&other_owner(&claim), unknown).await?;
-    subject.claims(&taking_over(&claim), acquired(2)).await
+    subject.expect_claim(&other_owner(&claim), unknown).await?;
+    subject
+        .expect_claim(&taking_over(&claim), acquired(2))
+        .await
 }
 
 async fn wait_for_a_change_ends_in_time<S: Store>(subject: &Subject<S>) -> CaseResult {
     let keys = [
-        subject.first(),
+        subject.new_claim(),
         subject.pending().await?,
         subject.done().await?,
-        subject.lapsed().await?,
+        subject.lease_expired().await?,
     ];
     for claim in keys {
         let wait = subject.store().changed(&claim.key, subject.units(2));
         let late = subject.units(6);
         if tokio::time::timeout(late, wait).await.is_err() {
             let expected = "an end after 2 units";
-            return Err(step("changed", expected, "none after 6"));
+            return Err(failed_step("changed", expected, "none after 6"));
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ use super::handler::SharedExecution;
 /// outlive that.
 #[derive(Clone, Debug)]
 pub(in crate::idempotency) struct CallerContext {
-    carried: Carried,
+    captured: Carried,
     deadline: Deadline,
     span: CallSpan,
     /// The execution in which the call was made.
@@ -29,12 +29,12 @@ pub(in crate::idempotency) struct CallerContext {
 
 impl CallerContext {
     pub(in crate::idempotency) fn take(deadline: Deadline) -> Self {
-        let carried = {
+        let captured = {
             let _without_deadline = Entered::new(Deadline::NEVER);
             Carried::take()
         };
         Self {
-            carried,
+            captured,
             deadline,
             span: CallSpan::take(),
             enclosing: SharedExecution::current(),
@@ -50,14 +50,14 @@ impl CallerContext {
     pub(super) fn spawn<O, E>(
         self,
         runtime: &Handle,
-        user_context: Option<Wrap>,
+        user_context: Option<ContextWrapper>,
         run: impl Future<Output = Result<O, CallError<E>>> + Send + 'static,
     ) -> JoinHandle<Result<O, CallError<E>>>
     where
         O: Send + 'static,
         E: Send + 'static,
     {
-        let run = self.span.over(self.carried.over(run));
+        let run = self.span.over(self.captured.over(run));
         match user_context {
             None => runtime.spawn(run),
             Some(wrap) => runtime.spawn(run_in_context(wrap, run)),
@@ -90,7 +90,7 @@ impl Drop for CallerPresence {
         if let Some((span, trace)) = self.call.take() {
             let span = span.for_keyed_handler(trace.as_ref());
             self.execution.continue_in(span);
-            self.execution.caller_left();
+            self.execution.mark_caller_left();
         }
     }
 }
@@ -100,11 +100,11 @@ impl Drop for CallerPresence {
 pub type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Wraps work in the user's context.
-pub(super) type Wrap = Box<dyn FnOnce(Work) -> Work + Send>;
+pub(super) type ContextWrapper = Box<dyn FnOnce(Work) -> Work + Send>;
 
 /// Captures the user's context in the task of the caller.
 #[derive(Clone)]
-pub(in crate::idempotency) struct UserContext(Arc<dyn Fn() -> Wrap + Send + Sync>);
+pub(in crate::idempotency) struct UserContext(Arc<dyn Fn() -> ContextWrapper + Send + Sync>);
 
 impl UserContext {
     pub(in crate::idempotency) fn new<H, W, F>(take: H) -> Self
@@ -119,7 +119,7 @@ impl UserContext {
         }))
     }
 
-    pub(super) fn take(&self) -> Wrap {
+    pub(super) fn take(&self) -> ContextWrapper {
         (self.0)()
     }
 }
@@ -127,7 +127,7 @@ impl UserContext {
 /// Runs `run` inside `wrap`. The result is sent through a channel, so that `wrap` need not know its
 /// type.
 async fn run_in_context<O, E>(
-    wrap: Wrap,
+    wrap: ContextWrapper,
     run: impl Future<Output = Result<O, CallError<E>>> + Send + 'static,
 ) -> Result<O, CallError<E>>
 where

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tower::BoxError;
 
 use crate::error::{Executed, Kind};
-use crate::idempotency::limit::TimeLimited;
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::{Cause, Shared, call_store, call_store_once};
+use crate::idempotency::time_limit::TimeLimited;
 use crate::idempotency::{Capture, Claim, Disposition, Fenced, OnLeaseExpired, Store, Stored};
 use crate::telemetry::{Metered as _, event, warning};
 use crate::time;
@@ -17,7 +17,7 @@ use crate::value::Rng;
 
 use super::guard::{ClaimReply, SentClaim, send_claim};
 use super::permits::{BackgroundPermit, ExecutionPermit};
-use super::release::NOT_UPDATED;
+use super::release::UPDATE_FAILED_MESSAGE;
 use super::run::ExecutionTask;
 
 /// The last update that the store gets for a claim.
@@ -73,7 +73,7 @@ impl<T: Store> SentClaim<T> {
     /// Sends the update, and repeats it once if the store does not respond.
     pub(super) async fn update(&self, update: &FinalUpdate) -> UpdateResult {
         let response = call_store(self.config.store_timeout, || self.apply(update)).await;
-        self.shared.observe(&response);
+        self.shared.record_store_response(&response);
         update.result(response)
     }
 
@@ -81,7 +81,10 @@ impl<T: Store> SentClaim<T> {
     ///
     /// The time in the store's queue does not count against the timeout. Otherwise, on a busy pool,
     /// each attempt would begin again at the back, and the lease would lapse.
-    pub(super) async fn call_in_turn<F, R, E>(&self, update: impl Fn() -> F) -> Result<R, Cause>
+    pub(super) async fn call_excluding_queue_time<F, R, E>(
+        &self,
+        update: impl Fn() -> F,
+    ) -> Result<R, Cause>
     where
         F: Future<Output = Result<R, E>>,
         E: Into<BoxError>,
@@ -114,7 +117,7 @@ impl<T: Store> SentClaim<T> {
         };
         let renew = || self.shared.store.renew(&ended);
         let response = call_store_once(self.config.store_timeout, renew).await;
-        self.shared.observe(&response);
+        self.shared.record_store_response(&response);
     }
 
     /// Sends a result in the background, until the store accepts it or the ceiling has passed.
@@ -133,11 +136,11 @@ impl<T: Store> SentClaim<T> {
             // Seeded by the owner, so that tests with a seeded owner are reproducible.
             let rng = Rng::seeded(sent.claim.owner.low_bits());
             loop {
-                let turn = sent.shared.results.turn().await;
+                let send_permit = sent.shared.result_backoff.acquire().await;
                 if started.elapsed() >= config.ceiling {
                     break;
                 }
-                let response = turn.send(&sent, || sent.apply(&update)).await;
+                let response = send_permit.send(&sent, || sent.apply(&update)).await;
                 match update.result(response) {
                     UpdateResult::Failed(_) => {}
                     UpdateResult::Applied | UpdateResult::RepeatLater => return,
@@ -152,7 +155,7 @@ impl<T: Store> SentClaim<T> {
             }
             warning(
                 sent.shared.calls().scope(),
-                NOT_UPDATED,
+                UPDATE_FAILED_MESSAGE,
                 format_args!("the store did not accept the result before the ceiling"),
             );
         });
@@ -210,9 +213,9 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
             UpdateResult::Failed(cause) => cause,
         };
-        let is_done = matches!(update, FinalUpdate::Finish(_));
+        let is_finish = matches!(update, FinalUpdate::Finish(_));
         self.update_in_background(update);
-        if is_done {
+        if is_finish {
             self.parts.shared.metrics.finish_failed.increment(1);
             if self.guard.sent.config.strict_finish {
                 let rejection = RejectReason::new(Kind::StoreUnavailable, Executed::Yes);
@@ -244,13 +247,13 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             on_lapse: OnLeaseExpired::Indeterminate,
             ..*claim
         };
-        let ran = |kind| RejectReason::new(kind, Executed::Yes);
+        let executed_rejection = |kind| RejectReason::new(kind, Executed::Yes);
         let rejection = match send_claim(shared, &lookup, config).await {
             ClaimReply::Done(winner_result) => {
                 return replay(shared, &*self.parts.capture, winner_result);
             }
-            ClaimReply::InFlight(_) => ran(Kind::InFlight).retry_soon(),
-            ClaimReply::Lapsed => ran(Kind::OutcomeUnknown),
+            ClaimReply::InFlight(_) => executed_rejection(Kind::InFlight).retry_soon(),
+            ClaimReply::LeaseExpired => executed_rejection(Kind::OutcomeUnknown),
             // The key now belongs to another request, or to none.
             ClaimReply::Mismatch | ClaimReply::Full => return own_result,
             // The key is free again. The lookup has the same owner, so the store accepts the own
@@ -262,7 +265,9 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
             // If the store granted this claim, dropping its guard releases it, so the key returns
             // to its earlier state.
-            ClaimReply::NoReply(_, cause) => ran(Kind::StoreUnavailable).because(cause),
+            ClaimReply::NoReply(_, cause) => {
+                executed_rejection(Kind::StoreUnavailable).because(cause)
+            }
         };
         Err(rejection.into())
     }

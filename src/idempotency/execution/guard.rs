@@ -26,7 +26,7 @@ pub(in crate::idempotency) enum ClaimReply<T: Store> {
     NoReply(ClaimGuard<T>, Cause),
     InFlight(Duration),
     Done(Stored),
-    Lapsed,
+    LeaseExpired,
     Mismatch,
     Full,
 }
@@ -105,7 +105,7 @@ impl<T: Store> ClaimGuard<T> {
             guard.sent_at = time::now();
             claimed = guard.send().await;
         }
-        guard.sent.shared.observe(&claimed);
+        guard.sent.shared.record_store_response(&claimed);
         let claimed = match claimed {
             Ok(claimed) => claimed,
             Err(cause) => {
@@ -121,7 +121,7 @@ impl<T: Store> ClaimGuard<T> {
             }
             Claimed::InFlight { lease_left } => ClaimReply::InFlight(lease_left),
             Claimed::Done(result) => ClaimReply::Done(result),
-            Claimed::OutcomeUnknown { .. } => ClaimReply::Lapsed,
+            Claimed::OutcomeUnknown { .. } => ClaimReply::LeaseExpired,
             Claimed::Mismatch => ClaimReply::Mismatch,
             Claimed::Full => ClaimReply::Full,
         };

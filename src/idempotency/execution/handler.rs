@@ -217,7 +217,7 @@ impl SharedExecution {
         self.state.lock().has_caller_left
     }
 
-    pub(super) fn caller_left(&self) {
+    pub(super) fn mark_caller_left(&self) {
         self.state.lock().has_caller_left = true;
         self.notify();
     }

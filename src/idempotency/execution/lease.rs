@@ -11,7 +11,7 @@ use std::mem;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use crate::idempotency::limit::TimeLimited;
+use crate::idempotency::time_limit::TimeLimited;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
 use crate::time::{self, Instant, sleep_until};
@@ -19,7 +19,7 @@ use crate::time::{self, Instant, sleep_until};
 use super::guard::SentClaim;
 use super::handler::SharedExecution;
 
-const TOO_LATE: &str = "it was not renewed in time";
+const NOT_RENEWED_REASON: &str = "it was not renewed in time";
 
 /// The lease of an execution, on the clock of this process.
 #[derive(Clone, Copy, Debug)]
@@ -27,12 +27,12 @@ pub(super) struct Lease {
     length: Duration,
     ends: Option<Instant>,
     ceiling: Option<Instant>,
-    next: Option<Instant>,
+    next_renewal: Option<Instant>,
 }
 
 /// The next action for a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Due {
+enum LeaseAction {
     /// Wait until this instant; `None` is indefinitely.
     Wait(Option<Instant>),
     /// Renew the lease.
@@ -49,7 +49,7 @@ impl Lease {
         length: Duration::MAX,
         ends: None,
         ceiling: None,
-        next: None,
+        next_renewal: None,
     };
 
     /// Creates a lease that the store granted to a request sent at `sent_at`.
@@ -58,21 +58,21 @@ impl Lease {
             length,
             ends: None,
             ceiling: time::after(sent_at, ceiling),
-            next: None,
+            next_renewal: None,
         };
-        lease.renewed(sent_at);
+        lease.record_renewal(sent_at);
         lease
     }
 
     /// Records a renewal that was sent at `sent_at`.
-    fn renewed(&mut self, sent_at: Instant) {
+    fn record_renewal(&mut self, sent_at: Instant) {
         self.ends = time::after(sent_at, self.length);
-        self.next = time::after(sent_at, fraction(self.length, 3));
+        self.next_renewal = time::after(sent_at, fraction(self.length, 3));
     }
 
     /// Schedules an early retry, because the store did not respond.
-    fn retry_sooner(&mut self, now: Instant) {
-        self.next = time::after(now, fraction(self.length, 10));
+    fn schedule_retry(&mut self, now: Instant) {
+        self.next_renewal = time::after(now, fraction(self.length, 10));
     }
 
     /// Returns when the lease may end.
@@ -82,17 +82,20 @@ impl Lease {
 
     /// Returns the action that is due at `now`. `is_loss_reported` is true if the end of the lease
     /// was already reported.
-    fn due(&self, now: Instant, is_loss_reported: bool) -> Due {
-        let has_come = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if has_come(self.ceiling) {
-            Due::Ceiling
-        } else if has_come(self.ends) && !is_loss_reported {
-            Due::Lost
-        } else if has_come(self.next) {
-            Due::Renew
+    fn next_action(&self, now: Instant, is_loss_reported: bool) -> LeaseAction {
+        let is_reached = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+        if is_reached(self.ceiling) {
+            LeaseAction::Ceiling
+        } else if is_reached(self.ends) && !is_loss_reported {
+            LeaseAction::Lost
+        } else if is_reached(self.next_renewal) {
+            LeaseAction::Renew
         } else {
             let ends = if is_loss_reported { None } else { self.ends };
-            Due::Wait(time::sooner(time::sooner(self.next, ends), self.ceiling))
+            LeaseAction::Wait(time::sooner(
+                time::sooner(self.next_renewal, ends),
+                self.ceiling,
+            ))
         }
     }
 }
@@ -112,7 +115,10 @@ impl<T: Store> Heartbeat<'_, T> {
     pub(super) async fn run_during<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
         // Work that completes at once needs no renewal, and so no timer. But the lease may have
         // ended between the grant and this poll.
-        let mut is_renewing = !matches!(self.lease.due(time::now(), false), Due::Wait(_));
+        let mut is_renewing = !matches!(
+            self.lease.next_action(time::now(), false),
+            LeaseAction::Wait(_)
+        );
         let mut renewal = pin!(async {
             self.keep_renewed().await;
             // Only the work continues.
@@ -138,28 +144,30 @@ impl<T: Store> Heartbeat<'_, T> {
         let mut lease = *self.lease;
         loop {
             let is_lease_lost = self.execution.is_marked_lost();
-            match lease.due(time::now(), is_lease_lost) {
-                Due::Wait(Some(until)) => sleep_until("idempotency", until).await,
-                Due::Wait(None) => return,
-                Due::Lost => self.report_lost(TOO_LATE),
-                Due::Ceiling => return self.report_lost("the execution exceeded the ceiling"),
-                Due::Renew => {
+            match lease.next_action(time::now(), is_lease_lost) {
+                LeaseAction::Wait(Some(until)) => sleep_until("idempotency", until).await,
+                LeaseAction::Wait(None) => return,
+                LeaseAction::Lost => self.report_lost(NOT_RENEWED_REASON),
+                LeaseAction::Ceiling => {
+                    return self.report_lost("the execution exceeded the ceiling");
+                }
+                LeaseAction::Renew => {
                     let sent_at = time::now();
                     let renew = || self.sent.shared.store.renew(&self.sent.claim);
                     // Boxed, because few executions last until a renewal.
-                    let mut renewing = Box::pin(self.sent.call_in_turn(renew));
+                    let mut renewing = Box::pin(self.sent.call_excluding_queue_time(renew));
                     let in_time = TimeLimited::new(renewing.as_mut(), || lease.ends).await;
                     let response = if let Ok(response) = in_time {
                         response
                     } else {
                         // The lease ends later in the store, so this renewal may still save it.
-                        self.report_lost(TOO_LATE);
+                        self.report_lost(NOT_RENEWED_REASON);
                         renewing.await
                     };
-                    self.sent.shared.observe(&response);
+                    self.sent.shared.record_store_response(&response);
                     match response {
                         Ok(Fenced::Applied) => {
-                            lease.renewed(sent_at);
+                            lease.record_renewal(sent_at);
                             self.execution.set_lease_end(lease.ends);
                         }
                         Ok(Fenced::Superseded) => {
@@ -168,7 +176,7 @@ impl<T: Store> Heartbeat<'_, T> {
                         Ok(Fenced::Gone) => {
                             return self.report_lost("the store no longer has the key");
                         }
-                        Err(_) => lease.retry_sooner(time::now()),
+                        Err(_) => lease.schedule_retry(time::now()),
                     }
                 }
             }
@@ -204,43 +212,64 @@ mod tests {
         let start = time::now();
         let mut lease = Lease::granted(start, 30 * SECOND, 60 * SECOND);
         assert_eq!(
-            lease.due(start, false),
-            Due::Wait(Some(start + 10 * SECOND))
+            lease.next_action(start, false),
+            LeaseAction::Wait(Some(start + 10 * SECOND))
         );
-        assert_eq!(lease.due(start + 10 * SECOND, false), Due::Renew);
+        assert_eq!(
+            lease.next_action(start + 10 * SECOND, false),
+            LeaseAction::Renew
+        );
         for third in 1..6 {
             let sent_at = start + third * 10 * SECOND;
-            lease.renewed(sent_at);
-            let next = Due::Wait(Some(sent_at + 10 * SECOND));
-            assert_eq!(lease.due(sent_at, false), next);
+            lease.record_renewal(sent_at);
+            let next_renewal = LeaseAction::Wait(Some(sent_at + 10 * SECOND));
+            assert_eq!(lease.next_action(sent_at, false), next_renewal);
         }
-        assert_eq!(lease.due(start + 60 * SECOND, false), Due::Ceiling); // L2
-        assert_eq!(lease.due(start + 60 * SECOND, true), Due::Ceiling);
+        assert_eq!(
+            lease.next_action(start + 60 * SECOND, false),
+            LeaseAction::Ceiling
+        ); // L2
+        assert_eq!(
+            lease.next_action(start + 60 * SECOND, true),
+            LeaseAction::Ceiling
+        );
     }
 
     #[test]
     fn failed_renewal_is_retried_even_after_the_lease_is_lost() {
         let start = time::now();
         let mut lease = Lease::granted(start, 30 * SECOND, 600 * SECOND);
-        lease.retry_sooner(start + 11 * SECOND);
+        lease.schedule_retry(start + 11 * SECOND);
         let again = start + 14 * SECOND;
         assert_eq!(
-            lease.due(start + 11 * SECOND, false),
-            Due::Wait(Some(again))
+            lease.next_action(start + 11 * SECOND, false),
+            LeaseAction::Wait(Some(again))
         );
-        lease.retry_sooner(start + 29 * SECOND);
+        lease.schedule_retry(start + 29 * SECOND);
         let end = start + 30 * SECOND; // L1
-        assert_eq!(lease.due(start + 29 * SECOND, false), Due::Wait(Some(end)));
-        assert_eq!(lease.due(end, false), Due::Lost);
-        assert_eq!(lease.due(end, true), Due::Wait(Some(start + 32 * SECOND)));
-        assert_eq!(lease.due(start + 32 * SECOND, true), Due::Renew);
+        assert_eq!(
+            lease.next_action(start + 29 * SECOND, false),
+            LeaseAction::Wait(Some(end))
+        );
+        assert_eq!(lease.next_action(end, false), LeaseAction::Lost);
+        assert_eq!(
+            lease.next_action(end, true),
+            LeaseAction::Wait(Some(start + 32 * SECOND))
+        );
+        assert_eq!(
+            lease.next_action(start + 32 * SECOND, true),
+            LeaseAction::Renew
+        );
     }
 
     #[test]
-    fn endless_lease_is_never_due() {
+    fn maximum_lease_has_no_end_and_needs_no_action() {
         let start = time::now();
         let lease = Lease::granted(start, Duration::MAX, Duration::MAX);
-        assert!(matches!(lease.due(start, false), Due::Wait(_)));
+        assert!(matches!(
+            lease.next_action(start, false),
+            LeaseAction::Wait(_)
+        ));
         assert_eq!(lease.ends(), None);
     }
 }

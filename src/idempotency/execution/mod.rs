@@ -1,11 +1,11 @@
 //! The execution of a request under its key.
 
+mod backoff;
 mod caller;
 mod completion;
 mod guard;
 mod handler;
 mod lease;
-mod pace;
 mod permits;
 mod proof;
 mod release;
@@ -14,11 +14,11 @@ mod run;
 pub use caller::Work;
 pub use handler::{Execution, release_key};
 
+pub(super) use backoff::{UpdateBackoff, UpdateKind};
 pub(super) use caller::{CallerContext, UserContext};
 pub(super) use completion::replay;
 pub(super) use guard::{ClaimReply, send_claim};
 pub(super) use handler::is_within;
-pub(super) use pace::{Pace, Updates};
 pub(super) use permits::{ExecutionPermit, Permits};
 pub(super) use proof::Proof;
 pub(super) use release::Releases;

@@ -11,11 +11,11 @@ use crate::sync::Lock;
 use crate::telemetry::Metered as _;
 use crate::time::{self, Instant};
 
-use super::release::NOT_UPDATED;
+use super::release::UPDATE_FAILED_MESSAGE;
 
 /// The number of waiting releases at which a failing store gets no new claims, except for probes.
-const BACKLOG: u32 = 8192;
-/// The most waiting releases. The room above [`BACKLOG`] is for claims that were already sent.
+const BACKLOG_THRESHOLD: u32 = 8192;
+/// The most waiting releases. The room above [`BACKLOG_THRESHOLD`] is for claims that were already sent.
 const BACKLOG_MAX: u32 = 65_536;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -47,7 +47,7 @@ impl Permits {
     /// response leaves a release behind, so they must not pile up.
     pub(super) fn admits_claim(&self, now: Instant) -> bool {
         let mut state = self.state.lock();
-        if state.background < BACKLOG {
+        if state.background < BACKLOG_THRESHOLD {
             return true;
         }
         let is_probe = state.next_probe.is_none_or(|next| next <= now);
@@ -132,7 +132,7 @@ impl<T> BackgroundPermit<T> {
             let cause = "too many releases are waiting for the store";
             shared
                 .outages
-                .failed(shared.calls().scope(), NOT_UPDATED, &cause);
+                .failed(shared.calls().scope(), UPDATE_FAILED_MESSAGE, &cause);
             return None;
         }
         state.background = state.background.saturating_add(1);

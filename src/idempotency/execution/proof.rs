@@ -78,7 +78,7 @@ impl Proof {
             return result;
         }
         let calls = shared.calls();
-        shared.kept_rejection.call_once(|| {
+        shared.kept_key_warning.call_once(|| {
             warning(
                 calls.scope(),
                 "a rejected request keeps its idempotency key, so its retry does not run",
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overloaded_counts_only_as_the_error_itself() {
+    fn overloaded_is_detected_only_when_not_wrapped() {
         let overloaded = || BoxError::from(Overloaded::new());
         assert!(is_overloaded(&overloaded()));
         assert!(!is_overloaded(&BoxError::from("service overloaded")));

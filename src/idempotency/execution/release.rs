@@ -1,7 +1,7 @@
 //! Releases keys in the background, so that a request that never ran can be sent again.
 //!
 //! A release is retried until the store responds, however long its outage lasts. The work is
-//! bounded all the same: releases follow a [`Pace`], and
+//! bounded all the same: releases follow a [`UpdateBackoff`], and
 //! [`Permits::admits_claim`](super::Permits::admits_claim) stops new claims when many are waiting.
 
 use std::collections::HashMap;
@@ -18,24 +18,24 @@ use crate::sync::Lock;
 use crate::telemetry::{Metered as _, warning};
 use crate::time;
 
+use super::backoff::{UpdateBackoff, UpdateKind};
 use super::guard::SentClaim;
 use super::lease::fraction;
-use super::pace::{Pace, Updates};
 use super::permits::BackgroundPermit;
 
 /// The most claims that wait for their last release, at the ceiling.
-const WATCHERS: usize = 8192;
+const FINAL_RELEASES_MAX: usize = 8192;
 /// The most abandoned claims that are listed for one key. The earliest claim is the likeliest to
 /// hold the key, and clients make few attempts.
-const LISTED: usize = 4;
+const ABANDONED_PER_KEY_MAX: usize = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// The background releases of one layer.
 #[derive(Debug)]
 pub(in crate::idempotency) struct Releases {
-    pace: Pace,
-    watchers: Semaphore,
+    backoff: UpdateBackoff,
+    final_release_slots: Semaphore,
     /// The claims whose releases have not ended.
     abandoned: Lock<HashMap<StoreKey, Vec<Claim>>>,
 }
@@ -43,22 +43,22 @@ pub(in crate::idempotency) struct Releases {
 impl Releases {
     pub(in crate::idempotency) fn new() -> Self {
         Self {
-            pace: Pace::new(Updates::Releases),
-            watchers: Semaphore::new(WATCHERS),
+            backoff: UpdateBackoff::new(UpdateKind::Releases),
+            final_release_slots: Semaphore::new(FINAL_RELEASES_MAX),
             abandoned: Lock::default(),
         }
     }
 
-    fn list(&self, claim: &Claim) {
+    fn add_abandoned(&self, claim: &Claim) {
         let mut abandoned = self.abandoned.lock();
         let claims = abandoned.entry(claim.key).or_default();
-        if claims.len() < LISTED {
+        if claims.len() < ABANDONED_PER_KEY_MAX {
             claims.reserve_exact(1);
             claims.push(*claim);
         }
     }
 
-    fn unlist(&self, claim: &Claim) {
+    fn remove_abandoned(&self, claim: &Claim) {
         if let Entry::Occupied(mut claims) = self.abandoned.lock().entry(claim.key) {
             claims.get_mut().retain(|listed| listed != claim);
             if claims.get().is_empty() {
@@ -76,11 +76,11 @@ impl<T: Store> SentClaim<T> {
         may_arrive_late: bool,
         permit: BackgroundPermit<T>,
     ) {
-        self.shared.releases.list(&self.claim);
+        self.shared.releases.add_abandoned(&self.claim);
         let sent = Arc::clone(self);
         self.runtime.spawn(async move {
-            sent.release_for_good(may_arrive_late, permit).await;
-            sent.shared.releases.unlist(&sent.claim);
+            sent.send_releases(may_arrive_late, permit).await;
+            sent.shared.releases.remove_abandoned(&sent.claim);
         });
     }
 
@@ -102,17 +102,17 @@ impl<T: Store> SentClaim<T> {
     }
 
     /// Sends up to three releases: at once, after a third of the lease, and at the ceiling.
-    async fn release_for_good(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
-        let Some(first) = self.release_until_answered().await else {
+    async fn send_releases(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
+        let Some(first) = self.release_with_retries().await else {
             return;
         };
         if !may_arrive_late {
             return;
         }
         // Also if the first release found the claim, because the claim was sent twice.
-        let answered = time::now();
+        let responded_at = time::now();
         sleep(fraction(self.config.lease, 3)).await;
-        let Some(second) = self.release_until_answered().await else {
+        let Some(second) = self.release_with_retries().await else {
             return;
         };
         // A shutdown does not wait for a claim that has probably never arrived.
@@ -120,20 +120,20 @@ impl<T: Store> SentClaim<T> {
         if first == Fenced::Applied || second == Fenced::Applied {
             return;
         }
-        if let Ok(_watcher) = self.shared.releases.watchers.try_acquire() {
-            sleep(self.config.ceiling.saturating_sub(answered.elapsed())).await;
-            self.release_until_answered().await;
+        if let Ok(_slot) = self.shared.releases.final_release_slots.try_acquire() {
+            sleep(self.config.ceiling.saturating_sub(responded_at.elapsed())).await;
+            self.release_with_retries().await;
         }
     }
 
     /// Returns the response of the store to a release. Returns `None` if there is none before the
     /// key expires, or before the ceiling if the layer is draining.
-    async fn release_until_answered(&self) -> Option<Fenced> {
+    async fn release_with_retries(&self) -> Option<Fenced> {
         let Self { shared, config, .. } = self;
         let started = time::now();
         let mut backoff = Duration::ZERO;
         loop {
-            let turn = shared.releases.pace.turn().await;
+            let send_permit = shared.releases.backoff.acquire().await;
             let limit = if shared.permits.is_draining() {
                 config.ceiling
             } else {
@@ -142,16 +142,16 @@ impl<T: Store> SentClaim<T> {
             if started.elapsed() >= limit {
                 warning(
                     shared.calls().scope(),
-                    NOT_UPDATED,
+                    UPDATE_FAILED_MESSAGE,
                     format_args!("the store did not accept the release for {limit:?}"),
                 );
                 return None;
             }
             let release = || shared.store.release(&self.claim);
-            let response = turn.send(self, release).await;
+            let response = send_permit.send(self, release).await;
             // One key that always fails must not look like a series of outages.
             if response.is_ok() || backoff.is_zero() {
-                shared.observe(&response);
+                shared.record_store_response(&response);
             }
             if let Ok(response) = response {
                 return Some(response);
@@ -163,4 +163,4 @@ impl<T: Store> SentClaim<T> {
 }
 
 /// The message of the warning about a key that stays claimed.
-pub(super) const NOT_UPDATED: &str = "a key could not be finished or released";
+pub(super) const UPDATE_FAILED_MESSAGE: &str = "a key could not be finished or released";

@@ -13,9 +13,9 @@ use tower::Service;
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError};
 use crate::idempotency::capture::CaptureContext;
-use crate::idempotency::limit::{before, has_passed, too_late};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::Parts;
+use crate::idempotency::time_limit::{deadline_exceeded, has_passed, until_deadline};
 use crate::idempotency::{Capture, Disposition, Prepare, Store};
 use crate::sync::ShardedRef;
 use crate::telemetry::Counter;
@@ -240,7 +240,7 @@ where
                 return Poll::Ready(Err(RejectReason::temporary(Kind::NotReady).into()));
             }
             if has_passed(deadline) {
-                return Poll::Ready(Err(RejectReason::too_late().into()));
+                return Poll::Ready(Err(RejectReason::deadline_exceeded().into()));
             }
             if let Poll::Ready(ready) = inner.poll_ready(cx) {
                 return Poll::Ready(ready.map_err(CallError::Inner));
@@ -254,5 +254,7 @@ where
             changed.set(execution.changed());
         }
     });
-    before(deadline, ready).await.map_err(too_late)?
+    until_deadline(deadline, ready)
+        .await
+        .map_err(deadline_exceeded)?
 }

@@ -121,9 +121,9 @@ impl State {
     /// do not count, because they are demoted to make room.
     fn should_warn(&mut self, limits: Usage) -> bool {
         let exceeds_tenths = |tenths: usize| {
-            let part = |whole: usize| whole.saturating_mul(tenths) / 10;
+            let threshold = |whole: usize| whole.saturating_mul(tenths) / 10;
             let bytes = self.usage.keys.saturating_mul(KEY_BYTES);
-            self.usage.keys >= part(limits.keys) || bytes >= part(limits.bytes)
+            self.usage.keys >= threshold(limits.keys) || bytes >= threshold(limits.bytes)
         };
         if self.has_warned {
             // The lower threshold avoids a warning for each key that comes and goes.
@@ -230,15 +230,15 @@ impl Operation<'_> {
         }
         let limits = self.capacity.limits;
         let mut taken = self.capacity.taken.lock();
-        let has_room = taken.usage.shortage(usage, limits).is_none();
-        if has_room {
+        let fits = taken.usage.shortage(usage, limits).is_none();
+        if fits {
             taken.usage = taken.usage.plus(usage);
             self.should_warn |= usage.keys > 0 && taken.should_warn(limits);
             self.taken = self.taken.plus(usage);
         } else {
             self.rejected = usage;
         }
-        has_room
+        fits
     }
 
     /// Returns the current shortage for the usage that was rejected last, and how many bytes are

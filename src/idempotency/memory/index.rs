@@ -18,20 +18,20 @@ use crate::time::{self, Instant};
 pub(super) struct Index {
     expiries: BTreeSet<(Instant, StoreKey)>,
     /// The first of `expiries`, because every operation reads it.
-    soonest: Option<Instant>,
+    earliest_expiry: Option<Instant>,
     /// Finished keys that free memory when they are demoted.
     records: BTreeMap<u64, StoreKey>,
     /// Tombstones, and empty records such as those of acknowledged messages.
     empty: BTreeMap<u64, StoreKey>,
     tombstones: usize,
-    last_age: u64,
+    last_finish_order: u64,
 }
 
 /// The position of a key in the index.
 #[derive(Debug, Default)]
 pub(super) struct IndexPosition {
     expiry: Option<Instant>,
-    age: u64,
+    finish_order: u64,
 }
 
 impl Index {
@@ -52,7 +52,7 @@ impl Index {
     }
 
     /// Updates the expiry. A postponed expiry keeps its place and is checked again when it is
-    /// [`due`](Self::due). So renewals cost nothing here.
+    /// [`pop_due`](Self::pop_due). So renewals cost nothing here.
     fn update_expiry(
         &mut self,
         key: StoreKey,
@@ -69,25 +69,27 @@ impl Index {
         }
         if let Some(indexed) = position.expiry.take() {
             self.expiries.remove(&(indexed, key));
-            if self.soonest == Some(indexed) {
-                self.refresh_soonest();
+            if self.earliest_expiry == Some(indexed) {
+                self.refresh_earliest_expiry();
             }
         }
         if let Some(expires) = expires {
             self.expiries.insert((expires, key));
-            self.soonest = time::sooner(self.soonest, Some(expires));
+            self.earliest_expiry = time::sooner(self.earliest_expiry, Some(expires));
             position.expiry = Some(expires);
         }
     }
 
-    fn refresh_soonest(&mut self) {
-        self.soonest = self.expiries.first().map(|(at, _)| *at);
+    fn refresh_earliest_expiry(&mut self) {
+        self.earliest_expiry = self.expiries.first().map(|(at, _)| *at);
     }
 
     fn remove(&mut self, position: &IndexPosition, before: Footprint) {
         match before {
-            Footprint::Record(1..) => self.records.remove(&position.age),
-            Footprint::Record(0) | Footprint::Tombstone => self.empty.remove(&position.age),
+            Footprint::Record(1..) => self.records.remove(&position.finish_order),
+            Footprint::Record(0) | Footprint::Tombstone => {
+                self.empty.remove(&position.finish_order)
+            }
             Footprint::Nothing | Footprint::Claim => None,
         };
         if before == Footprint::Tombstone {
@@ -105,12 +107,14 @@ impl Index {
         let is_done = |footprint| matches!(footprint, Footprint::Record(_) | Footprint::Tombstone);
         // A demoted record keeps its age.
         if is_done(after) && !is_done(before) {
-            self.last_age = self.last_age.saturating_add(1);
-            position.age = self.last_age;
+            self.last_finish_order = self.last_finish_order.saturating_add(1);
+            position.finish_order = self.last_finish_order;
         }
         match after {
-            Footprint::Record(1..) => self.records.insert(position.age, key),
-            Footprint::Record(0) | Footprint::Tombstone => self.empty.insert(position.age, key),
+            Footprint::Record(1..) => self.records.insert(position.finish_order, key),
+            Footprint::Record(0) | Footprint::Tombstone => {
+                self.empty.insert(position.finish_order, key)
+            }
             Footprint::Nothing | Footprint::Claim => None,
         };
         if after == Footprint::Tombstone {
@@ -120,10 +124,10 @@ impl Index {
 
     /// Removes and returns the next key that is due by `now`. The caller must then call
     /// [`IndexPosition::clear_expiry`].
-    pub(super) fn due(&mut self, now: Instant) -> Option<StoreKey> {
-        self.soonest.filter(|at| *at <= now)?;
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<StoreKey> {
+        self.earliest_expiry.filter(|at| *at <= now)?;
         let due = self.expiries.pop_first().map(|(_, key)| key);
-        self.refresh_soonest();
+        self.refresh_earliest_expiry();
         due
     }
 
@@ -135,7 +139,10 @@ impl Index {
     /// Returns the key that was finished first, with or without a record.
     pub(super) fn oldest_done(&self) -> Option<StoreKey> {
         let fronts = [&self.records, &self.empty].map(BTreeMap::first_key_value);
-        let oldest = fronts.into_iter().flatten().min_by_key(|(age, _)| **age);
+        let oldest = fronts
+            .into_iter()
+            .flatten()
+            .min_by_key(|(finish_order, _)| **finish_order);
         oldest.map(|(_, key)| *key)
     }
 
@@ -174,9 +181,11 @@ impl Index {
                 other => panic!("marked and due: {other:?}"),
             }
             match entry.footprint() {
-                Footprint::Record(1..) => assert_eq!(self.records.get(&position.age), Some(key)),
+                Footprint::Record(1..) => {
+                    assert_eq!(self.records.get(&position.finish_order), Some(key))
+                }
                 Footprint::Record(0) | Footprint::Tombstone => {
-                    assert_eq!(self.empty.get(&position.age), Some(key));
+                    assert_eq!(self.empty.get(&position.finish_order), Some(key));
                 }
                 Footprint::Claim => continue,
                 Footprint::Nothing => panic!("nothing is kept"),
@@ -186,7 +195,7 @@ impl Index {
         }
         assert_eq!(expiries, self.expiries.len(), "expiries of no key");
         let first = self.expiries.first().map(|(at, _)| *at);
-        assert_eq!(self.soonest, first, "the soonest expiry");
+        assert_eq!(self.earliest_expiry, first, "the soonest expiry");
         assert_eq!((done, tombstones), (self.done(), self.tombstones()));
     }
 }

@@ -36,10 +36,10 @@ fn store(seed: u64, records: usize, bytes: usize) -> Arc<MemoryStore> {
     Arc::new(MemoryStore::with_rng(&Rng::seeded(seed), config).unwrap())
 }
 
-fn now<T>(answer: impl Future<Output = T>) -> T {
+fn expect_ready<T>(future: impl Future<Output = T>) -> T {
     let mut cx = Context::from_waker(Waker::noop());
-    match pin!(answer).poll(&mut cx) {
-        std::task::Poll::Ready(answer) => answer,
+    match pin!(future).poll(&mut cx) {
+        std::task::Poll::Ready(output) => output,
         std::task::Poll::Pending => panic!("an operation of the memory store is pending"),
     }
 }
@@ -57,9 +57,9 @@ impl Wake for NotifyWaker {
 /// Claims until the key is acquired or done. Loom fails the test if this waits indefinitely.
 fn claim_until_decided(store: &MemoryStore, claim: &Claim) -> Claimed {
     loop {
-        let Ok(answer) = now(store.claim(claim));
-        if !matches!(answer, Claimed::InFlight { .. }) {
-            return answer;
+        let Ok(response) = expect_ready(store.claim(claim));
+        if !matches!(response, Claimed::InFlight { .. }) {
+            return response;
         }
         // Like `changed`, without its timer.
         if let Some((listener, notified)) =
@@ -86,13 +86,13 @@ fn claim_until_decided(store: &MemoryStore, claim: &Claim) -> Claimed {
 fn loom_waiter_is_notified_of_a_finish() {
     loom::model(|| {
         let store = store(1, 10, 1 << 20);
-        assert_eq!(now(store.claim(&claim(1, 1))), Ok(ACQUIRED));
+        assert_eq!(expect_ready(store.claim(&claim(1, 1))), Ok(ACQUIRED));
         let waits = {
             let store = Arc::clone(&store);
             thread::spawn(move || claim_until_decided(&store, &claim(1, 2)))
         };
         let result = Stored::Record(Bytes::from_static(b"result"));
-        let finished = now(store.finish(&claim(1, 1), result.clone()));
+        let finished = expect_ready(store.finish(&claim(1, 1), result.clone()));
         assert_eq!(finished, Ok(Fenced::Applied));
         assert_eq!(waits.join().unwrap(), Claimed::Done(result));
         assert_eq!(store.audit()[0], 0, "a notifier is left");
@@ -100,19 +100,22 @@ fn loom_waiter_is_notified_of_a_finish() {
 }
 
 #[test]
-fn loom_released_key_passes_to_both_waiters() {
+fn loom_both_waiters_acquire_a_released_key_in_turn() {
     loom::model(|| {
         let store = store(1, 10, 1 << 20);
-        assert_eq!(now(store.claim(&claim(1, 1))), Ok(ACQUIRED));
+        assert_eq!(expect_ready(store.claim(&claim(1, 1))), Ok(ACQUIRED));
         let threads = [2, 3].map(|owner| {
             let store = Arc::clone(&store);
             thread::spawn(move || {
                 assert_eq!(claim_until_decided(&store, &claim(1, owner)), ACQUIRED);
-                let released = now(store.release(&claim(1, owner)));
+                let released = expect_ready(store.release(&claim(1, owner)));
                 assert_eq!(released, Ok(Fenced::Applied));
             })
         });
-        assert_eq!(now(store.release(&claim(1, 1))), Ok(Fenced::Applied));
+        assert_eq!(
+            expect_ready(store.release(&claim(1, 1))),
+            Ok(Fenced::Applied)
+        );
         for thread in threads {
             thread.join().unwrap();
         }
@@ -122,20 +125,20 @@ fn loom_released_key_passes_to_both_waiters() {
 
 #[test]
 fn loom_shards_share_capacity_without_exceeding_it() {
-    let homes = StdArc::new(std::sync::Mutex::new([0, 0]));
+    let placement_counts = StdArc::new(std::sync::Mutex::new([0, 0]));
     for seed in 0..4 {
-        let homes = StdArc::clone(&homes);
+        let placement_counts = StdArc::clone(&placement_counts);
         loom::model(move || {
             // The capacity is enough for either record, but not for both.
             let store = store(seed, 2048, 2048 * KEY_BYTES);
             let [a, b] = [1, 2].map(|key| std::ptr::from_ref(store.shard_of(&claim(key, 1))));
-            homes.lock().unwrap()[usize::from(a == b)] += 1;
+            placement_counts.lock().unwrap()[usize::from(a == b)] += 1;
             let threads = [1, 2].map(|key| {
                 let store = Arc::clone(&store);
                 thread::spawn(move || {
-                    assert_eq!(now(store.claim(&claim(key, 1))), Ok(ACQUIRED));
+                    assert_eq!(expect_ready(store.claim(&claim(key, 1))), Ok(ACQUIRED));
                     let result = Stored::Record(Bytes::from(vec![0; 2046 * KEY_BYTES]));
-                    let finished = now(store.finish(&claim(key, 1), result));
+                    let finished = expect_ready(store.finish(&claim(key, 1), result));
                     assert_eq!(finished, Ok(Fenced::Applied));
                 })
             });
@@ -147,7 +150,7 @@ fn loom_shards_share_capacity_without_exceeding_it() {
             assert_eq!((seen.done(), seen.tombstones()), (2, 1));
         });
     }
-    let [apart, together] = *homes.lock().unwrap();
+    let [apart, together] = *placement_counts.lock().unwrap();
     assert!(
         apart > 0 && together > 0,
         "{apart} apart, {together} together"
@@ -162,11 +165,11 @@ fn loom_one_of_two_concurrent_claims_wins() {
             let threads = [0, 1].map(|at: usize| {
                 let store = Arc::clone(&store);
                 let owner = u128::from(at == 1);
-                thread::spawn(move || now(store.claim(&claim(keys[at], owner))).unwrap())
+                thread::spawn(move || expect_ready(store.claim(&claim(keys[at], owner))).unwrap())
             });
-            let answers = threads.map(|thread| thread.join().unwrap());
-            let won = answers.iter().filter(|answer| **answer == ACQUIRED);
-            assert_eq!(won.count(), 1, "{answers:?}");
+            let responses = threads.map(|thread| thread.join().unwrap());
+            let won = responses.iter().filter(|response| **response == ACQUIRED);
+            assert_eq!(won.count(), 1, "{responses:?}");
             assert_eq!(store.audit()[1], 1);
         });
     }

@@ -16,7 +16,7 @@ use super::hash::KeyHashBuilder;
 use super::index::{Index, IndexPosition};
 
 /// How many operations of a shard pass before it cleans up another shard.
-const VISIT_INTERVAL: usize = 8;
+const SWEEP_OTHER_INTERVAL: usize = 8;
 
 /// A map shrinks if it uses less than an eighth of its capacity and the capacity is larger than
 /// this.
@@ -98,7 +98,8 @@ impl Shard {
             return self.add(claim.key, operation, record, finish);
         }
         // A finish that stores nothing needs no room, and must not demote another record.
-        if indexed.entry.unchanged_finish(claim).is_none() && !operation.take(Usage::record(record))
+        if indexed.entry.noop_finish_response(claim).is_none()
+            && !operation.take(Usage::record(record))
         {
             return None;
         }
@@ -128,16 +129,16 @@ impl Shard {
         known.is_some()
     }
 
-    /// Checks at most `most` due keys and forgets the expired ones. Returns the number of checked
+    /// Checks at most `max_keys` due keys and forgets the expired ones. Returns the number of checked
     /// keys.
     pub(super) fn sweep(
         &mut self,
         now: Instant,
-        most: usize,
+        max_keys: usize,
         operation: &mut Operation<'_>,
     ) -> usize {
-        let due = (0..most).map_while(|_| {
-            let key = self.index.due(now)?;
+        let due = (0..max_keys).map_while(|_| {
+            let key = self.index.pop_due(now)?;
             if let Some(indexed) = self.entries.get_mut(&key) {
                 indexed.position.clear_expiry();
             }
@@ -193,10 +194,10 @@ impl Shard {
 
     /// Counts an operation. Sometimes returns the distance to another shard that is due for
     /// cleanup, so that keys expire even in shards that are not used.
-    pub(super) fn next_visit(&mut self) -> Option<usize> {
+    pub(super) fn next_sweep_offset(&mut self) -> Option<usize> {
         self.operations = self.operations.wrapping_add(1);
-        let is_time = self.operations % VISIT_INTERVAL == 0;
-        is_time.then_some(self.operations / VISIT_INTERVAL)
+        let is_time = self.operations % SWEEP_OTHER_INTERVAL == 0;
+        is_time.then_some(self.operations / SWEEP_OTHER_INTERVAL)
     }
 
     /// Returns the numbers of claimed keys, finished keys, and tombstones among the finished ones.
@@ -215,17 +216,17 @@ impl Shard {
         operation: &mut Operation<'_>,
         change: impl FnOnce(&mut Entry) -> T,
     ) -> Option<T> {
-        let hash_map::Entry::Occupied(mut place) = self.entries.entry(*key) else {
+        let hash_map::Entry::Occupied(mut occupied) = self.entries.entry(*key) else {
             return None;
         };
-        let IndexedEntry { entry, position } = place.get_mut();
+        let IndexedEntry { entry, position } = occupied.get_mut();
         let before = entry.footprint();
         let result = (!entry.expire(now)).then(|| change(entry));
         let after = entry.footprint();
         self.index.update(*key, position, before, entry);
-        let is_free = entry.lease_left(now).is_none();
+        let has_no_lease = entry.lease_left(now).is_none();
         if after == Footprint::Nothing {
-            place.remove();
+            occupied.remove();
             operation.free(Usage::KEY.plus(Usage::record(before.bytes())));
             shrink(&mut self.entries);
         } else {
@@ -233,7 +234,7 @@ impl Shard {
             let shrunk = before.bytes().saturating_sub(after.bytes());
             operation.free(Usage::record(shrunk));
         }
-        if is_free && !self.notifiers.is_empty() {
+        if has_no_lease && !self.notifiers.is_empty() {
             operation.notify_at_end(self.notifiers.remove(key));
         }
         result

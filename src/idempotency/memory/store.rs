@@ -23,7 +23,7 @@ use super::{MemorySnapshot, MemoryStoreConfig};
 
 /// The fewest keys for which a shard is worthwhile. A store with small limits has a single shard,
 /// which demotes records strictly by age.
-const SHARD_KEYS: usize = 1024;
+const SHARD_KEYS_MIN: usize = 1024;
 const SHARDS_MAX: usize = 64;
 
 /// How many due keys an operation checks for expiry, in its own shard and in another shard when
@@ -35,7 +35,7 @@ const SWEEP_BATCH: usize = 256;
 
 /// How often room is made for one key. A second attempt is needed only if other operations take the
 /// room.
-const TRIES: usize = 4;
+const CAPACITY_ATTEMPTS_MAX: usize = 4;
 
 /// The most records that are demoted, or keys that are forgotten, for one new record. A result that
 /// needs more is kept as a tombstone. This bounds the work of one call, and the number of other
@@ -155,7 +155,7 @@ fn shards(config: &MemoryStoreConfig) -> usize {
     let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let wanted = processors.saturating_mul(4).next_power_of_two();
     let keys = config.records.min(config.bytes / KEY_BYTES);
-    let useful = (keys / SHARD_KEYS).checked_ilog2();
+    let useful = (keys / SHARD_KEYS_MIN).checked_ilog2();
     let useful = useful.and_then(|power| 1_usize.checked_shl(power));
     wanted.min(SHARDS_MAX).min(useful.unwrap_or(1))
 }
@@ -186,22 +186,22 @@ impl DemotionBudget {
 
 impl Shared {
     /// Runs an operation on the shard of `key`, and cleans up another shard when that is due.
-    fn act<T>(
+    fn with_shard<T>(
         &self,
         key: &StoreKey,
         now: Instant,
         operation: &mut Operation<'_>,
-        act: impl FnOnce(&mut Shard, &mut Operation<'_>) -> T,
+        action: impl FnOnce(&mut Shard, &mut Operation<'_>) -> T,
     ) -> T {
         let shard_index = self.shard_index(key);
         let mut shard = self.shard(shard_index).lock();
         let _ = shard.sweep(now, SWEEP_OWN, operation);
-        let result = act(&mut shard, operation);
-        let next_visit = shard.next_visit();
+        let result = action(&mut shard, operation);
+        let next_sweep_offset = shard.next_sweep_offset();
         drop(shard);
-        if let Some(distance) = next_visit {
+        if let Some(offset) = next_sweep_offset {
             // A locked shard is in use, so it cleans up itself.
-            if let Some(mut other) = self.shard(shard_index.wrapping_add(distance)).try_lock() {
+            if let Some(mut other) = self.shard(shard_index.wrapping_add(offset)).try_lock() {
                 let _ = other.sweep(now, SWEEP_OTHER, operation);
             }
         }
@@ -225,28 +225,28 @@ impl Shared {
     }
 
     /// Runs an operation until there is room for its data, or until no room can be made.
-    fn act_with_capacity<T>(
+    fn with_shard_and_capacity<T>(
         &self,
         key: &StoreKey,
         now: Instant,
         may_evict: bool,
-        mut act: impl FnMut(&mut Shard, &mut Operation<'_>) -> Option<T>,
+        mut action: impl FnMut(&mut Shard, &mut Operation<'_>) -> Option<T>,
     ) -> Option<T> {
         let mut operation = self.capacity.start_operation();
-        let mut from = self.shard_index(key);
+        let mut first_shard = self.shard_index(key);
         let mut budget = DemotionBudget::default();
-        for _ in 0..TRIES {
-            if let Some(result) = self.act(key, now, &mut operation, &mut act) {
+        for _ in 0..CAPACITY_ATTEMPTS_MAX {
+            if let Some(result) = self.with_shard(key, now, &mut operation, &mut action) {
                 return Some(result);
             }
             while let Some((shortage, missing)) = operation.shortage() {
                 let has_freed = budget.allows_step(missing)
-                    && (self.make_room(from, now, &mut operation, shortage)
-                        || (may_evict && self.evict(from, now, &mut operation)));
+                    && (self.free_capacity(first_shard, now, &mut operation, shortage)
+                        || (may_evict && self.evict(first_shard, now, &mut operation)));
                 if !has_freed {
                     return None;
                 }
-                from = from.wrapping_add(1);
+                first_shard = first_shard.wrapping_add(1);
             }
         }
         None
@@ -257,50 +257,51 @@ impl Shared {
     ///
     /// Keys are spread evenly over the shards, so the order of the shards matters little. The
     /// oldest record of a shard is about the oldest of all.
-    fn make_room(
+    fn free_capacity(
         &self,
-        from: usize,
+        first_shard: usize,
         now: Instant,
         operation: &mut Operation<'_>,
         shortage: Shortage,
     ) -> bool {
-        self.any(from, |shard| {
+        self.any_shard(first_shard, |shard| {
             shard.sweep(now, SWEEP_BATCH, operation) > 0
                 || (shortage == Shortage::Records && shard.demote(now, operation))
         })
     }
 
-    fn evict(&self, from: usize, now: Instant, operation: &mut Operation<'_>) -> bool {
-        self.any(from, |shard| shard.evict(now, operation))
+    fn evict(&self, first_shard: usize, now: Instant, operation: &mut Operation<'_>) -> bool {
+        self.any_shard(first_shard, |shard| shard.evict(now, operation))
     }
 
-    /// Returns true if `act` succeeds on one of the shards. They are tried in turn, with one lock
+    /// Returns true if `action` succeeds on one of the shards. They are tried in turn, with one lock
     /// at a time.
-    fn any(&self, from: usize, mut act: impl FnMut(&mut Shard) -> bool) -> bool {
+    fn any_shard(&self, first_shard: usize, mut action: impl FnMut(&mut Shard) -> bool) -> bool {
         let all = 0..self.shards.len();
-        all.map(|step| self.shard(from.wrapping_add(step)))
-            .any(|shard| act(&mut shard.lock()))
+        all.map(|step| self.shard(first_shard.wrapping_add(step)))
+            .any(|shard| action(&mut shard.lock()))
     }
 }
 
 impl MemoryStore {
-    fn act<T>(
+    fn with_shard<T>(
         &self,
         key: &StoreKey,
-        act: impl FnOnce(&mut Shard, Instant, &mut Operation<'_>) -> T,
+        action: impl FnOnce(&mut Shard, Instant, &mut Operation<'_>) -> T,
     ) -> T {
         let now = time::now();
         let mut operation = self.shared.capacity.start_operation();
-        let act = |shard: &mut Shard, operation: &mut Operation<'_>| act(shard, now, operation);
-        self.shared.act(key, now, &mut operation, act)
+        let action =
+            |shard: &mut Shard, operation: &mut Operation<'_>| action(shard, now, operation);
+        self.shared.with_shard(key, now, &mut operation, action)
     }
 
     fn claim_now(&self, claim: &Claim) -> Claimed {
         let now = time::now();
-        let act =
+        let action =
             |shard: &mut Shard, operation: &mut Operation<'_>| shard.claim(claim, now, operation);
         let shared = &self.shared;
-        let reply = shared.act_with_capacity(&claim.key, now, shared.evict_oldest, act);
+        let reply = shared.with_shard_and_capacity(&claim.key, now, shared.evict_oldest, action);
         reply.unwrap_or(Claimed::Full)
     }
 
@@ -308,10 +309,10 @@ impl MemoryStore {
         let now = time::now();
         let shared = &self.shared;
         let finish = |result: &Stored, may_evict| {
-            let act = |shard: &mut Shard, operation: &mut Operation<'_>| {
+            let action = |shard: &mut Shard, operation: &mut Operation<'_>| {
                 shard.finish(claim, result, now, operation)
             };
-            shared.act_with_capacity(&claim.key, now, may_evict, act)
+            shared.with_shard_and_capacity(&claim.key, now, may_evict, action)
         };
         let tombstone = match result {
             Stored::Tombstone(_) => result,
@@ -337,7 +338,7 @@ impl Store for MemoryStore {
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Fenced, Infallible> {
-        Ok(self.act(&claim.key, |shard, now, operation| {
+        Ok(self.with_shard(&claim.key, |shard, now, operation| {
             shard.renew(claim, now, operation)
         }))
     }
@@ -347,7 +348,7 @@ impl Store for MemoryStore {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Fenced, Infallible> {
-        Ok(self.act(&claim.key, |shard, now, operation| {
+        Ok(self.with_shard(&claim.key, |shard, now, operation| {
             shard.release(claim, now, operation)
         }))
     }
@@ -367,7 +368,7 @@ impl Store for MemoryStore {
     }
 
     async fn purge(&self, key: &StoreKey) -> Result<bool, Infallible> {
-        Ok(self.act(key, |shard, now, operation| {
+        Ok(self.with_shard(key, |shard, now, operation| {
             shard.purge(key, now, operation)
         }))
     }

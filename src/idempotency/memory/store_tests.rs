@@ -41,44 +41,45 @@ fn store(config: MemoryStoreConfig) -> MemoryStore {
 }
 
 /// Returns the output of a future that is ready at once.
-fn now<T>(answer: impl Future<Output = T>) -> T {
-    match pin!(answer).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(answer) => answer,
+fn expect_ready<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => output,
         Poll::Pending => panic!("an operation of the memory store is pending"),
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn counts_and_index_match_content_after_random_steps() {
-    let one = std::env::var("MAINSTAY_SEED").ok();
-    let one = one.map(|seed| seed.parse::<u64>().expect("MAINSTAY_SEED is a number"));
-    for seed in one.map_or(0..200, |seed| seed..seed + 1) {
+    let fixed_seed = std::env::var("MAINSTAY_SEED").ok();
+    let fixed_seed = fixed_seed.map(|seed| seed.parse::<u64>().expect("MAINSTAY_SEED is a number"));
+    for seed in fixed_seed.map_or(0..200, |seed| seed..seed + 1) {
         println!("seed {seed}");
         let rng = Rng::seeded(seed);
-        let draw = |below: u64| (rng.bits() >> 16) % below;
-        let records = [1, 3, 20, 5000][usize::try_from(draw(4)).unwrap()];
+        let random_below = |below: u64| (rng.bits() >> 16) % below;
+        let records = [1, 3, 20, 5000][usize::try_from(random_below(4)).unwrap()];
         let config = MemoryStoreConfig::default().records(records);
-        let store = store(config.bytes(12_000).evict_oldest(draw(2) == 0));
+        let store = store(config.bytes(12_000).evict_oldest(random_below(2) == 0));
         for _ in 0..300 {
             let claim = Claim {
-                owner: Owner::from_number(u128::from(draw(3))),
-                retention: SECOND.saturating_mul([0, 1, 5, 20][usize::try_from(draw(4)).unwrap()]),
-                ..claim(draw(30))
+                owner: Owner::from_number(u128::from(random_below(3))),
+                retention: SECOND
+                    .saturating_mul([0, 1, 5, 20][usize::try_from(random_below(4)).unwrap()]),
+                ..claim(random_below(30))
             };
-            match draw(8) {
-                0..3 => _ = now(store.claim(&claim)),
-                3 => _ = now(store.renew(&claim)),
+            match random_below(8) {
+                0..3 => _ = expect_ready(store.claim(&claim)),
+                3 => _ = expect_ready(store.renew(&claim)),
                 4 => {
-                    let bytes = vec![0; usize::try_from(draw(3000)).unwrap()];
+                    let bytes = vec![0; usize::try_from(random_below(3000)).unwrap()];
                     let result = Stored::Record(Bytes::from(bytes));
-                    _ = now(store.finish(&claim, result));
+                    _ = expect_ready(store.finish(&claim, result));
                 }
                 5 => {
                     let result = Stored::Tombstone(Tombstone::ByHandler);
-                    _ = now(store.finish(&claim, result));
+                    _ = expect_ready(store.finish(&claim, result));
                 }
-                6 if draw(2) == 0 => _ = now(store.purge(&claim.key)),
-                6 => _ = now(store.release(&claim)),
+                6 if random_below(2) == 0 => _ = expect_ready(store.purge(&claim.key)),
+                6 => _ = expect_ready(store.release(&claim)),
                 _ => tokio::time::advance(SECOND.mul_f64(0.5)).await,
             }
             let [notifiers, kept, _] = store.audit();
@@ -105,38 +106,47 @@ async fn expired_key_is_unknown_before_it_is_swept() {
             let store = store(MemoryStoreConfig::default().records(100));
             assert_eq!(store.shards(), 1);
             for key in 0..=19 {
-                assert!(now(store.claim(&claim(key))).is_ok());
+                assert!(expect_ready(store.claim(&claim(key))).is_ok());
                 if let Some(ended) = &ended {
-                    assert!(now(store.finish(&claim(key), ended.clone())).is_ok());
+                    assert!(expect_ready(store.finish(&claim(key), ended.clone())).is_ok());
                 }
             }
             store
         };
-        for by in [last, other] {
+        for caller_claim in [last, other] {
             let stores = [full(), full(), full(), full(), full()];
             tokio::time::advance(10 * SECOND).await;
             let [claimed, finished, renewed, released, purged] = &stores;
             let new = Claimed::Acquired { attempt: 1 };
-            assert_eq!(now(claimed.claim(&by)), Ok(new));
-            assert_eq!(now(finished.finish(&by, record())), Ok(Fenced::Applied));
-            assert_eq!(now(renewed.renew(&by)), Ok(Fenced::Gone));
-            assert_eq!(now(released.release(&by)), Ok(Fenced::Gone));
-            assert_eq!(now(purged.purge(&by.key)), Ok(false));
+            assert_eq!(expect_ready(claimed.claim(&caller_claim)), Ok(new));
+            assert_eq!(
+                expect_ready(finished.finish(&caller_claim, record())),
+                Ok(Fenced::Applied)
+            );
+            assert_eq!(expect_ready(renewed.renew(&caller_claim)), Ok(Fenced::Gone));
+            assert_eq!(
+                expect_ready(released.release(&caller_claim)),
+                Ok(Fenced::Gone)
+            );
+            assert_eq!(expect_ready(purged.purge(&caller_claim.key)), Ok(false));
             let kept = stores.each_ref().map(|store| store.audit()[1]);
             assert_eq!(kept, [16, 16, 15, 15, 15]);
-            assert_eq!(now(finished.claim(&last)), Ok(Claimed::Done(record())));
+            assert_eq!(
+                expect_ready(finished.claim(&last)),
+                Ok(Claimed::Done(record()))
+            );
             assert_eq!(finished.snapshot().bytes(), KEY_BYTES + 1000);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn memory_is_freed_while_one_other_key_is_used() {
+async fn calls_for_one_key_free_expired_keys_in_all_shards() {
     let store = store(MemoryStoreConfig::default());
     for key in 1..=20_000 {
-        assert!(now(store.claim(&claim(key))).is_ok());
+        assert!(expect_ready(store.claim(&claim(key))).is_ok());
         let result = Stored::Tombstone(Tombstone::ByHandler);
-        assert!(now(store.finish(&claim(key), result)).is_ok());
+        assert!(expect_ready(store.finish(&claim(key), result)).is_ok());
     }
     let [_, kept, space] = store.audit();
     assert!(kept == 20_000 && space >= kept, "{space}");
@@ -144,7 +154,7 @@ async fn memory_is_freed_while_one_other_key_is_used() {
     // Each operation checks four keys of its own shard, and on average four of other shards.
     let operations = 20_000;
     for _ in 0..operations {
-        assert!(now(store.claim(&claim(0))).is_ok());
+        assert!(expect_ready(store.claim(&claim(0))).is_ok());
     }
     let [_, kept, space] = store.audit();
     assert_eq!(kept, 1, "of {} shards", store.shards());
@@ -155,11 +165,11 @@ async fn memory_is_freed_while_one_other_key_is_used() {
 async fn expired_keys_are_swept_faster_than_keys_are_added() {
     let store = store(MemoryStoreConfig::default().records(4096));
     for key in 0..2000 {
-        assert!(now(store.claim(&claim(key))).is_ok());
+        assert!(expect_ready(store.claim(&claim(key))).is_ok());
     }
     tokio::time::advance(10 * SECOND).await;
     for key in 2000..2400 {
-        assert!(now(store.claim(&claim(key))).is_ok());
+        assert!(expect_ready(store.claim(&claim(key))).is_ok());
     }
     assert_eq!(store.audit()[1], 400);
 }
@@ -167,13 +177,13 @@ async fn expired_keys_are_swept_faster_than_keys_are_added() {
 #[tokio::test(start_paused = true)]
 async fn repeated_renewals_do_not_grow_the_index() {
     let store = store(MemoryStoreConfig::default().records(10));
-    assert!(now(store.claim(&claim(1))).is_ok());
+    assert!(expect_ready(store.claim(&claim(1))).is_ok());
     for _ in 0..1000 {
-        assert!(now(store.renew(&claim(1))).is_ok());
-        assert!(now(store.claim(&claim(1))).is_ok());
+        assert!(expect_ready(store.renew(&claim(1))).is_ok());
+        assert!(expect_ready(store.claim(&claim(1))).is_ok());
         tokio::time::advance(SECOND.mul_f64(0.9)).await;
         let in_flight = matches!(
-            now(store.claim(&Claim {
+            expect_ready(store.claim(&Claim {
                 owner: Owner::from_number(9),
                 ..claim(1)
             })),
@@ -185,10 +195,10 @@ async fn repeated_renewals_do_not_grow_the_index() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn listeners_share_one_notifier_that_the_last_removes() {
+async fn shared_notifier_is_removed_with_its_last_listener() {
     let store = store(MemoryStoreConfig::default());
-    assert!(now(store.claim(&claim(1))).is_ok());
-    assert!(now(store.claim(&claim(2))).is_ok());
+    assert!(expect_ready(store.claim(&claim(1))).is_ok());
+    assert!(expect_ready(store.claim(&claim(2))).is_ok());
     let mut cx = Context::from_waker(Waker::noop());
     {
         let first = claim(1).key;
@@ -213,19 +223,19 @@ async fn listeners_share_one_notifier_that_the_last_removes() {
     {
         let key = claim(1).key;
         let mut wait = Box::pin(store.changed(&key, SECOND));
-        let mut twin = Box::pin(store.changed(&key, SECOND));
+        let mut second_wait = Box::pin(store.changed(&key, SECOND));
         assert!(wait.as_mut().poll(&mut cx).is_pending());
-        assert!(twin.as_mut().poll(&mut cx).is_pending());
-        assert!(now(store.release(&claim(1))).is_ok());
+        assert!(second_wait.as_mut().poll(&mut cx).is_pending());
+        assert!(expect_ready(store.release(&claim(1))).is_ok());
         assert_eq!(store.audit()[0], 0); // notified and removed
         // The same key is claimed and waited for again, before the first waiter is polled.
-        assert!(now(store.claim(&claim(1))).is_ok());
+        assert!(expect_ready(store.claim(&claim(1))).is_ok());
         let mut next = Box::pin(store.changed(&key, SECOND));
         assert!(next.as_mut().poll(&mut cx).is_pending());
         assert!(wait.as_mut().poll(&mut cx).is_ready());
         drop(wait);
-        assert!(twin.as_mut().poll(&mut cx).is_ready());
-        drop(twin);
+        assert!(second_wait.as_mut().poll(&mut cx).is_ready());
+        drop(second_wait);
         assert_eq!(store.audit()[0], 1); // the new notifier stays
         assert!(next.as_mut().poll(&mut cx).is_pending());
         tokio::time::advance(SECOND).await;
@@ -235,16 +245,16 @@ async fn listeners_share_one_notifier_that_the_last_removes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leaving_listeners_keep_the_notifier_of_a_new_claim() {
+async fn dropping_old_listeners_keeps_a_newer_notifier() {
     let store = store(MemoryStoreConfig::default());
     let listener = || {
         let shard = store.shard_of(&claim(1));
         KeyListener::new(shard, claim(1).key, time::now()).unwrap()
     };
-    assert!(now(store.claim(&claim(1))).is_ok());
+    assert!(expect_ready(store.claim(&claim(1))).is_ok());
     let ((first, first_notified), (second, second_notified)) = (listener(), listener());
-    assert!(now(store.release(&claim(1))).is_ok());
-    assert!(now(store.claim(&claim(1))).is_ok());
+    assert!(expect_ready(store.release(&claim(1))).is_ok());
+    assert!(expect_ready(store.claim(&claim(1))).is_ok());
     let (third, third_notified) = listener();
     // Both were notified, and neither has left.
     drop((first_notified, second_notified));

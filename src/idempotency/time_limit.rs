@@ -19,16 +19,16 @@ pub(super) fn has_passed(deadline: Deadline) -> bool {
 
 /// Returns the output of `work`, which is dropped at the caller's deadline. It is not async, so
 /// that the caller's future holds `work` only once.
-pub(super) fn before<W: Future>(
+pub(super) fn until_deadline<W: Future>(
     deadline: Deadline,
     work: W,
 ) -> TimeLimited<W, impl FnOnce() -> Option<Instant>> {
     TimeLimited::new(work, move || deadline.instant())
 }
 
-/// Converts the error of [`before`].
-pub(super) fn too_late(_: TimeUp) -> RejectReason {
-    RejectReason::too_late()
+/// Converts the error of [`until_deadline`].
+pub(super) fn deadline_exceeded(_: TimeUp) -> RejectReason {
+    RejectReason::deadline_exceeded()
 }
 
 /// A future with a time limit. `ends` is called when the future is first pending; `None` is no

@@ -6,7 +6,7 @@ use crate::idempotency::{Claim, Claimed, Fenced, Store};
 
 use super::Report;
 use super::subject::{
-    CaseResult, RETENTION, Subject, acquired, other_owner, other_request, result, step,
+    CaseResult, RETENTION, Subject, acquired, failed_step, other_owner, other_request, result,
 };
 
 /// Runs the cases for an empty store that has room for exactly `keys` keys.
@@ -18,7 +18,7 @@ pub async fn check_room<S: Store>(store: S, keys: usize, unit: Duration) -> Resu
     let mut report = Report::empty();
     let result = claimed_key_is_never_dropped_for_room(&subject, keys).await;
     report.record("claimed_key_is_never_dropped_for_room", result);
-    subject.pass(RETENTION + 1).await;
+    subject.wait_units(RETENTION + 1).await;
     let result = finished_key_is_never_dropped_for_room(&subject, keys).await;
     report.record("finished_key_is_never_dropped_for_room", result);
     report.into_result()
@@ -31,24 +31,32 @@ async fn claimed_key_is_never_dropped_for_room<S: Store>(
 ) -> CaseResult {
     let claims = fill(subject, keys).await?;
     for _ in 0..3 {
-        subject.claims(&subject.first(), Claimed::Full).await?;
+        subject
+            .expect_claim(&subject.new_claim(), Claimed::Full)
+            .await?;
     }
-    let missing = subject.first();
-    subject.finishes(&missing, result(), Fenced::Gone).await?;
+    let missing = subject.new_claim();
+    subject
+        .expect_finish(&missing, result(), Fenced::Gone)
+        .await?;
     for claim in &claims {
-        subject.is_in_flight(&other_owner(claim)).await?;
-        subject.claims(claim, acquired(1)).await?;
+        subject.expect_in_flight(&other_owner(claim)).await?;
+        subject.expect_claim(claim, acquired(1)).await?;
     }
     // A release makes room for exactly one other key.
     let Some((first, others)) = claims.split_first() else {
         return Ok(());
     };
-    subject.releases(first, Fenced::Applied).await?;
-    let next = subject.first();
-    subject.claims(&next, acquired(1)).await?;
-    subject.claims(&subject.first(), Claimed::Full).await?;
+    subject.expect_release(first, Fenced::Applied).await?;
+    let next = subject.new_claim();
+    subject.expect_claim(&next, acquired(1)).await?;
+    subject
+        .expect_claim(&subject.new_claim(), Claimed::Full)
+        .await?;
     for claim in others.iter().chain([&next]) {
-        subject.finishes(claim, result(), Fenced::Applied).await?;
+        subject
+            .expect_finish(claim, result(), Fenced::Applied)
+            .await?;
     }
     Ok(())
 }
@@ -60,19 +68,23 @@ async fn finished_key_is_never_dropped_for_room<S: Store>(
 ) -> CaseResult {
     let claims = fill(subject, keys).await?;
     for claim in &claims {
-        subject.finishes(claim, result(), Fenced::Applied).await?;
+        subject
+            .expect_finish(claim, result(), Fenced::Applied)
+            .await?;
     }
-    subject.claims(&subject.first(), Claimed::Full).await?;
+    subject
+        .expect_claim(&subject.new_claim(), Claimed::Full)
+        .await?;
     for claim in &claims {
         subject
-            .claims(&other_request(claim), Claimed::Mismatch)
+            .expect_claim(&other_request(claim), Claimed::Mismatch)
             .await?;
-        let answer = subject.claim(&other_owner(claim)).await?;
-        if !matches!(answer, Claimed::Done(_)) {
-            return Err(step("claim", "Done", format!("{answer:?}")));
+        let response = subject.claim(&other_owner(claim)).await?;
+        if !matches!(response, Claimed::Done(_)) {
+            return Err(failed_step("claim", "Done", format!("{response:?}")));
         }
     }
-    subject.pass(RETENTION + 1).await;
+    subject.wait_units(RETENTION + 1).await;
     fill(subject, keys).await?;
     Ok(())
 }

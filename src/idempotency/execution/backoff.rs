@@ -16,16 +16,16 @@ use super::guard::SentClaim;
 use super::lease::fraction;
 
 /// The most releases that are sent at once.
-const SENDERS: usize = 8;
+const CONCURRENT_RELEASES_MAX: usize = 8;
 /// The pause after a slow update. It doubles with each failure, up to the second value.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The pace of one kind of updates.
 #[derive(Debug)]
-pub(in crate::idempotency) struct Pace {
-    kind: Updates,
-    senders: Semaphore,
+pub(in crate::idempotency) struct UpdateBackoff {
+    kind: UpdateKind,
+    slots: Semaphore,
     /// Zero while the store responds quickly.
     pause: Lock<Duration>,
     /// The end of the last pause. The only update that is under way holds this.
@@ -33,20 +33,20 @@ pub(in crate::idempotency) struct Pace {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::idempotency) enum Updates {
+pub(in crate::idempotency) enum UpdateKind {
     Results,
     Releases,
 }
 
 /// The right to send one update.
-pub(super) struct Turn<'a> {
-    pace: &'a Pace,
+pub(super) struct SendPermit<'a> {
+    backoff: &'a UpdateBackoff,
     paused_until: Option<MutexGuard<'a, Option<Instant>>>,
-    _sender: SemaphorePermit<'a>,
+    _slot: SemaphorePermit<'a>,
 }
 
 #[derive(Clone, Copy)]
-enum Response {
+enum ResponseKind {
     /// A result was accepted, however long that took.
     Stored,
     Quick,
@@ -54,39 +54,39 @@ enum Response {
     Failed,
 }
 
-impl Pace {
-    pub(in crate::idempotency) fn new(kind: Updates) -> Self {
-        let senders = match kind {
+impl UpdateBackoff {
+    pub(in crate::idempotency) fn new(kind: UpdateKind) -> Self {
+        let slots = match kind {
             // Each result holds the permit of its execution, which limits their number.
-            Updates::Results => Semaphore::MAX_PERMITS,
-            Updates::Releases => SENDERS,
+            UpdateKind::Results => Semaphore::MAX_PERMITS,
+            UpdateKind::Releases => CONCURRENT_RELEASES_MAX,
         };
         Self {
             kind,
-            senders: Semaphore::new(senders),
+            slots: Semaphore::new(slots),
             pause: Lock::new(Duration::ZERO),
             paused_until: Mutex::new(None),
         }
     }
 
-    pub(super) async fn turn(&self) -> Turn<'_> {
-        let Ok(sender) = self.senders.acquire().await else {
+    pub(super) async fn acquire(&self) -> SendPermit<'_> {
+        let Ok(slot) = self.slots.acquire().await else {
             unreachable!("the semaphore is never closed");
         };
         let paused_until = self.paused_until.lock().await;
-        let is_paced = !self.pause.lock().is_zero();
-        if let Some(until) = paused_until.filter(|_| is_paced) {
+        let is_backing_off = !self.pause.lock().is_zero();
+        if let Some(until) = paused_until.filter(|_| is_backing_off) {
             sleep_until("idempotency", until).await;
         }
-        Turn {
-            pace: self,
-            paused_until: is_paced.then_some(paused_until),
-            _sender: sender,
+        SendPermit {
+            backoff: self,
+            paused_until: is_backing_off.then_some(paused_until),
+            _slot: slot,
         }
     }
 }
 
-impl Turn<'_> {
+impl SendPermit<'_> {
     /// Sends an update of the claim.
     pub(super) async fn send<F, R, E>(
         mut self,
@@ -99,7 +99,7 @@ impl Turn<'_> {
     {
         let sent_at = time::now();
         // Boxed, because the future of a store is large and most updates are waiting.
-        let result = Box::pin(sent.call_in_turn(update)).await;
+        let result = Box::pin(sent.call_excluding_queue_time(update)).await;
         let now = time::now();
         let took = now.saturating_duration_since(sent_at);
         let timeout = sent.config.store_timeout;
@@ -107,12 +107,12 @@ impl Turn<'_> {
         // a pause would not save them.
         let is_slow = fraction(timeout, 2) < took && took <= timeout;
         let response = match result {
-            Ok(_) if self.pace.kind == Updates::Results => Response::Stored,
-            Ok(_) if is_slow => Response::Slow,
-            Ok(_) => Response::Quick,
-            Err(_) => Response::Failed,
+            Ok(_) if self.backoff.kind == UpdateKind::Results => ResponseKind::Stored,
+            Ok(_) if is_slow => ResponseKind::Slow,
+            Ok(_) => ResponseKind::Quick,
+            Err(_) => ResponseKind::Failed,
         };
-        let mut pause = self.pace.pause.lock();
+        let mut pause = self.backoff.pause.lock();
         *pause = next_pause(*pause, response);
         if let Some(until) = self.paused_until.as_deref_mut() {
             *until = time::after(now, *pause);
@@ -121,11 +121,11 @@ impl Turn<'_> {
     }
 }
 
-fn next_pause(pause: Duration, response: Response) -> Duration {
+fn next_pause(pause: Duration, response: ResponseKind) -> Duration {
     match response {
-        Response::Stored => Duration::ZERO,
-        Response::Quick if pause <= PAUSE_MIN => Duration::ZERO,
-        Response::Quick | Response::Slow => PAUSE_MIN,
-        Response::Failed => pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX),
+        ResponseKind::Stored => Duration::ZERO,
+        ResponseKind::Quick if pause <= PAUSE_MIN => Duration::ZERO,
+        ResponseKind::Quick | ResponseKind::Slow => PAUSE_MIN,
+        ResponseKind::Failed => pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX),
     }
 }
