@@ -1,4 +1,4 @@
-//! A call with a key, from its request to its response.
+//! Handles a call with an idempotency key: claims the key, then runs, replays or rejects it.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::{
 ///
 /// If this future is dropped, a claim is released, but a running execution continues.
 ///
-/// It is not an `async fn`, whose future would hold the arguments twice.
+/// This is not an `async fn`, because such a future would store the arguments twice.
 pub(super) fn call_with_key<S, Req, P, C, T>(
     parts: ShardedRef<Parts<P, C, T>>,
     inner: S,
@@ -87,8 +87,8 @@ where
                 Err(RejectReason::new(Kind::OutcomeUnknown, Executed::Unknown))
             }
             ClaimReply::Mismatch => Err(RejectReason::new(Kind::KeyReused, Executed::No)),
-            // The store has room again when a key expires. That time is unknown, so there is no
-            // retry hint.
+            // The store has free capacity again when a key expires. That time is unknown, so there
+            // is no retry hint.
             ClaimReply::Full => Err(RejectReason::new(Kind::StoreFull, Executed::No)),
         };
         let mut guard = granted?;
@@ -104,8 +104,8 @@ where
     }
 }
 
-/// Claims the key. If another request with the key is running, waits for its end if the settings
-/// allow it.
+/// Claims the key. If another request with the key is running, waits for that request to end, if
+/// the settings allow it.
 async fn claim_or_wait<T: Store>(
     shared: &Arc<Shared<T>>,
     claim: &Claim,

@@ -29,7 +29,7 @@ pub trait Capture<Res, Err>: Send + Sync + 'static {
         result: Result<Res, Err>,
     ) -> impl Future<Output = (Result<Self::Outer, Err>, Disposition)> + Send;
 
-    /// Converts the response to a request without a key, unchanged.
+    /// Converts a response to `Outer` without changing it. Used for requests without a key.
     fn pass(&self, response: Res) -> Self::Outer;
 
     /// Creates a response from a record, and marks it as a replay if the protocol supports that.
@@ -53,10 +53,10 @@ pub enum Disposition {
     Keep(Bytes),
     /// Keep only the fact that the request ran.
     Tombstone(Tombstone),
-    /// Keep nothing and free the key, because it is certain that nothing ran.
+    /// Keep nothing and release the key, because it is certain that nothing ran.
     Release,
     /// It is unknown if the request ran. Duplicates get `OutcomeUnknown` at once. With
-    /// [`OnLeaseExpired::TakeOver`], the key stays in flight until its lease lapses, because work
+    /// [`OnLeaseExpired::TakeOver`], the key stays in flight until its lease expires, because work
     /// of the request may still take effect. The next duplicate then runs.
     Unknown,
 }
@@ -65,18 +65,18 @@ impl Disposition {
     /// Returns the disposition for an error. Call it in [`Capture::capture`], where it reads the
     /// settings of the calling layer.
     ///
-    /// A layer between the idempotency layer and the handler knows if it called the handler. So its
-    /// rejections count as follows:
+    /// A rejection by a layer between the idempotency layer and the handler states whether the
+    /// handler was called. So such rejections count as follows:
     ///
-    /// - [`Executed::No`] frees the key, as tower's `Overloaded` does.
+    /// - [`Executed::No`] releases the key, as tower's `Overloaded` does.
     /// - [`Executed::Unknown`] is [`Unknown`](Self::Unknown).
     /// - [`Executed::Yes`] keeps the fact that the request ran.
     ///
-    /// A rejection that a layer of tower has boxed counts as forwarded. tower's own `timeout` never
-    /// frees the key. `otherwise` applies to all other errors.
+    /// A rejection that a tower layer has boxed counts as forwarded by the handler. tower's own
+    /// `timeout` never releases the key. `otherwise` applies to all other errors.
     ///
     /// The handler may also have forwarded a rejection from one of its own clients. Such a
-    /// rejection frees the key only if `otherwise` does. See
+    /// rejection releases the key only if `otherwise` does. See
     /// [`IdempotencyLayer`](super::IdempotencyLayer::trust_rejections) for how the two are
     /// distinguished.
     pub fn of_error<E: StackError>(error: &E, otherwise: OnError) -> Self {
@@ -126,14 +126,14 @@ pub enum OnError {
     /// cannot see the effects that a handler had before it failed.
     #[default]
     Tombstone,
-    /// Free the key at once. Choose it if a failed handler has no effects, or may run again.
+    /// Release the key at once. Choose it if a failed handler has no effects, or may run again.
     Release,
     /// Treat the outcome as [unknown](Disposition::Unknown).
     Unknown,
 }
 
 impl OnError {
-    /// Returns the value that follows from the layer's settings. Use it in [`Capture::capture`].
+    /// Returns the value that is derived from the layer's settings. Use it in [`Capture::capture`].
     ///
     /// - [`Tombstone`](Self::Tombstone) with
     ///   [`IdempotencyConfig::at_most_once`](super::IdempotencyConfig::at_most_once).
@@ -157,10 +157,11 @@ impl fmt::Display for Unreadable {
 
 impl StdError for Unreadable {}
 
-/// The settings of the layer and the proof that the result gives.
+/// The inputs of [`Disposition::of_error`] that come from the layer: its policy for errors, and
+/// whether the result proves that the handler was not called.
 ///
-/// They are stored per thread and not passed as arguments. So every [`Capture`] that calls
-/// [`Disposition::of_error`] follows them.
+/// They are stored per thread and not passed as arguments. So they apply to every [`Capture`] that
+/// calls [`Disposition::of_error`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CaptureContext {
     on_error: OnError,
@@ -186,7 +187,7 @@ impl CaptureContext {
         Self { on_error, proof }
     }
 
-    /// Starts a capture and polls it, both in this context.
+    /// Calls `start` and polls the future that it returns. This context is current during both.
     pub(super) async fn capture<F: Future>(self, start: impl FnOnce() -> F) -> F::Output {
         let mut capture = pin!(async { start().await });
         poll_fn(|cx| {

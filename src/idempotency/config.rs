@@ -43,7 +43,8 @@ pub enum Duplicates {
     /// Reject the duplicate, with a hint to retry after one second. The default.
     #[default]
     Refuse,
-    /// Wait for the result. If the first request frees the key, one of the waiting duplicates runs.
+    /// Wait for the result. If the first request releases the key, one of the waiting duplicates
+    /// runs.
     ///
     /// A client waits no longer than the timeout of its attempt, and then retries.
     Wait {
@@ -90,8 +91,8 @@ const LEASE_MIN: Duration = Duration::from_secs(1);
 const RETENTION_MAX: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
 
 impl IdempotencyConfig {
-    /// Never runs a request again if its execution was lost. Its key is answered with
-    /// [`OutcomeUnknown`](crate::Kind::OutcomeUnknown) until an operator resolves it or its
+    /// Never runs a request again if its execution was lost. Duplicates are rejected with
+    /// [`OutcomeUnknown`](crate::Kind::OutcomeUnknown) until an operator resolves the key or its
     /// retention ends.
     pub const fn at_most_once() -> Self {
         Self {
@@ -110,9 +111,8 @@ impl IdempotencyConfig {
         }
     }
 
-    /// Runs a request again if its execution was lost: the first duplicate after the lease takes
-    /// over. The handler must tolerate that. Duplicates that arrive before the lease ends are still
-    /// held back.
+    /// Runs a request again if its execution was lost: the first duplicate after the lease expires
+    /// takes over. The handler must tolerate that. Duplicates do not run before the lease expires.
     pub const fn at_least_once() -> Self {
         Self::at_most_once().on_lapse(OnLeaseExpired::TakeOver)
     }
@@ -128,7 +128,8 @@ impl IdempotencyConfig {
         pub const fn ceiling(ceiling: Duration);
 
         /// How long a key is kept after its last update. After that time, a duplicate runs again,
-        /// so clients must know it. Default: 24 h. Range: from the ceiling to a hundred years.
+        /// so document the retention for your clients. Default: 24 h. Range: from the ceiling to a
+        /// hundred years.
         pub const fn retention(retention: Duration);
 
         /// How long to wait for one response of the store. Each operation is tried twice, except
@@ -137,8 +138,8 @@ impl IdempotencyConfig {
         /// Default: 1 s. Range: above zero, below the lease.
         pub const fn store_timeout(store_timeout: Duration);
 
-        /// How to handle a key after its execution was lost. Default:
-        /// [`OnLeaseExpired::Indeterminate`].
+        /// How to handle a key whose lease has expired (lapsed), so that its execution counts as
+        /// lost. Default: [`OnLeaseExpired::Indeterminate`].
         pub const fn on_lapse(on_lapse: OnLeaseExpired);
 
         /// How to handle a request when the store is unavailable. Default: [`StoreDown::Refuse`].
@@ -158,23 +159,23 @@ impl IdempotencyConfig {
         /// The most duplicates that wait in total. Default: 4096. 0 rejects all.
         pub const fn waiters(waiters: u32);
 
-        /// How many executions may run at once. Executions outlive their callers, so limits further
-        /// out do not apply to them. Default: 4096. Range: from 1.
+        /// How many executions may run at once. Executions outlive their callers, so the limits of
+        /// outer layers do not apply to them. Default: 4096. Range: from 1.
         pub const fn executions(executions: u32);
 
         /// Turns the layer on or off. Default: `true`.
         ///
-        /// **A layer that is off protects no request: duplicates run again**, also those of
-        /// requests that are running or whose results are stored. Turn it off only if an effect
+        /// **A layer that is off protects no request: duplicates run again**, including duplicates
+        /// of requests that are running or whose results are stored. Turn it off only if an effect
         /// that happens twice is better than no service, for example while the store fails.
         ///
         /// - Executions that have begun continue under their keys, and their results are stored.
-        /// - Keys and results in the store stay valid. They count again when the layer is on.
-        /// - A request that arrives while the layer is off does not run in a task of its own. A
-        ///   caller that goes away stops it, perhaps half done, and
+        /// - Keys and results in the store stay valid. The layer uses them again when it is turned
+        ///   on.
+        /// - A request that arrives while the layer is off does not run in a task of its own. If
+        ///   its caller cancels the call, the handler stops, perhaps halfway, and
         ///   [`drain`](super::IdempotencyHandle::drain) does not wait for it.
-        /// - Such a request leaves no key. Its duplicates run again even
-        ///   after the layer is on.
+        /// - Such a request stores no key. Its duplicates run again even after the layer is on.
         pub const fn enabled(enabled: bool);
     }
 

@@ -38,15 +38,16 @@ pub struct ResponseFuture<S: Service<I>, I, C, T, O> {
 
 #[pin_project(project = StateProjection)]
 pub(super) enum State<S: Service<I>, I, C, O> {
-    /// Without a key. The inner service was ready.
+    /// A request without a key, which the inner service was ready to accept.
     Forwarded(#[pin] S::Future, Arc<C>),
-    /// With a key, or without one while the inner service is not ready.
+    /// A request with a key, or a request without a key that waits until the inner service is
+    /// ready.
     Boxed(BoxedCall<O, S::Error>),
-    /// `None` after completion.
+    /// The error of a call that failed at once. `None` after completion.
     Ended(Option<CallError<S::Error>>),
 }
 
-/// Boxed, because the futures of `Prepare` and `Store` have no names.
+/// Boxed, because the futures of `Prepare` and `Store` have types that cannot be named.
 pub(super) type BoxedCall<O, E> = Pin<Box<dyn Future<Output = Result<O, CallError<E>>> + Send>>;
 
 impl<S: Service<I>, I, C, T, O> ResponseFuture<S, I, C, T, O> {

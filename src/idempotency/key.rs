@@ -6,8 +6,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::value::Rng;
 
-/// A SHA-256 hash over parts. The length of each part is hashed before it, so different lists of
-/// parts never hash the same text: `a|bc` and `ab|c` differ.
+/// A SHA-256 hash of a list of byte strings, called parts. The length of each part is hashed before
+/// it, so different lists of parts never hash the same text: `a|bc` and `ab|c` differ.
 #[derive(Clone, Debug)]
 pub struct Hasher(Sha256);
 
@@ -43,7 +43,8 @@ impl ClientKey {
         Self::hashed(Hasher::new("key").part(key))
     }
 
-    /// Hashes several parts: the key, and other parts that distinguish requests.
+    /// Creates the key from a hash of the client's key and of other values that distinguish
+    /// requests.
     pub fn hashed(parts: Hasher) -> Self {
         Self(parts.finish())
     }
@@ -59,8 +60,8 @@ pub struct StoreKey([u8; 32]);
 pub(super) struct Namespace(Sha256);
 
 impl Namespace {
-    /// Pads the name with zeros to whole blocks of the hash, so that the rest starts a new block. A
-    /// key with a scope of up to 22 bytes then needs one block instead of two or three.
+    /// Pads the name with zeros to whole blocks of the hash, so that the client's key starts a new
+    /// block. A key with a scope of up to 22 bytes then needs one block instead of two or three.
     ///
     /// The length of the name is hashed before it, so padded names stay distinct.
     pub(super) fn new(name: &str) -> Self {
@@ -80,8 +81,8 @@ impl Namespace {
     /// Returns the store key of a request.
     pub(super) fn key(&self, scope: Option<&[u8]>, key: ClientKey) -> StoreKey {
         let mut hash = self.0.clone();
-        // The key has a fixed length, so its length is not hashed. The scope follows, up to the
-        // end.
+        // The key has a fixed length, so its length is not hashed. The scope comes last, so it
+        // needs no length either.
         hash.update(key.0);
         if let Some(scope) = scope {
             // A single tenant's key ends here. The 1 keeps an empty scope distinct from none.
@@ -110,7 +111,8 @@ impl StoreKey {
 pub struct Fingerprint([u8; 32]);
 
 impl Fingerprint {
-    /// Hashes the parts that must be equal.
+    /// Creates a fingerprint from a hash of the values that a duplicate must share with the first
+    /// request.
     pub fn hashed(parts: Hasher) -> Self {
         Self(parts.finish())
     }
@@ -127,7 +129,7 @@ impl Fingerprint {
 }
 
 impl Fingerprint {
-    /// The fingerprint of requests that only their key distinguishes: [`Hasher::new`] of
+    /// The fingerprint of requests that are identified by their key alone: [`Hasher::new`] of
     /// `"message"`, without parts.
     pub(super) const KEY_ALONE: Self = Self([
         0xec, 0x3a, 0x4c, 0x13, 0xdc, 0xa0, 0x47, 0x4d, 0x02, 0x2c, 0x09, 0x0f, 0x51, 0x9a, 0x3b,
@@ -188,8 +190,8 @@ impl fmt::Debug for ClientKey {
     }
 }
 
-/// Writes 64 hexadecimal digits. All attempts of a request have the same ones, so they can be the
-/// id of a saga, or the idempotency key for a provider.
+/// Writes 64 hexadecimal digits. They are the same for all attempts of a request, so they can be
+/// the id of a saga, or the idempotency key for a provider.
 impl fmt::Display for StoreKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -235,7 +237,8 @@ mod tests {
         assert_eq!(scopes.len(), names.len() + 1);
     }
 
-    /// Records outlive a release of this crate. If the hash changed, every key would run once more.
+    /// Stored records outlive an upgrade of this crate. If the hash changed, every key would run
+    /// once more.
     ///
     /// The expected values were computed separately: SHA-256 of the padded name, the hash of the
     /// client's key, and 1 with the scope.

@@ -133,14 +133,14 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
         }
     }
 
-    /// Sets the source of random owners and pauses. Two layers with one store must not generate the
-    /// same owners.
+    /// Sets the random number generator for the owner ids of claims, and for the jitter of waiting
+    /// duplicates. Two layers with one store must not generate the same owners.
     pub fn rng(mut self, rng: Rng) -> Self {
         self.rng = rng;
         self
     }
 
-    /// Carries your task-bound context into the execution, which runs in its own task. Examples are
+    /// Passes your task-local context into the execution, which runs in its own task. Examples are
     /// a request id in a task-local, or the hub of an error tracker.
     ///
     /// `take` is called in the caller's task when an execution is about to start. It returns a
@@ -187,10 +187,10 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
 
     /// Declares that every rejection from the inner service comes from one of its layers, and never
     /// from a client that the handler calls. A rejection with [`Executed::No`](crate::Executed::No)
-    /// then frees the key.
+    /// then releases the key.
     ///
-    /// This is detected automatically if `error::layer()` stands directly above the handler and the
-    /// type of the inner service shows it.
+    /// This is detected automatically if `error::layer()` directly wraps the handler and the type
+    /// of the inner service shows it.
     ///
     /// Otherwise, call this only **if** the handler forwards no errors of clients that use layers
     /// of this crate or tower's `load_shed`. That applies to boxed services, to your own layers,

@@ -12,7 +12,7 @@ use super::{Capture, ClientKey, Disposition, Fingerprint, OnError, Prepare, Unfi
 /// it.
 ///
 /// - A message that is in flight is rejected, so the consumer does not acknowledge it.
-/// - A message that is done is answered without running.
+/// - A message that was already processed gets a response, but does not run again.
 /// - If a consumer died, its message is rejected until the key expires or is purged, however often
 ///   it is delivered.
 ///
@@ -42,8 +42,8 @@ impl<I> ByMessageId<I> {
 }
 
 impl ByMessageId<()> {
-    /// Finds the id with a closure that returns a reference into the message. In all else it is
-    /// [`new`](Self::new), and both give the same keys.
+    /// Finds the id with a closure that returns a reference into the message. Otherwise it is the
+    /// same as [`new`](Self::new), and both give the same keys.
     ///
     /// ```
     /// use mainstay::idempotency::ByMessageId;
@@ -65,8 +65,8 @@ impl ByMessageId<()> {
 }
 
 impl<I, F> ByMessageId<I, F> {
-    /// Sets which parts must be equal besides the id, with a closure `Fn(&Req) -> Fingerprint`. By
-    /// default, the id alone identifies a message.
+    /// Sets what a duplicate must share with the first message besides the id, with a closure
+    /// `Fn(&Req) -> Fingerprint`. By default, the id alone identifies a message.
     pub fn fingerprint_by<G>(self, fingerprint: G) -> ByMessageId<I, G> {
         ByMessageId {
             id: self.id,
@@ -153,7 +153,7 @@ where
 #[must_use]
 pub struct DoneOnly<F = Defaulted> {
     response: F,
-    /// `None` follows the settings of the layer.
+    /// If `None`, the value is derived from the settings of the layer.
     on_error: Option<OnError>,
 }
 
@@ -174,7 +174,7 @@ impl Default for DoneOnly {
 }
 
 impl<F> DoneOnly<F> {
-    /// Answers duplicates with the result of a closure `Fn() -> Res`.
+    /// Responds to duplicates with the result of a closure `Fn() -> Res`.
     pub fn response<G>(self, response: G) -> DoneOnly<G> {
         DoneOnly {
             response,
@@ -182,8 +182,8 @@ impl<F> DoneOnly<F> {
         }
     }
 
-    /// How to record an error of the handler. Default: [`OnError::configured`], which follows the
-    /// settings of the layer.
+    /// How to record an error of the handler. Default: [`OnError::configured`], which is derived
+    /// from the settings of the layer.
     pub const fn on_error(mut self, on_error: OnError) -> Self {
         self.on_error = Some(on_error);
         self
@@ -196,7 +196,7 @@ pub trait Acknowledgement<Res>: Send + Sync + 'static {
     fn make(&self) -> Res;
 }
 
-/// Answers duplicates with the default value of the response type.
+/// Responds to duplicates with the default value of the response type.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Defaulted;
 

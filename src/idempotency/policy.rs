@@ -6,25 +6,27 @@
 //!    ▲  ▲  release, 1st │ ▲  ▲ claim, TakeOver                   │ retention
 //!    │  └───────────────┘ │  └────────┐                          ▼
 //!    │ retention          │ renew     │                        Absent
-//!    ├─────────────── Pending, lapsed ┤
+//!    ├──────── Pending, lease expired ┤
 //!    │ retention                      │
-//!    └─────────────────────────── Unknown ◀── release of one that took over
+//!    └─────────────────────────── Unknown ◀── release after a takeover
 //! ```
 //!
 //! # Invariants
 //! - I1: in every known state, a claim's fingerprint is compared first.
-//! - I2: only the owner of a key changes it, except for a claim that is granted.
-//! - I3: if an owner repeats an operation, the effect is that of the first time.
-//! - I4: the end of a lease changes nothing; it only permits a takeover. Returning `OutcomeUnknown`
-//!   changes nothing either.
-//! - I5: a finished key keeps its state, fingerprint and result until its retention ends. Only the
-//!   result may be demoted.
+//! - I2: only the owner of a key changes it. The exception is a granted claim, which sets the
+//!   owner.
+//! - I3: if an owner repeats an operation, the effect is the same as that of a single call.
+//! - I4: the expiry of a lease changes nothing; it only permits a takeover. Returning
+//!   `OutcomeUnknown` changes nothing either.
+//! - I5: a finished key keeps its state, fingerprint and result until its retention ends. The only
+//!   possible change is a demotion, which replaces the record by a tombstone.
 //! - I6: while a key is known, the attempt number rises with each owner. No two owners get the same
 //!   number.
-//! - I7: a rejected claim changes nothing, not even the retention. So every state ends.
+//! - I7: a rejected claim changes nothing, not even the retention. So every key expires in the end.
 //! - I8: a result is stored even if the key was forgotten in the meantime.
-//! - I9: a key is known at least until its lease ends.
-//! - I10: a release withdraws its own claim only, not the possible effects of an earlier one.
+//! - I9: a key is kept at least until its lease expires.
+//! - I10: a release withdraws only its own claim. If that claim took over, the outcome of the
+//!   earlier execution stays unknown.
 
 use std::time::Duration;
 
@@ -49,13 +51,14 @@ struct KnownKey {
 
 #[derive(Debug)]
 enum State {
-    /// Claimed. Lapsed after the lease has ended.
+    /// Claimed and not finished. The lease may have expired.
     Pending {
         attempt: u64,
         lease_ends: Option<Instant>,
     },
-    /// Unowned: the last owner took over a lapsed claim and released it unused. `claim` treats the
-    /// key as lapsed; `renew` and `release` treat it as absent.
+    /// Unowned: the last owner took over after an expired lease, and released the key without
+    /// running. `claim` treats this like an expired lease; `renew` and `release` treat the key as
+    /// absent.
     Unknown { attempt: u64 },
     /// Finished.
     Done(Stored),
@@ -229,7 +232,7 @@ impl Entry {
 }
 
 impl KnownKey {
-    /// Returns the response to a claim. `Acquired` means that the claim may have the key.
+    /// Returns the response to a claim. `Acquired` means that the claim can be granted.
     fn claim_result(&self, claim: &Claim, now: Instant) -> Claimed {
         if self.fingerprint != claim.fingerprint {
             return Claimed::Mismatch; // I1
@@ -279,8 +282,8 @@ fn time_left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
     }
 }
 
-/// Returns the time at which a claim that is granted now is forgotten. That is not before its lease
-/// ends (I9).
+/// Returns the time at which a claim that is granted now is forgotten. That is never before its
+/// lease expires (I9).
 fn kept_until(claim: &Claim, now: Instant) -> Option<Instant> {
     time::after(now, claim.retention.max(claim.lease))
 }

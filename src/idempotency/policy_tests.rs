@@ -40,8 +40,8 @@ const fn acquired(attempt: u64) -> Claimed {
     Claimed::Acquired { attempt }
 }
 
-/// Returns every known state with the instant at which it applies. Owner 1 was the first owner in
-/// each.
+/// Returns an entry in each state except absent, with an instant at which it has that state. Owner
+/// 1 was the first owner in each.
 fn states() -> Vec<(&'static str, Entry, Instant)> {
     let now = time::now();
     let pending = || {
@@ -134,7 +134,7 @@ fn i3_repeated_operation_returns_the_same_response() {
     let mut entry = Entry::default();
     assert_eq!(entry.claim(&claim_by(1), now), acquired(1));
     assert_eq!(entry.claim(&claim_by(1), now + SECOND), acquired(1));
-    // Also after the lease has ended. Each time, the lease restarts.
+    // The owner can also claim again after its lease has expired. Each claim restarts the lease.
     assert_eq!(entry.claim(&claim_by(1), now + 2 * LEASE), acquired(1));
     assert_eq!(entry.lease_left(now + 2 * LEASE), Some(LEASE));
     assert_eq!(
@@ -179,7 +179,7 @@ fn i4_end_of_lease_only_permits_a_takeover() {
     assert_eq!(entry.release(&claim_by(1), now + LEASE), Fenced::Applied);
     assert_eq!(entry.claim(&claim_by(2), now + LEASE), acquired(1));
 
-    // Each claim is answered according to its own `OnLeaseExpired`.
+    // The response to each claim depends on that claim's own `OnLeaseExpired`.
     let mut entry = pending();
     assert_eq!(entry.claim(&claim_by(2), now + LEASE), unknown);
     assert_eq!(entry.claim(&taking_over(3), now + LEASE), acquired(2));

@@ -7,7 +7,7 @@ use crate::error::Kind;
 
 use super::{ClientKey, Execution, Fingerprint};
 
-/// Finds the key of a request, and computes the fingerprint that makes two requests equal.
+/// Finds the key of a request, and computes the fingerprint by which requests are compared.
 pub trait Prepare<Req>: Send + Sync + 'static {
     /// The request type that the inner service gets. It differs from `Req` if the body has to be
     /// read.
@@ -20,14 +20,14 @@ pub trait Prepare<Req>: Send + Sync + 'static {
     /// If a required key is missing, or if the key is malformed.
     fn key(&self, request: &Req) -> Result<Option<ClientKey>, Unfit>;
 
-    /// Converts a request without a key, unchanged.
+    /// Converts a request to `Inner` without changing it. Used for requests without a key.
     fn pass(&self, request: Req) -> Self::Inner;
 
     /// Reads as much of a request with a key as its fingerprint needs. Nothing is claimed before
     /// this. The future is dropped at the deadline of the call.
     ///
-    /// Remove a deadline that the request itself carries. It ends with the caller, but the handler
-    /// may continue without the caller.
+    /// Remove any deadline that the request itself carries. That deadline only limits how long the
+    /// caller waits, and the handler may continue without the caller.
     ///
     /// # Errors
     /// If the body is too large or cannot be read.
@@ -37,8 +37,8 @@ pub trait Prepare<Req>: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(Self::Inner, Fingerprint), Unfit>> + Send;
 
     /// Returns the fingerprint that an earlier version or an earlier setting computed for this
-    /// request, if it differs. The store is asked again with it if the key is known with another
-    /// fingerprint. Default: `None`.
+    /// request, if it differs. If the store reports a mismatch for the current fingerprint, the
+    /// layer claims the key again with this one. Default: `None`.
     fn former_fingerprint(&self, request: &Self::Inner) -> Option<Fingerprint> {
         let _ = request;
         None

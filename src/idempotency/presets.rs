@@ -105,9 +105,9 @@ impl<T> IdempotencyLayer<KeyHeader, RecordResponse<ResultPolicy>, T, Unscoped, R
     /// - A stream of responses that has not ended in time is forwarded as it arrives, and leaves a
     ///   tombstone.
     ///
-    /// Results follow `config`. With [`IdempotencyConfig::at_most_once`], a request that has
-    /// started never runs again. With [`IdempotencyConfig::at_least_once`], a failed request can
-    /// run again.
+    /// `config` decides whether a failed request runs again. With
+    /// [`IdempotencyConfig::at_most_once`], a request that has started never runs again. With
+    /// [`IdempotencyConfig::at_least_once`], a failed request can run again.
     ///
     /// # Errors
     /// If a setting is out of range.

@@ -13,10 +13,12 @@ use crate::telemetry::{Scope, warning};
 
 use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
 
-/// The first byte of a record. `MessagePack` never uses it, and no record of HTTP starts with it.
+/// The first byte of a record. `MessagePack` never uses it, and no record of an HTTP response
+/// starts with it.
 const FORMAT: u8 = 0xc1;
 
-/// The limit of `serde_json`. With that of `rmp-serde`, 1,024, a debug build overflows its stack.
+/// The maximum nesting depth, the same as in `serde_json`. With the default of `rmp-serde`, 1,024,
+/// a debug build overflows its stack.
 const DEPTH_MAX: usize = 128;
 
 /// Stores the first response, and returns it to each duplicate. The response may have any type that
@@ -63,8 +65,8 @@ const DEPTH_MAX: usize = 128;
 /// - An untagged enum, an internally tagged enum or a flattened field contains a 128-bit integer or
 ///   a unit struct.
 ///
-/// Each case logs a warning with the name of the type. [`record`](Self::record) and
-/// [`read`](Self::read) try your type in a test.
+/// Each case logs a warning with the name of the type. To check your type in a test, call
+/// [`record`](Self::record) and [`read`](Self::read).
 ///
 /// **An untagged enum can be replayed as another variant,** because serde takes the first variant
 /// that fits the record. A 128-bit integer is stored as 16 bytes, which also fit a `String` or a
@@ -85,7 +87,7 @@ const DEPTH_MAX: usize = 128;
 #[must_use]
 pub struct RecordValue {
     record_max: usize,
-    /// `None` follows the settings of the layer.
+    /// If `None`, the value is derived from the settings of the layer.
     on_error: Option<OnError>,
 }
 
@@ -110,8 +112,8 @@ impl RecordValue {
         self
     }
 
-    /// How to record an error of the handler. Default: [`OnError::configured`], which follows the
-    /// settings of the layer.
+    /// How to record an error of the handler. Default: [`OnError::configured`], which is derived
+    /// from the settings of the layer.
     pub const fn on_error(mut self, on_error: OnError) -> Self {
         self.on_error = Some(on_error);
         self
@@ -127,12 +129,13 @@ impl RecordValue {
             max: self.record_max,
             is_exceeded: false,
         };
-        // serde reads flattened fields and untagged enums as human-readable, in any format.
+        // Use the human-readable form, because serde always expects that form when it reads
+        // flattened fields and untagged enums.
         let mut serializer = Serializer::new(&mut record)
             .with_struct_map()
             .with_human_readable();
         if response.serialize(&mut serializer).is_ok() {
-            // Without spare capacity, because a store counts only the length.
+            // Drop the spare capacity, because a store counts only the length.
             return Stored::Record(record.bytes.into_boxed_slice().into());
         }
         let (tombstone, cause) = if record.is_exceeded {

@@ -18,8 +18,8 @@ pub(super) struct RejectReason {
     cause: Option<Cause>,
 }
 
-/// The retry hint for conditions that may end at any moment. The remaining lease is no useful hint,
-/// because an execution may end long before its lease.
+/// The retry hint for conditions that may end at any moment. The remaining lease is not a useful
+/// hint, because an execution may end long before its lease expires.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl RejectReason {
@@ -38,7 +38,8 @@ impl RejectReason {
         Self::temporary(Kind::InFlight)
     }
 
-    /// A condition that may be over in a second. Nothing ran.
+    /// Creates a rejection for a temporary condition, with a hint to retry after one second.
+    /// Nothing ran.
     pub(super) const fn temporary(kind: Kind) -> Self {
         Self::new(kind, Executed::No).retry_soon()
     }

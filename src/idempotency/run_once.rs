@@ -38,7 +38,8 @@ use super::{
 /// # }
 /// ```
 ///
-/// Make one for each kind of work, under its own name: a key has one stored value.
+/// Create one `RunOnce` with its own name for each kind of work, because a key has only one stored
+/// value.
 #[must_use]
 pub struct RunOnce<T> {
     layer: IdempotencyLayer<CallKeyReader, RecordValue, T, By<CallKeyReader>>,

@@ -22,7 +22,8 @@ use super::{Disposition, IdempotencyConfig, IdempotencySnapshot, Scoped, StoreKe
 /// The reason why the store did not respond.
 pub(super) type Cause = Arc<dyn StdError + Send + Sync>;
 
-/// How long a failure of the store counts. Requests that are further apart put no load on it.
+/// How long the store counts as down after a failure. While it is down, claims are not retried, to
+/// reduce its load. Requests that are further apart than this cause no significant load.
 const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared<T> {
@@ -31,11 +32,12 @@ pub(super) struct Shared<T> {
     pub(super) settings: Settings<IdempotencyConfig>,
     pub(super) permits: Permits,
     pub(super) releases: Releases,
-    /// The pace of results that the store did not accept at once. They do not wait for releases.
+    /// The backoff for results that the store did not accept at once. Releases have their own
+    /// backoff, so that results do not wait for them.
     pub(super) result_backoff: UpdateBackoff,
     pub(super) outages: OutageLog,
     last_failure: Lock<Option<Instant>>,
-    /// The warning about a rejection whose key stays claimed.
+    /// Ensures that the warning about a rejected request that keeps its key is logged only once.
     pub(super) kept_key_warning: Once,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
@@ -47,7 +49,7 @@ pub(super) struct Parts<P, C, T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) prepare: Arc<P>,
     pub(super) capture: Arc<C>,
-    /// Carries the user's task-bound context into executions.
+    /// Passes the user's task-local context into executions.
     pub(super) user_context: Option<UserContext>,
     /// True if every rejection from the inner service comes from a layer of this stack.
     pub(super) trusts_rejections: bool,
@@ -137,7 +139,7 @@ impl Metrics {
     }
 }
 
-/// The rejections of the layer and of a [`Prepare`](super::Prepare).
+/// The kinds of rejection that can come from the layer or from a [`Prepare`](super::Prepare).
 const KINDS: [Kind; 16] = [
     Kind::KeyMissing,
     Kind::KeyMalformed,
@@ -181,7 +183,7 @@ impl<T> Shared<T> {
         **self.settings.get()
     }
 
-    /// Logs the response of the store if it begins or ends an outage.
+    /// Records whether a store operation succeeded, and logs the start and the end of an outage.
     pub(super) fn record_store_response<R>(&self, response: &Result<R, Cause>) {
         let scope = self.calls.scope();
         match response {
@@ -195,7 +197,8 @@ impl<T> Shared<T> {
         }
     }
 
-    /// Returns true if the last request to the store has failed, and that was recently.
+    /// Returns true if the last request to the store failed, less than [`RECENT_FAILURE_WINDOW`]
+    /// ago.
     pub(super) fn is_store_down(&self) -> bool {
         let last_failure = *self.last_failure.lock();
         self.outages.is_failing()

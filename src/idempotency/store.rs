@@ -13,18 +13,19 @@ use super::{Fingerprint, Owner, StoreKey};
 ///
 /// # Requirements
 /// - Each method is one atomic step. It has the same effect when the same [`Owner`](super::Owner)
-///   calls it again: a caller that got no response calls again.
+///   calls it again, because a caller retries if it gets no response.
 /// - The store's clock decides about leases and retention. Callers send durations, never instants.
 /// - In every state of a known key, a claim's fingerprint is compared first.
-/// - `renew`, `finish` and `release` change nothing under a key of another owner.
-/// - The end of a lease takes nothing from its owner. It only lets another owner claim the key, if
-///   that claim's [`OnLeaseExpired`](super::OnLeaseExpired) permits it. So a late `finish` counts
-///   if no other owner took over.
+/// - `renew`, `finish` and `release` do not change a key that belongs to another owner.
+/// - An owner keeps its key when its lease expires. The expiry only lets another owner claim the
+///   key, if that claim's [`OnLeaseExpired`](super::OnLeaseExpired) permits it. So a late `finish`
+///   counts if no other owner took over.
 /// - A finished key keeps its result and its fingerprint until its retention ends. During that
 ///   time, the owner's `renew` returns [`Fenced::Applied`] and changes nothing, and the owner's
 ///   `release` returns [`Fenced::Superseded`].
-/// - A claim that is not granted changes nothing. So a key that is only asked for expires in time.
-/// - A key is kept at least until its lease ends, even if its retention is shorter.
+/// - A claim that is not granted changes nothing. So rejected claims do not delay the expiry of a
+///   key.
+/// - A key is kept at least until its lease expires, even if its retention is shorter.
 /// - If a store runs out of space, it replaces records by
 ///   [`Tombstone::Demoted`](super::Tombstone::Demoted), and returns [`Claimed::Full`] for a new
 ///   key. It never drops a claimed key.
@@ -33,20 +34,21 @@ use super::{Fingerprint, Owner, StoreKey};
 /// is the reference implementation.
 ///
 /// # Cancel safety
-/// A dropped future may or may not have taken effect. Callers call again, or let the lease lapse.
+/// A dropped future may or may not have taken effect. Callers call again, or let the lease expire.
 pub trait Store: Send + Sync + 'static {
     /// The error of a store that cannot respond.
     type Error: Into<BoxError> + Send;
 
-    /// Claims the key. Under a layer, [`Deadline::current`](crate::Deadline::current) is the end of
-    /// its `store_timeout`.
+    /// Claims the key. If a layer calls this, [`Deadline::current`](crate::Deadline::current) is
+    /// the end of the layer's `store_timeout`.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
 
     /// Returns false if no failed or dropped call of [`claim`](Self::claim) with this claim has
     /// taken effect, or ever will. For example, the calls never got a connection.
     ///
-    /// The layer asks when its calls have ended without a response, and then sends no release. The
-    /// default is true, which is always safe. A store that wraps another one forwards this.
+    /// The layer calls this after its calls of `claim` have ended without a response. If it returns
+    /// false, the layer sends no release. The default is true, which is always safe. A store that
+    /// wraps another one forwards this.
     fn may_have_granted(&self, claim: &Claim) -> bool {
         let _ = claim;
         true
@@ -56,21 +58,22 @@ pub trait Store: Send + Sync + 'static {
     /// connection.
     ///
     /// If no caller waits for that update, this time does not count against the `store_timeout`. So
-    /// the update keeps its place in a busy pool, and the execution keeps its key. The default is
-    /// zero. A store that wraps another one forwards this.
+    /// the update keeps its position in the queue of a busy pool, and the execution keeps its key.
+    /// The default is zero. A store that wraps another one forwards this.
     fn time_queued(&self, claim: &Claim) -> Duration {
         let _ = claim;
         Duration::ZERO
     }
 
     /// Restarts the lease. The layer sends a lease of zero when an execution has ended without a
-    /// result. A store that cannot shorten a lease shows the key as in flight until it lapses.
+    /// result. A store that cannot shorten a lease shows the key as in flight until the lease
+    /// expires.
     fn renew(&self, claim: &Claim) -> impl Future<Output = Result<Fenced, Self::Error>> + Send;
 
     /// Stores the result, ends the lease and starts `claim.retention`.
     ///
     /// If the store has lost the key, for example with its data, it stores the key as done. It
-    /// returns [`Fenced::Gone`] if there is no room for it.
+    /// returns [`Fenced::Gone`] if it has no capacity for the key.
     fn finish(
         &self,
         claim: &Claim,
@@ -80,13 +83,14 @@ pub trait Store: Send + Sync + 'static {
     /// Withdraws the claim, because nothing ran under it. The key returns to its earlier state:
     ///
     /// - If this was the first claim, the key is free.
-    /// - If the claim took over, an earlier execution may have run. The key then counts as lapsed.
+    /// - If the claim took over, an earlier execution may have run. The key is then treated as if
+    ///   its lease had expired.
     ///
     /// A second call may return [`Fenced::Gone`].
     fn release(&self, claim: &Claim) -> impl Future<Output = Result<Fenced, Self::Error>> + Send;
 
-    /// Returns when `key` may have changed, and after `wait` at the latest. The default
-    /// implementation always waits.
+    /// Completes when `key` may have changed, and after `wait` at the latest. The default
+    /// implementation always sleeps for `wait`.
     fn changed(&self, key: &StoreKey, wait: Duration) -> impl Future<Output = ()> + Send {
         let _ = key;
         tokio::time::sleep(wait)
@@ -116,11 +120,11 @@ pub struct Claim {
     /// The time for which the store keeps the key after its last update, on the store's clock. The
     /// updates are a granted claim, `renew` and `finish`.
     pub retention: Duration,
-    /// How this claim treats an earlier claim whose lease has lapsed.
+    /// How this claim treats an earlier claim whose lease has expired (lapsed).
     pub on_lapse: OnLeaseExpired,
 }
 
-/// How a claim treats an earlier one whose lease lapsed before it was finished. The earlier
+/// How a claim treats an earlier one whose lease expired before it was finished. The earlier
 /// execution may have run completely, partly or not at all. It may even be running still.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -155,7 +159,7 @@ pub enum Claimed {
     },
     /// The request is finished, and this is its result.
     Done(Stored),
-    /// Another owner held the key, and its lease lapsed.
+    /// Another owner held the key, and its lease expired.
     OutcomeUnknown {
         /// The attempt number of that owner.
         attempt: u64,
@@ -163,14 +167,14 @@ pub enum Claimed {
     /// The key was used for a request with another fingerprint. This is checked first, in every
     /// state of the key.
     Mismatch,
-    /// The store has no room for another key.
+    /// The store has no capacity for another key.
     Full,
 }
 
 /// The response to `renew`, `finish` and `release`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fenced {
-    /// Done, by this call or by an earlier call of the same owner.
+    /// The operation took effect, in this call or by an earlier call of the same owner.
     Applied,
     /// Another owner holds or has finished the key. Nothing changed.
     Superseded,
@@ -205,7 +209,7 @@ pub enum Tombstone {
     TooLarge,
     /// The result is a stream that had not ended when it was forwarded.
     Streaming,
-    /// The result was replaced to make room for newer ones.
+    /// The result was evicted to free space for newer results.
     Demoted,
     /// The result cannot be recorded; for example, it is an error.
     Unrecordable,
@@ -226,7 +230,8 @@ impl Tombstone {
     }
 
     /// Returns the reason for this [`label`](Self::label). An unknown label, for example from a
-    /// newer version, becomes [`Unrecordable`](Self::Unrecordable): only the fact matters.
+    /// newer version, becomes [`Unrecordable`](Self::Unrecordable): only the fact that the request
+    /// ran matters.
     pub fn of_label(label: &str) -> Self {
         let all = [
             Self::TooLarge,

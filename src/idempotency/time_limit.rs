@@ -17,8 +17,8 @@ pub(super) fn has_passed(deadline: Deadline) -> bool {
     deadline.instant().is_some_and(|ends| ends <= time::now())
 }
 
-/// Returns the output of `work`, which is dropped at the caller's deadline. It is not async, so
-/// that the caller's future holds `work` only once.
+/// Limits `work` to the caller's deadline, at which it is dropped. This is not an `async fn`, so
+/// that the caller's future stores `work` only once.
 pub(super) fn until_deadline<W: Future>(
     deadline: Deadline,
     work: W,
@@ -26,13 +26,13 @@ pub(super) fn until_deadline<W: Future>(
     TimeLimited::new(work, move || deadline.instant())
 }
 
-/// Converts the error of [`until_deadline`].
+/// Converts the error of [`until_deadline`] to a rejection.
 pub(super) fn deadline_exceeded(_: TimeUp) -> RejectReason {
     RejectReason::deadline_exceeded()
 }
 
-/// A future with a time limit. `ends` is called when the future is first pending; `None` is no
-/// limit.
+/// A future with a time limit. `ends` returns the instant of the timeout, or `None` for no limit.
+/// It is called when the future is first pending.
 #[pin_project]
 pub(super) struct TimeLimited<F, L> {
     #[pin]

@@ -82,12 +82,12 @@ impl<T> Drop for WaiterPermit<T> {
     }
 }
 
-/// The longest pause before the next claim, if the store signals no change. It doubles from the
-/// first value to the second.
+/// The upper bound of the first random wait between two claims, if the store signals no change. The
+/// bound doubles after each wait, up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// The shortest pause before the next claim. It limits the load if the store signals changes all
-/// the time.
+/// The shortest wait between two claims. It limits the load if the store signals changes all the
+/// time.
 const WAIT_MIN: Duration = Duration::from_millis(5);
 
 /// A duplicate that waits for a result.
@@ -104,8 +104,8 @@ impl<T: Store> DuplicateWait<'_, T> {
     ///
     /// # Errors
     /// If the limit of waiters or the maximum wait is reached, or if the store does not respond. A
-    /// waiter is rejected then even with `StoreDown::Run`, because it would run beside the first
-    /// request.
+    /// waiter is rejected then even with `StoreDown::Run`, because it would run concurrently with
+    /// the first request.
     pub(super) async fn wait(
         self,
         max: Duration,
@@ -122,8 +122,8 @@ impl<T: Store> DuplicateWait<'_, T> {
             if ends.is_some_and(|ends| ends <= now) {
                 return Err(RejectReason::in_flight());
             }
-            // The jitter spreads the claims. The key cannot lapse before `lease_left` has passed,
-            // unless the store signals a change.
+            // The jitter spreads the claims. The lease cannot expire before `lease_left` has
+            // passed, unless the store signals a change.
             let jittered = self.rng.duration(WAIT_MIN..=backoff);
             let wait = jittered.min(lease_left).max(WAIT_MIN);
             self.wait_for_change(now, wait, ends).await;
@@ -145,8 +145,8 @@ impl<T: Store> DuplicateWait<'_, T> {
         }
     }
 
-    /// Waits until the store signals a change of the key, for at least [`WAIT_MIN`] and at most `wait`.
-    /// The wait also stops at `ends`, even if the store does not respond.
+    /// Waits until the store signals a change of the key, for at least [`WAIT_MIN`] and at most
+    /// `wait`. The wait also stops at `ends`, even if the store does not respond.
     async fn wait_for_change(&self, now: Instant, wait: Duration, ends: Option<Instant>) {
         let earliest = time::sooner(time::after(now, WAIT_MIN), ends);
         let latest = time::sooner(time::after(now, wait), ends);

@@ -9,7 +9,7 @@ use super::subject::{
     CaseResult, RETENTION, Subject, acquired, failed_step, other_owner, other_request, result,
 };
 
-/// Runs the cases for an empty store that has room for exactly `keys` keys.
+/// Runs the cases for an empty store whose capacity (room) is exactly `keys` keys.
 ///
 /// # Errors
 /// If a case failed.
@@ -43,7 +43,7 @@ async fn claimed_key_is_never_dropped_for_room<S: Store>(
         subject.expect_in_flight(&other_owner(claim)).await?;
         subject.expect_claim(claim, acquired(1)).await?;
     }
-    // A release makes room for exactly one other key.
+    // A release frees capacity for exactly one other key.
     let Some((first, others)) = claims.split_first() else {
         return Ok(());
     };

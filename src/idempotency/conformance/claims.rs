@@ -45,7 +45,7 @@ async fn repeated_claim_is_granted_with_the_same_attempt<S: Store>(
     subject.expect_claim(&claim, acquired(1)).await?;
     subject.wait_units(LEASE - 1).await;
     subject.expect_in_flight(&other_owner(&claim)).await?;
-    // Also after the lease has lapsed, if no other owner took over.
+    // The owner can also claim again after its lease has expired, if no other owner took over.
     subject.wait_units(LEASE).await;
     subject.expect_claim(&claim, acquired(1)).await?;
     subject.expect_in_flight(&other_owner(&claim)).await?;
@@ -165,7 +165,7 @@ async fn keys_that_differ_in_one_bit_are_distinct<S: Store>(subject: &Subject<S>
                 .await?;
         }
     }
-    // So many operations can outlast the lease, but its owner may still finish.
+    // The operations above can take longer than the lease, but its owner may still finish.
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
         .await

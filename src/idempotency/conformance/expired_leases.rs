@@ -1,4 +1,4 @@
-//! Cases for leases that end before their executions.
+//! Cases for leases that expire before their executions end.
 
 use crate::idempotency::{Claim, Claimed, Fenced, Store};
 
@@ -51,7 +51,7 @@ async fn attempt_rises_with_each_takeover<S: Store>(subject: &Subject<S>) -> Cas
     Ok(())
 }
 
-/// The lease lapses while its owner runs, and another owner takes over.
+/// The lease expires while its owner runs, and another owner takes over.
 async fn superseded_owner_changes_nothing<S: Store>(subject: &Subject<S>) -> CaseResult {
     let claim = subject.lease_expired().await?;
     let second = taking_over(&claim);
@@ -74,7 +74,8 @@ async fn superseded_owner_changes_nothing<S: Store>(subject: &Subject<S>) -> Cas
         .expect_claim(&claim, Claimed::Done(result()))
         .await?;
 
-    // Also if the second lease has lapsed in turn: its owner may still be running.
+    // The first owner is also rejected after the second lease has expired, because the second owner
+    // may still be running.
     let claim = subject.lease_expired().await?;
     subject
         .expect_claim(&taking_over(&claim), acquired(2))
@@ -88,7 +89,7 @@ async fn superseded_owner_changes_nothing<S: Store>(subject: &Subject<S>) -> Cas
     subject.expect_claim(&other_owner(&claim), unknown).await
 }
 
-/// The lease lapses, no other owner takes over, and the owner finishes.
+/// The lease expires, no other owner takes over, and the owner finishes.
 async fn late_finish_applies_without_a_takeover<S: Store>(subject: &Subject<S>) -> CaseResult {
     let claim = subject.lease_expired().await?;
     subject
@@ -98,7 +99,7 @@ async fn late_finish_applies_without_a_takeover<S: Store>(subject: &Subject<S>) 
         .expect_claim(&other_owner(&claim), Claimed::Done(result()))
         .await?;
 
-    // Also if `OutcomeUnknown` was returned to another claim.
+    // A late finish also applies if `OutcomeUnknown` was returned to another claim.
     let claim = subject.lease_expired().await?;
     subject.expect_claim(&other_owner(&claim), UNKNOWN).await?;
     subject

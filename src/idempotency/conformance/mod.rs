@@ -14,8 +14,8 @@
 //! ```
 //!
 //! # Time
-//! Leases and retentions last a few units. Between steps, the cases wait for a few units, on
-//! tokio's clock.
+//! The second argument of [`check`] is the unit of time. Leases and retentions last a few units.
+//! Between steps, the cases wait for a few units, on tokio's clock.
 //!
 //! - A store that uses tokio's clock, as `MemoryStore` does, takes no real time if the clock is
 //!   paused.

@@ -19,7 +19,7 @@ cases![
 ];
 
 const CONCURRENCY: usize = 32;
-/// Repeated, to find races that are rarely lost.
+/// How often a case is repeated, to find races that rarely occur.
 const ROUNDS: usize = 8;
 
 async fn one_of_many_concurrent_claims_is_granted<S: Store>(subject: &Subject<S>) -> CaseResult {

@@ -15,6 +15,7 @@ use super::{claims, expired_leases, finishes, races, times};
 ///
 /// # Errors
 /// If a case failed. The report names the case, the step, and the expected and the actual response.
+/// In the name of a case, "lapse" means that a lease has expired.
 pub async fn check<S: Store>(store: S, unit: Duration) -> Result<(), Report> {
     let subject = Subject::new(store, unit);
     let mut report = Report::empty();
@@ -26,7 +27,7 @@ pub async fn check<S: Store>(store: S, unit: Duration) -> Result<(), Report> {
     report.into_result()
 }
 
-/// Runs the listed cases. Each name states the required behaviour.
+/// Defines a function `run` that runs the listed cases. Each name states the required behaviour.
 macro_rules! cases {
     ($($case:ident),+ $(,)?) => {
         pub(super) async fn run<S: crate::idempotency::Store>(

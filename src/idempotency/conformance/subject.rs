@@ -52,7 +52,7 @@ impl<S: Store> Subject<S> {
         self.unit.saturating_mul(units)
     }
 
-    /// Waits for some units.
+    /// Sleeps for this many units of time.
     pub(super) async fn wait_units(&self, units: u32) {
         tokio::time::sleep(self.units(units)).await;
     }
@@ -77,7 +77,7 @@ impl<S: Store> Subject<S> {
         Ok(claim)
     }
 
-    /// Returns a claim that was granted and has lapsed.
+    /// Returns a claim that was granted, and whose lease has expired.
     pub(super) async fn lease_expired(&self) -> CaseResult<Claim> {
         let claim = self.pending().await?;
         self.wait_units(LEASE + 1).await;
@@ -92,7 +92,7 @@ impl<S: Store> Subject<S> {
         Ok(claim)
     }
 
-    /// Claims and compares the response.
+    /// Sends the claim, and checks that the store returns `expected`.
     pub(super) async fn expect_claim(&self, claim: &Claim, expected: Claimed) -> CaseResult {
         let found = self.claim(claim).await?;
         let step = format!("claim, {:?}", claim.on_lapse);
@@ -159,7 +159,7 @@ pub(super) fn other_owner(claim: &Claim) -> Claim {
     }
 }
 
-/// Returns a claim of another owner that takes over a lapsed key.
+/// Returns a claim of another owner that takes the key over if its lease has expired.
 pub(super) fn taking_over(claim: &Claim) -> Claim {
     Claim {
         on_lapse: OnLeaseExpired::TakeOver,

@@ -1,7 +1,8 @@
-//! Paces the updates that are sent in the background.
+//! The backoff of the results and releases that are sent to the store in the background.
 //!
-//! A store that fails gets one update at a time, with a pause after each. Releases also yield to
-//! new requests when the store is slow. Results do not, because their leases are running out.
+//! A store that fails gets one update at a time, with a pause after each. Releases also back off
+//! when the store is slow, to leave its capacity to new requests. Results do not, because their
+//! leases are about to expire.
 
 use std::time::Duration;
 
@@ -17,18 +18,19 @@ use super::lease::fraction;
 
 /// The most releases that are sent at once.
 const CONCURRENT_RELEASES_MAX: usize = 8;
-/// The pause after a slow update. It doubles with each failure, up to the second value.
+/// The pause after a slow update. It doubles with each failure, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The pace of one kind of updates.
+/// The backoff and the concurrency limit that all background updates of one kind share.
 #[derive(Debug)]
 pub(in crate::idempotency) struct UpdateBackoff {
     kind: UpdateKind,
     slots: Semaphore,
     /// Zero while the store responds quickly.
     pause: Lock<Duration>,
-    /// The end of the last pause. The only update that is under way holds this.
+    /// The end of the last pause. While backing off, an update holds this lock until the store
+    /// responds or the call fails. So only one update is sent at a time.
     paused_until: Mutex<Option<Instant>>,
 }
 
@@ -38,13 +40,14 @@ pub(in crate::idempotency) enum UpdateKind {
     Releases,
 }
 
-/// The right to send one update.
+/// The permit to send one update.
 pub(super) struct SendPermit<'a> {
     backoff: &'a UpdateBackoff,
     paused_until: Option<MutexGuard<'a, Option<Instant>>>,
     _slot: SemaphorePermit<'a>,
 }
 
+/// How the store responded to an update. It determines the next pause.
 #[derive(Clone, Copy)]
 enum ResponseKind {
     /// A result was accepted, however long that took.
@@ -69,6 +72,7 @@ impl UpdateBackoff {
         }
     }
 
+    /// Waits for a free slot, and for the end of the current pause.
     pub(super) async fn acquire(&self) -> SendPermit<'_> {
         let Ok(slot) = self.slots.acquire().await else {
             unreachable!("the semaphore is never closed");
@@ -98,13 +102,15 @@ impl SendPermit<'_> {
         E: Into<tower::BoxError>,
     {
         let sent_at = time::now();
-        // Boxed, because the future of a store is large and most updates are waiting.
+        // Boxed, because the future of a store is large, and most background tasks are only waiting
+        // for their permit.
         let result = Box::pin(sent.call_excluding_queue_time(update)).await;
         let now = time::now();
         let took = now.saturating_duration_since(sent_at);
         let timeout = sent.config.store_timeout;
-        // New requests wait in the same queues, so they are then close to their timeout. Beyond it,
-        // a pause would not save them.
+        // New requests wait in the same queues. So if an update takes more than half the timeout,
+        // they are close to timing out. If it takes more than the timeout, a pause would not help
+        // them.
         let is_slow = fraction(timeout, 2) < took && took <= timeout;
         let response = match result {
             Ok(_) if self.backoff.kind == UpdateKind::Results => ResponseKind::Stored,

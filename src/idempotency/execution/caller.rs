@@ -65,10 +65,10 @@ impl CallerContext {
     }
 }
 
-/// Notifies an execution when its caller leaves without the result.
+/// Notifies an execution when its caller cancels the call before it has the result.
 pub(super) struct CallerPresence {
     execution: Arc<SharedExecution>,
-    /// The span of the call, and its place in the trace. `None` once the caller has its result.
+    /// The span and the trace context of the call. `None` once the caller has its result.
     call: Option<(CallSpan, Option<TraceContext>)>,
 }
 

@@ -35,11 +35,11 @@ pub(super) enum FinalUpdate {
 #[derive(Clone, Debug)]
 pub(super) enum UpdateResult {
     Applied,
-    /// The update must be sent once more later.
+    /// The release must be sent once more later, because the claim may still arrive.
     RepeatLater,
     /// Another owner holds the key.
     Superseded,
-    /// The store did not respond, or had no room.
+    /// The store did not respond, or had no capacity.
     Failed(Option<Cause>),
 }
 
@@ -50,7 +50,7 @@ impl FinalUpdate {
     fn result(&self, response: Result<Fenced, Cause>) -> UpdateResult {
         match (self, response) {
             (_, Err(cause)) => UpdateResult::Failed(Some(cause)),
-            // The store has no room for the finished key.
+            // The store has no capacity for the finished key.
             (Self::Finish(_), Ok(Fenced::Gone)) => UpdateResult::Failed(None),
             (Self::Finish(_), Ok(Fenced::Superseded)) => UpdateResult::Superseded,
             (Self::ReleaseTwice, Ok(_)) => UpdateResult::RepeatLater,
@@ -70,7 +70,7 @@ impl<T: Store> SentClaim<T> {
         }
     }
 
-    /// Sends the update, and repeats it once if the store does not respond.
+    /// Sends the update, and retries it once if the store does not respond.
     pub(super) async fn update(&self, update: &FinalUpdate) -> UpdateResult {
         let response = call_store(self.config.store_timeout, || self.apply(update)).await;
         self.shared.record_store_response(&response);
@@ -80,7 +80,7 @@ impl<T: Store> SentClaim<T> {
     /// Calls the store for an update that no caller waits for.
     ///
     /// The time in the store's queue does not count against the timeout. Otherwise, on a busy pool,
-    /// each attempt would begin again at the back, and the lease would lapse.
+    /// each attempt would start again at the back of the queue, and the lease would expire.
     pub(super) async fn call_excluding_queue_time<F, R, E>(
         &self,
         update: impl Fn() -> F,
@@ -109,7 +109,7 @@ impl<T: Store> SentClaim<T> {
     }
 
     /// Ends the lease of an execution that left no result, so that duplicates do not find it in
-    /// flight. If the store does not respond, the lease lapses by itself.
+    /// flight. If the store does not respond, the lease expires at its normal time.
     pub(super) async fn end_lease(&self) {
         let ended = Claim {
             lease: Duration::ZERO,
@@ -198,7 +198,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             return result.map(|response| self.parts.capture.bypassed(response));
         }
         let Some(update) = update else {
-            // Before a takeover, the lease gives the request's unfinished work time to end.
+            // With `TakeOver`, the lease is left to expire. That gives the request's unfinished
+            // work time to end before a duplicate runs.
             if self.guard.sent.claim.on_lapse == OnLeaseExpired::Indeterminate {
                 self.guard.sent.end_lease().await;
             }
@@ -256,8 +257,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             ClaimReply::LeaseExpired => executed_rejection(Kind::OutcomeUnknown),
             // The key now belongs to another request, or to none.
             ClaimReply::Mismatch | ClaimReply::Full => return own_result,
-            // The key is free again. The lookup has the same owner, so the store accepts the own
-            // result.
+            // The key is free again. The lookup has the same owner, so the store accepts this
+            // execution's result.
             ClaimReply::Granted(mut lookup) => {
                 lookup.needs_release = false;
                 self.update_in_background(own_update);
@@ -272,7 +273,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         Err(rejection.into())
     }
 
-    /// The execution keeps its permit until the store accepts its result.
+    /// Sends the update in the background. For a result, the execution keeps its permit until that
+    /// background task ends.
     fn update_in_background(&mut self, update: FinalUpdate) {
         let sent = &self.guard.sent;
         if let FinalUpdate::Finish(_) = update {

@@ -22,10 +22,12 @@ use super::permits::BackgroundPermit;
 /// The response of the store to a claim.
 pub(in crate::idempotency) enum ClaimReply<T: Store> {
     Granted(ClaimGuard<T>),
-    /// The store did not respond. It may have granted the claim all the same.
+    /// The store did not respond. It may still have granted the claim.
     NoReply(ClaimGuard<T>, Cause),
+    /// Another owner holds the key. Contains the remaining time of its lease.
     InFlight(Duration),
     Done(Stored),
+    /// The lease of another owner has expired, so the outcome of its execution is unknown.
     LeaseExpired,
     Mismatch,
     Full,
@@ -47,18 +49,19 @@ pub(in crate::idempotency) struct ClaimGuard<T: Store> {
     pub(super) sent: Arc<SentClaim<T>>,
     /// When the claim was sent. The lease starts no earlier.
     pub(super) sent_at: Instant,
-    /// The number of the execution under the key. `None` if the store has not granted the claim.
+    /// The attempt number of this execution for the key. `None` if the store has not granted the
+    /// claim.
     pub(super) attempt: Option<u64>,
     /// True while no execution has started and the store may have the claim.
     pub(super) needs_release: bool,
 }
 
-/// Sends the claim, and repeats it once as the same owner if the store does not respond. A store
+/// Sends the claim, and retries it once as the same owner if the store does not respond. A store
 /// that was failing already gets the claim only once.
 ///
-/// If this future is dropped before the response, the claim is finished in the background and the
-/// key is released. Otherwise, a claim whose response is lost would hold the key until its lease
-/// lapses.
+/// If this future is dropped before the response, the store call is completed in the background and
+/// the key is released. Otherwise, a claim whose response is lost would hold the key until its
+/// lease expires.
 ///
 /// # Panics
 /// Outside a tokio runtime, because the claim could not be released without one.
@@ -135,7 +138,8 @@ impl<T: Store> ClaimGuard<T> {
         let deadline = time::after(self.sent_at, timeout).map_or(Deadline::NEVER, Deadline::at);
         let mut sent = pin!(call_store_once(timeout, || shared.store.claim(claim)));
         poll_fn(|cx| {
-            // It replaces the caller's deadline, because a claim continues without its caller.
+            // The store's deadline replaces the caller's deadline, because a claim continues
+            // without its caller.
             let _entered = Entered::new(deadline);
             sent.as_mut().poll(cx)
         })
@@ -181,7 +185,8 @@ impl<T: Store> Drop for ClaimGuard<T> {
     }
 }
 
-/// The reason why a claim was not sent.
+/// The error for a claim that was not sent, because the store is failing and too many releases are
+/// waiting.
 #[derive(Debug)]
 struct Backlog;
 
@@ -196,8 +201,8 @@ impl StdError for Backlog {}
 /// A claim that waits for the response of the store.
 struct PendingClaim<T: Store> {
     sent: Arc<SentClaim<T>>,
-    /// Boxed, so that it can continue in another task after its caller has gone. `None` after the
-    /// response, and after a panic in the store.
+    /// Boxed, so that it can continue in another task after its caller has cancelled the call.
+    /// `None` after the response, and after a panic in the store.
     future: Option<BoxedClaim<T>>,
 }
 

@@ -1,4 +1,4 @@
-//! The execution of a request, as its handler sees it.
+//! The handler's view of its execution, and the state that it shares with the layer.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -27,8 +27,8 @@ pub struct Execution {
 /// Call it just before the handler returns its error: a later effect would run again too. It does
 /// nothing in a request without a key.
 ///
-/// It is short for [`Execution::current`] and [`Execution::release`]. In a task that the handler
-/// spawns, use the [`Execution`].
+/// It is a shorthand for [`Execution::current`] and [`Execution::release`]. In a task that the
+/// handler spawns, use the [`Execution`].
 pub fn release_key() {
     if let Some(execution) = Execution::current() {
         execution.release();
@@ -39,13 +39,13 @@ pub fn release_key() {
 /// [`Execution`], which is too large to copy at each poll.
 #[derive(Debug)]
 pub(super) struct SharedExecution {
-    /// An `Execution` has copies of these two, for its `const` methods.
+    /// An `Execution` has its own copies of `claim` and `attempt`, for its `const` methods.
     claim: Claim,
     attempt: u64,
     state: Lock<State>,
     changed: Notify,
     enclosing: Option<Arc<Self>>,
-    /// True once the state has a span. Until then, a poll takes no lock for it.
+    /// True once `state.span` was set. Until then, a poll does not lock the state to read the span.
     has_span: Toggle,
 }
 
@@ -57,7 +57,7 @@ struct State {
     /// The handler declared that nothing was done.
     is_released: bool,
     has_ended: bool,
-    /// The span of the work that is done after the caller has left.
+    /// The span for the work that continues after the caller has cancelled the call.
     span: Option<CallSpan>,
     /// The `error.type` of a handler that has failed.
     failure: Option<Box<str>>,
@@ -225,8 +225,8 @@ impl SharedExecution {
     /// Freezes the lease state when the execution ends, and returns true if the handler declared
     /// that nothing was done. A second call changes nothing.
     ///
-    /// Waiting tasks are notified if the lease ended without the heartbeat noticing, for example on
-    /// a blocked thread.
+    /// Waiting tasks are notified if the lease expired before the heartbeat detected it, for
+    /// example on a blocked thread.
     pub(super) fn end(&self) -> bool {
         let mut state = self.state.lock();
         let (lease, is_released) = (state.lease, state.is_released);
@@ -244,7 +244,7 @@ impl SharedExecution {
         is_released
     }
 
-    /// Returns true if this change loses the lease. Waiting tasks are notified then.
+    /// Sets the lease state. If it changes to `Lost`, notifies the waiting tasks and returns true.
     fn set_lease(&self, lease: LeaseState) -> bool {
         let before = mem::replace(&mut self.state.lock().lease, lease);
         let is_lost_now = lease == LeaseState::Lost && before != LeaseState::Lost;
@@ -259,7 +259,8 @@ impl SharedExecution {
     }
 }
 
-/// The trace of an execution whose caller has left. The span of the call has ended by then.
+/// Tracing for an execution whose caller has cancelled the call. The span of the call has ended by
+/// then.
 impl SharedExecution {
     /// Continues the execution in `span`, which ends with the execution.
     pub(super) fn continue_in(&self, span: CallSpan) {
@@ -275,7 +276,8 @@ impl SharedExecution {
         }
     }
 
-    /// Records that the handler has failed. The caller may still leave before it gets the result.
+    /// Records that the handler has failed. The failure is stored, because the caller may still
+    /// cancel the call before it gets the result.
     pub(super) fn fail(&self, error_type: &str) {
         let mut state = self.state.lock();
         if state.failure.is_some() {

@@ -1,8 +1,8 @@
 //! Renews a claim while its execution runs, and reports when another execution may have the key.
 //!
 //! # Invariants
-//! - L1: the lease ends here no later than in the store, because it is measured from when the
-//!   request was sent, not from when the response arrived.
+//! - L1: the lease expires in this process no later than in the store, because it is measured from
+//!   when the request was sent, not from when the response arrived.
 //! - L2: a claim is not renewed after its ceiling.
 //! - L3: a lost lease stays lost.
 
@@ -37,9 +37,9 @@ enum LeaseAction {
     Wait(Option<Instant>),
     /// Renew the lease.
     Renew,
-    /// Report that the lease may have ended.
+    /// Report that the lease may have expired.
     Lost,
-    /// Stop the renewal.
+    /// Stop renewing, because the execution has reached its ceiling.
     Ceiling,
 }
 
@@ -75,13 +75,13 @@ impl Lease {
         self.next_renewal = time::after(now, fraction(self.length, 10));
     }
 
-    /// Returns when the lease may end.
+    /// Returns the earliest instant at which the lease may expire.
     pub(super) const fn ends(&self) -> Option<Instant> {
         self.ends
     }
 
-    /// Returns the action that is due at `now`. `is_loss_reported` is true if the end of the lease
-    /// was already reported.
+    /// Returns the action that is due at `now`. `is_loss_reported` is true if the expiry of the
+    /// lease was already reported.
     fn next_action(&self, now: Instant, is_loss_reported: bool) -> LeaseAction {
         let is_reached = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         if is_reached(self.ceiling) {
@@ -114,18 +114,18 @@ impl<T: Store> Heartbeat<'_, T> {
     /// also stops the heartbeat.
     pub(super) async fn run_during<W: Future>(&self, mut work: Pin<&mut W>) -> W::Output {
         // Work that completes at once needs no renewal, and so no timer. But the lease may have
-        // ended between the grant and this poll.
+        // expired between the grant and this poll.
         let mut is_renewing = !matches!(
             self.lease.next_action(time::now(), false),
             LeaseAction::Wait(_)
         );
         let mut renewal = pin!(async {
             self.keep_renewed().await;
-            // Only the work continues.
+            // Never completes, so that it can still be polled while the work continues.
             pending::<()>().await;
         });
         poll_fn(|cx| {
-            // Polled before the work, so that a loss of the lease applies to this poll.
+            // Polled before the work, so that the work can detect a lost lease in the same poll.
             if is_renewing {
                 let _ = renewal.as_mut().poll(cx);
             }
@@ -160,7 +160,8 @@ impl<T: Store> Heartbeat<'_, T> {
                     let response = if let Ok(response) = in_time {
                         response
                     } else {
-                        // The lease ends later in the store, so this renewal may still save it.
+                        // The lease expires later in the store than here, so this renewal may still
+                        // keep the key.
                         self.report_lost(NOT_RENEWED_REASON);
                         renewing.await
                     };

@@ -15,11 +15,12 @@ use super::release::UPDATE_FAILED_MESSAGE;
 
 /// The number of waiting releases at which a failing store gets no new claims, except for probes.
 const BACKLOG_THRESHOLD: u32 = 8192;
-/// The most waiting releases. The room above [`BACKLOG_THRESHOLD`] is for claims that were already sent.
+/// The most waiting releases. The margin above [`BACKLOG_THRESHOLD`] is for claims that were
+/// already sent.
 const BACKLOG_MAX: u32 = 65_536;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counts executions, and the background work that ended calls have left.
+/// Counts executions, and the background releases of calls that have ended.
 #[derive(Debug, Default)]
 pub(in crate::idempotency) struct Permits {
     state: Lock<State>,
@@ -44,7 +45,7 @@ impl Permits {
     }
 
     /// Returns true if a claim may be sent to a store that is failing. Each claim without a
-    /// response leaves a release behind, so they must not pile up.
+    /// response needs a background release, so this limits the backlog of releases.
     pub(super) fn admits_claim(&self, now: Instant) -> bool {
         let mut state = self.state.lock();
         if state.background < BACKLOG_THRESHOLD {
@@ -124,7 +125,7 @@ impl<T> Drop for ExecutionPermit<T> {
 pub(in crate::idempotency) struct BackgroundPermit<T>(Arc<Shared<T>>);
 
 impl<T> BackgroundPermit<T> {
-    /// Returns `None` if the limit is reached. The claim then ends with its lease.
+    /// Returns `None` if the limit is reached. The key is then not released, and its lease expires.
     pub(in crate::idempotency) fn take(shared: &Arc<Shared<T>>) -> Option<Self> {
         let mut state = shared.permits.state.lock();
         if state.background >= BACKLOG_MAX {

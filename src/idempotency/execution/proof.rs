@@ -1,13 +1,13 @@
 //! Decides if an error proves that the handler was never called.
 //!
-//! A rejection with [`Executed::No`] is about the request that its layer received. A layer between
-//! this one and the handler received the request under the key. But the handler may also call
-//! another service through layers of its own, and forward their rejection. If the error is a
-//! `BoxError`, or if the handler itself fails with an [`Error`](crate::Error), the error does not
-//! show which of the two happened.
+//! A rejection with [`Executed::No`] is about the request that its layer received. For a layer
+//! between the idempotency layer and the handler, that is the request with the key. But the handler
+//! may also call another service through layers of its own, and forward their rejection. If the
+//! error is a `BoxError`, or if the handler itself fails with an [`Error`](crate::Error), the error
+//! does not show which of the two happened.
 //!
-//! `error::layer()` shows it, because it wraps every error of the handler. So above it, an
-//! unwrapped rejection comes from a layer.
+//! `error::layer()` shows it, because it wraps every error of the handler. So outside that layer,
+//! an unwrapped rejection comes from a layer.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::error::{Executed, Kind, StackError, boxed_rejection};
 use crate::idempotency::shared::Shared;
 use crate::telemetry::{Metered as _, warning};
 
-/// The proof that an error gives about its request.
+/// Whether an error proves that the handler was not called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::idempotency) enum Proof {
-    /// No proof.
+    /// The result does not report that nothing ran.
     None,
     /// The handler was not called.
     NotCalled,
@@ -31,8 +31,8 @@ pub(in crate::idempotency) enum Proof {
 }
 
 impl Proof {
-    /// Reads a result. `trusts_rejections` is true if all its rejections come from layers of this
-    /// stack.
+    /// Returns the result, and what it proves. `trusts_rejections` is true if all rejections come
+    /// from layers of this stack.
     ///
     /// An ambiguous rejection is changed to report that the request may have run, for the caller
     /// and all layers in between.
@@ -48,7 +48,8 @@ impl Proof {
             || is_overloaded(&error),
             |rejection| rejection.executed() == Executed::No,
         );
-        // A handler's `?` boxes the error of its own client as a layer of tower does.
+        // A boxed rejection is never trusted. A tower layer may have boxed it, but a handler's `?`
+        // boxes the rejection of its own client in the same way.
         let is_trusted = trusts_rejections && boxed_rejection(&error).is_none();
         match (is_not_executed, is_trusted) {
             (false, _) => (Err(error), Self::None),

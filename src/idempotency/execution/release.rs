@@ -1,7 +1,7 @@
 //! Releases keys in the background, so that a request that never ran can be sent again.
 //!
-//! A release is retried until the store responds, however long its outage lasts. The work is
-//! bounded all the same: releases follow a [`UpdateBackoff`], and
+//! A release is retried until the store responds, however long its outage lasts. The work is still
+//! bounded: releases share an [`UpdateBackoff`], and
 //! [`Permits::admits_claim`](super::Permits::admits_claim) stops new claims when many are waiting.
 
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ use super::guard::SentClaim;
 use super::lease::fraction;
 use super::permits::BackgroundPermit;
 
-/// The most claims that wait for their last release, at the ceiling.
+/// The most claims that may wait for their third and final release, which is sent at the ceiling.
 const FINAL_RELEASES_MAX: usize = 8192;
 /// The most abandoned claims that are listed for one key. The earliest claim is the likeliest to
 /// hold the key, and clients make few attempts.
@@ -36,7 +36,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(4);
 pub(in crate::idempotency) struct Releases {
     backoff: UpdateBackoff,
     final_release_slots: Semaphore,
-    /// The claims whose releases have not ended.
+    /// The abandoned claims of each key: those whose background release is still in progress.
     abandoned: Lock<HashMap<StoreKey, Vec<Claim>>>,
 }
 
@@ -109,7 +109,8 @@ impl<T: Store> SentClaim<T> {
         if !may_arrive_late {
             return;
         }
-        // Also if the first release found the claim, because the claim was sent twice.
+        // Release again even if the first release found the claim. The claim may have been sent
+        // twice, and the second copy may still arrive.
         let responded_at = time::now();
         sleep(fraction(self.config.lease, 3)).await;
         let Some(second) = self.release_with_retries().await else {
@@ -126,8 +127,8 @@ impl<T: Store> SentClaim<T> {
         }
     }
 
-    /// Returns the response of the store to a release. Returns `None` if there is none before the
-    /// key expires, or before the ceiling if the layer is draining.
+    /// Retries a release until the store responds, and returns that response. Returns `None` if
+    /// there is none before the key expires, or before the ceiling if the layer is draining.
     async fn release_with_retries(&self) -> Option<Fenced> {
         let Self { shared, config, .. } = self;
         let started = time::now();
@@ -149,7 +150,8 @@ impl<T: Store> SentClaim<T> {
             }
             let release = || shared.store.release(&self.claim);
             let response = send_permit.send(self, release).await;
-            // One key that always fails must not look like a series of outages.
+            // Only the first failure is recorded, so that one key that always fails is not logged
+            // as a series of outages.
             if response.is_ok() || backoff.is_zero() {
                 shared.record_store_response(&response);
             }

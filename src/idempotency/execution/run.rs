@@ -95,13 +95,13 @@ async fn join<O, E>(
 pub(super) struct ExecutionTask<P, C, T: Store> {
     // Dropped before the permit, so that `drain` also waits for the release of the key.
     pub(super) guard: ClaimGuard<T>,
-    /// `None` after it has moved to the background, with an update that the store did not accept.
+    /// `None` after the permit has moved to the background task that sends the result to the store.
     pub(super) permit: Option<ExecutionPermit<T>>,
     pub(super) parts: ShardedRef<Parts<P, C, T>>,
     execution: Arc<SharedExecution>,
 }
 
-/// An execution also ends by a panic, and with its runtime.
+/// Ends the execution even after a panic, or if the runtime shuts down.
 impl<P, C, T: Store> Drop for ExecutionTask<P, C, T> {
     fn drop(&mut self) {
         self.execution.end();
@@ -133,14 +133,15 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
         };
         let work = async {
             wait_until_ready(&mut inner, execution, deadline).await?;
-            // The request may have run from now on, so dropping the guard no longer frees the key.
+            // The request may have run from now on, so dropping the guard no longer releases the
+            // key.
             self.guard.needs_release = false;
             match self.guard.attempt {
                 None => shared.metrics.bypassed_store_down.increment(1),
                 Some(..=1) => {}
                 Some(_) => shared.metrics.takeovers.increment(1),
             }
-            // Stays unknown after a panic, and if the runtime ends.
+            // The execution is counted as `unknown` if it panics, or if the runtime shuts down.
             let mut counted = CountOnDrop(&shared.metrics.unknown);
 
             if is_granted {
@@ -189,8 +190,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
                 resume_unwind(panic)
             }
             Ok(Ok((result, disposition))) => self.finish(result, disposition).await,
-            // Only after the heartbeat has stopped. Otherwise a renewal would find the key gone
-            // and report a lost lease.
+            // The key is released only after the heartbeat has stopped. Otherwise a renewal would
+            // find the key gone and report a lost lease.
             Ok(Err(failure)) => {
                 self.guard.release().await;
                 Err(failure)
@@ -223,8 +224,8 @@ impl Drop for CountOnDrop<'_> {
 /// Waits until the inner service is ready.
 ///
 /// # Errors
-/// If the execution must not start, because its caller has gone or another execution may have the
-/// key. Nothing has run then.
+/// If the execution must not start, because its caller no longer waits or another execution may
+/// have the key. Nothing has run then.
 async fn wait_until_ready<S, I>(
     inner: &mut S,
     execution: &SharedExecution,

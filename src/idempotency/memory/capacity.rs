@@ -20,7 +20,7 @@ pub struct MemorySnapshot {
 }
 
 impl MemorySnapshot {
-    /// Number of keys that are claimed and not finished, including lapsed ones.
+    /// Number of keys that are claimed and not finished, including those whose lease has expired.
     pub const fn pending(&self) -> usize {
         self.pending
     }
@@ -47,9 +47,9 @@ impl MemorySnapshot {
     }
 }
 
-/// The bytes that a key takes besides its record: its place in the map, its claim, and its places
-/// in the indexes of expiry and age. `tests/idempotency/store/limits.rs` checks that this is
-/// enough, even just after a map has grown.
+/// The bytes that a key takes besides its record: its slot in the map, its claim, and its entries
+/// in the indexes by expiry and by finish order. `tests/idempotency/store/limits.rs` checks that
+/// this is enough, even just after a map has grown.
 pub(super) const KEY_BYTES: usize = 576;
 
 /// A number of keys and bytes. The bytes include [`KEY_BYTES`] for each key.
@@ -83,7 +83,8 @@ impl Usage {
         }
     }
 
-    /// Returns the shortage that keeps `more` from fitting within `limits`, or `None` if it fits.
+    /// Returns the limit that would be exceeded if `more` were added, or `None` if `more` fits
+    /// within `limits`.
     const fn shortage(self, more: Self, limits: Self) -> Option<Shortage> {
         let all = self.plus(more);
         let record = more
@@ -106,6 +107,7 @@ pub(super) enum Shortage {
     /// The number of keys, or the bytes that they take without records. Demoting records would not
     /// help.
     Keys,
+    /// The total bytes, including records. Demoting records frees them.
     Records,
 }
 
@@ -118,7 +120,7 @@ struct State {
 
 impl State {
     /// Returns true if a new warning is due, because keys alone take most of the capacity. Records
-    /// do not count, because they are demoted to make room.
+    /// do not count, because they can be demoted to tombstones to free capacity.
     fn should_warn(&mut self, limits: Usage) -> bool {
         let exceeds_tenths = |tenths: usize| {
             let threshold = |whole: usize| whole.saturating_mul(tenths) / 10;
@@ -126,7 +128,8 @@ impl State {
             self.usage.keys >= threshold(limits.keys) || bytes >= threshold(limits.bytes)
         };
         if self.has_warned {
-            // The lower threshold avoids a warning for each key that comes and goes.
+            // Hysteresis: the lower threshold avoids repeated warnings while the usage is near the
+            // upper one.
             self.has_warned = exceeds_tenths(6);
             return false;
         }
@@ -206,11 +209,11 @@ fn report(gauge: &Gauge, taken: usize, freed: usize) {
     }
 }
 
-/// The room that one operation takes and frees.
+/// Tracks the capacity that one store operation takes and frees.
 ///
 /// The usage changes at once, in the critical section in which the data is stored or forgotten. So
-/// a search for room over all shards sees everything. Metrics and listeners are updated when the
-/// operation ends, outside all locks.
+/// an operation that searches all shards for capacity finds all data that the usage counts. Metrics
+/// and listeners are updated when the operation ends, outside all locks.
 #[derive(Debug)]
 pub(super) struct Operation<'a> {
     capacity: &'a Capacity,
@@ -222,7 +225,7 @@ pub(super) struct Operation<'a> {
 }
 
 impl Operation<'_> {
-    /// Takes room, and returns false if there is not enough.
+    /// Takes capacity, and returns false if there is not enough.
     #[must_use]
     pub(super) fn take(&mut self, usage: Usage) -> bool {
         if usage == Usage::default() {
@@ -241,8 +244,8 @@ impl Operation<'_> {
         fits
     }
 
-    /// Returns the current shortage for the usage that was rejected last, and how many bytes are
-    /// missing.
+    /// Returns the limit that the last rejected [`take`](Self::take) would exceed now, and how many
+    /// bytes are missing. Returns `None` if it would fit now.
     pub(super) fn shortage(&self) -> Option<(Shortage, usize)> {
         let taken = self.capacity.taken();
         let limits = self.capacity.limits;
@@ -251,7 +254,7 @@ impl Operation<'_> {
         Some((shortage, missing.bytes))
     }
 
-    /// Frees room, because data was forgotten.
+    /// Frees the capacity of data that was removed.
     pub(super) fn free(&mut self, usage: Usage) {
         if usage == Usage::default() {
             return;

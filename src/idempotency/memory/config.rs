@@ -18,7 +18,7 @@ pub struct MemoryStoreConfig {
     pub(super) evict_oldest: bool,
 }
 
-/// No limit. This is the largest number that every format of settings files can hold.
+/// Stands for no limit. This is the largest number that every format of settings files can hold.
 const UNLIMITED: usize = usize::MAX >> 1u32;
 
 impl Default for MemoryStoreConfig {
@@ -43,7 +43,7 @@ impl MemoryStoreConfig {
         /// How many keys the store may hold, claimed and finished together. Default: as many as
         /// [`bytes`](Self::bytes) allows. Range: from 1.
         ///
-        /// If the limit is reached, a new key is answered with
+        /// If the limit is reached, the claim of a new key returns
         /// [`Claimed::Full`](crate::idempotency::Claimed::Full).
         pub const fn records(records: usize);
 
@@ -51,8 +51,8 @@ impl MemoryStoreConfig {
         /// 256 MiB, enough for the keys of 5 requests a second for a day. Range: from 576. See
         /// [`MemoryStore`](super::MemoryStore#how-large) for other rates.
         ///
-        /// If the limit is reached, the oldest records become tombstones. If none are left, a new
-        /// key is answered with [`Claimed::Full`](crate::idempotency::Claimed::Full).
+        /// If the limit is reached, the oldest records become tombstones. If none are left, the
+        /// claim of a new key returns [`Claimed::Full`](crate::idempotency::Claimed::Full).
         pub const fn bytes(bytes: usize);
 
         /// Forgets the oldest finished key instead of rejecting a new one. A duplicate of the

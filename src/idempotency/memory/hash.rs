@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use crate::value::Rng;
 
-/// Hashes two words of a key, multiplied with two random seeds.
+/// Hashes a key by combining two of its 64-bit words with random seeds, and multiplying them.
 ///
 /// A key is a SHA-256 hash, so its bytes are already spread evenly. But clients choose the hashed
 /// text, and could search for keys that share the few bits by which a map chooses a bucket. XOR

@@ -1,4 +1,4 @@
-//! The keys of a shard, by expiry and by the time since they were finished.
+//! Indexes the keys of a shard by expiry, and by the order in which they were finished.
 //!
 //! # Invariants
 //! - I1: a key that expires is in `expiries` once, at its expiry or earlier. A key that never
@@ -6,7 +6,7 @@
 //! - I2: a finished key is in `records` if its record takes space, and otherwise in `empty`. Other
 //!   keys are in neither.
 //!
-//! So nothing here outlives its key, and an operation takes logarithmic time.
+//! So no index entry outlives its key, and an operation takes logarithmic time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,9 @@ use crate::time::{self, Instant};
 #[derive(Debug, Default)]
 pub(super) struct Index {
     expiries: BTreeSet<(Instant, StoreKey)>,
-    /// The first of `expiries`, because every operation reads it.
+    /// Caches the first entry of `expiries`, because every operation reads it.
     earliest_expiry: Option<Instant>,
-    /// Finished keys that free memory when they are demoted.
+    /// Finished keys that free memory when they are demoted to tombstones, by finish order.
     records: BTreeMap<u64, StoreKey>,
     /// Tombstones, and empty records such as those of acknowledged messages.
     empty: BTreeMap<u64, StoreKey>,
@@ -51,8 +51,8 @@ impl Index {
         }
     }
 
-    /// Updates the expiry. A postponed expiry keeps its place and is checked again when it is
-    /// [`pop_due`](Self::pop_due). So renewals cost nothing here.
+    /// Updates the expiry. If the expiry was postponed, the key keeps its earlier index entry, and
+    /// is checked again when [`pop_due`](Self::pop_due) returns it. So renewals cost nothing here.
     fn update_expiry(
         &mut self,
         key: StoreKey,
@@ -105,7 +105,7 @@ impl Index {
         after: Footprint,
     ) {
         let is_done = |footprint| matches!(footprint, Footprint::Record(_) | Footprint::Tombstone);
-        // A demoted record keeps its age.
+        // A demoted record keeps its position in the finish order.
         if is_done(after) && !is_done(before) {
             self.last_finish_order = self.last_finish_order.saturating_add(1);
             position.finish_order = self.last_finish_order;
@@ -122,8 +122,8 @@ impl Index {
         }
     }
 
-    /// Removes and returns the next key that is due by `now`. The caller must then call
-    /// [`IndexPosition::clear_expiry`].
+    /// Removes and returns the next key whose indexed expiry is at or before `now`. The caller must
+    /// then call [`IndexPosition::clear_expiry`].
     pub(super) fn pop_due(&mut self, now: Instant) -> Option<StoreKey> {
         self.earliest_expiry.filter(|at| *at <= now)?;
         let due = self.expiries.pop_first().map(|(_, key)| key);

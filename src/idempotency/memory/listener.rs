@@ -12,7 +12,7 @@ use crate::time::Instant;
 
 use super::shard::Shard;
 
-/// Keeps the notifier of one key alive. Dropping it leaves nothing behind.
+/// Keeps the notifier of one key alive. Dropping the last listener removes the notifier.
 #[derive(Debug)]
 pub(super) struct KeyListener<'a> {
     shard: &'a Lock<Shard>,
@@ -23,7 +23,8 @@ pub(super) struct KeyListener<'a> {
 
 impl<'a> KeyListener<'a> {
     /// Returns the listener, and a future that completes when the notifier is triggered. Drop the
-    /// future first. Returns `None` if no claim is running, because there is nothing to wait for.
+    /// future first. Returns `None` if the key has no active lease, because there is nothing to
+    /// wait for.
     ///
     /// The check and the registration happen under one lock, which every change takes. So no change
     /// between the caller's claim and the wait is missed.
@@ -46,7 +47,7 @@ impl<'a> KeyListener<'a> {
         Some((listener, changed))
     }
 
-    /// Returns the time until the lease ends, unless it is renewed.
+    /// Returns the time until the lease expires, unless it is renewed.
     pub(super) const fn lease_left(&self) -> Duration {
         self.lease_left
     }

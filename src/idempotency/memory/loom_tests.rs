@@ -1,5 +1,5 @@
-//! Claims, ends and waiters under every interleaving of a few threads. loom does not model tokio's
-//! `Notify`: registering and notifying are one step each.
+//! Tests claims, finishes, releases and waiters under every interleaving of a few threads. loom
+//! does not model tokio's `Notify`: registering and notifying are one step each.
 
 use std::pin::pin;
 use std::sync::Arc as StdArc;
@@ -30,7 +30,7 @@ fn claim(key: u8, owner: u128) -> Claim {
     }
 }
 
-/// Creates a store with the same hash seeds in every execution.
+/// Creates a store with the same hash seeds in every loom iteration.
 fn store(seed: u64, records: usize, bytes: usize) -> Arc<MemoryStore> {
     let config = MemoryStoreConfig::default().records(records).bytes(bytes);
     Arc::new(MemoryStore::with_rng(&Rng::seeded(seed), config).unwrap())

@@ -1,4 +1,4 @@
-//! A part of the keys, behind one lock.
+//! One shard of the memory store: a subset of the keys, behind one lock.
 
 use std::collections::HashMap;
 use std::collections::hash_map;
@@ -15,7 +15,7 @@ use super::capacity::{Operation, Usage};
 use super::hash::KeyHashBuilder;
 use super::index::{Index, IndexPosition};
 
-/// How many operations of a shard pass before it cleans up another shard.
+/// Each time a shard has run this many operations, expired keys are swept from another shard.
 const SWEEP_OTHER_INTERVAL: usize = 8;
 
 /// A map shrinks if it uses less than an eighth of its capacity and the capacity is larger than
@@ -47,7 +47,7 @@ impl Shard {
         }
     }
 
-    /// Returns `None` if the key is new and there is no room for it.
+    /// Returns `None` if the key is new and the store has no capacity for it.
     pub(super) fn claim(
         &mut self,
         claim: &Claim,
@@ -77,7 +77,7 @@ impl Shard {
         known.unwrap_or(Fenced::Gone)
     }
 
-    /// Returns `None` if there is no room for the result, or for a new key.
+    /// Returns `None` if the store has no capacity for the result, or for a new key.
     pub(super) fn finish(
         &mut self,
         claim: &Claim,
@@ -97,7 +97,7 @@ impl Shard {
             self.change(&claim.key, now, operation, |_| ());
             return self.add(claim.key, operation, record, finish);
         }
-        // A finish that stores nothing needs no room, and must not demote another record.
+        // A finish that stores nothing needs no capacity, and must not demote another record.
         if indexed.entry.noop_finish_response(claim).is_none()
             && !operation.take(Usage::record(record))
         {
@@ -129,8 +129,8 @@ impl Shard {
         known.is_some()
     }
 
-    /// Checks at most `max_keys` due keys and forgets the expired ones. Returns the number of checked
-    /// keys.
+    /// Checks at most `max_keys` keys whose indexed expiry has passed, and removes those that have
+    /// really expired. Returns the number of checked keys.
     pub(super) fn sweep(
         &mut self,
         now: Instant,
@@ -167,8 +167,8 @@ impl Shard {
         })
     }
 
-    /// Returns the notifier for the end of the running claim, and the remaining lease. Returns
-    /// `None` if no claim is running.
+    /// Returns the notifier that signals the end of the current claim, and the remaining lease.
+    /// Returns `None` if the key has no active lease.
     pub(super) fn listen(
         &mut self,
         key: StoreKey,
@@ -183,7 +183,8 @@ impl Shard {
     pub(super) fn stop_listening(&mut self, key: &StoreKey, notifier: Arc<Notify>) {
         let current = self.notifiers.get(key);
         // The map and this listener hold one reference each. Ours is dropped before the lock is
-        // released. So if two listeners leave together, the second one finds itself alone.
+        // released. So if two listeners leave together, the second one reads a count of 2 and
+        // removes the notifier.
         if current.is_some_and(|current| Arc::ptr_eq(current, &notifier))
             && Arc::strong_count(&notifier) == 2
         {
@@ -192,8 +193,8 @@ impl Shard {
         }
     }
 
-    /// Counts an operation. Sometimes returns the distance to another shard that is due for
-    /// cleanup, so that keys expire even in shards that are not used.
+    /// Counts an operation. After every [`SWEEP_OTHER_INTERVAL`] operations, returns the offset of
+    /// the next shard to sweep. So expired keys are removed even from shards that are not used.
     pub(super) fn next_sweep_offset(&mut self) -> Option<usize> {
         self.operations = self.operations.wrapping_add(1);
         let is_time = self.operations % SWEEP_OTHER_INTERVAL == 0;
@@ -230,7 +231,7 @@ impl Shard {
             operation.free(Usage::KEY.plus(Usage::record(before.bytes())));
             shrink(&mut self.entries);
         } else {
-            // The room for a new record was taken earlier.
+            // `finish` has already taken the capacity for a new record.
             let shrunk = before.bytes().saturating_sub(after.bytes());
             operation.free(Usage::record(shrunk));
         }
@@ -240,7 +241,7 @@ impl Shard {
         result
     }
 
-    /// Adds a key with a record of `record` bytes, if there is room.
+    /// Adds a key with a record of `record` bytes, if the store has capacity.
     fn add<T>(
         &mut self,
         key: StoreKey,
@@ -264,8 +265,8 @@ impl Shard {
     }
 }
 
-/// Returns unused memory. Each call takes as many steps as there are keys, but only after several
-/// times as many removals.
+/// Frees the unused memory of a map. Shrinking takes time in proportion to the number of keys, but
+/// happens only after several times as many removals.
 fn shrink<T>(map: &mut HashMap<StoreKey, T, KeyHashBuilder>) {
     if map.capacity() > SHRINK_MIN_CAPACITY && map.len() < map.capacity() / 8 {
         map.shrink_to(map.len().saturating_mul(2));

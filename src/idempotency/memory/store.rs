@@ -26,24 +26,25 @@ use super::{MemorySnapshot, MemoryStoreConfig};
 const SHARD_KEYS_MIN: usize = 1024;
 const SHARDS_MAX: usize = 64;
 
-/// How many due keys an operation checks for expiry, in its own shard and in another shard when
-/// that is due. An operation adds at most one key that will expire, so both keep up.
+/// The most keys that an operation checks for expiry: in its own shard, and in the other shard that
+/// it occasionally sweeps. An operation adds at most one key, so both sweeps keep up with new keys.
 const SWEEP_OWN: usize = 4;
 const SWEEP_OTHER: usize = 32;
-/// How many due keys are checked at a time if there is no room, or for a snapshot.
+/// The most keys that are checked for expiry at a time, if the store is full or for a snapshot.
 const SWEEP_BATCH: usize = 256;
 
-/// How often room is made for one key. A second attempt is needed only if other operations take the
-/// room.
+/// The most attempts to free capacity for one key. Freeing it again is needed only if other
+/// operations take the freed capacity.
 const CAPACITY_ATTEMPTS_MAX: usize = 4;
 
-/// The most records that are demoted, or keys that are forgotten, for one new record. A result that
-/// needs more is kept as a tombstone. This bounds the work of one call, and the number of other
-/// results that it costs. A key needs fewer steps, because each demoted record frees at least one
-/// byte.
+/// The most records that are demoted to tombstones, or keys that are removed, for one new record. A
+/// result that needs more is kept as a tombstone. This bounds the work of one call, and the number
+/// of other results that it evicts. A new key needs fewer steps than this, because each demoted
+/// record frees at least one byte.
 const DEMOTIONS_MAX: usize = 1024;
 const _: () = assert!(DEMOTIONS_MAX > KEY_BYTES);
-/// After this many demotions, it is decided if the maximum could free enough.
+/// After this many demotions, the store estimates whether [`DEMOTIONS_MAX`] of them would free
+/// enough bytes, and stops if not.
 const DEMOTIONS_SAMPLE: usize = 64;
 
 /// Keeps claims and results in the memory of this process, within limits.
@@ -78,10 +79,10 @@ const DEMOTIONS_SAMPLE: usize = 64;
 ///
 /// # Limits
 /// Both limits hold at every moment. Claimed keys, and keys with an unknown outcome, are never
-/// forgotten to make room.
+/// evicted.
 ///
 /// A result is kept as a tombstone if it is larger than the whole capacity, or if more than 1024
-/// other results would have to be demoted for it.
+/// other results would have to become tombstones for it.
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
@@ -122,8 +123,8 @@ impl MemoryStore {
     }
 
     /// Returns how much the store holds, after expired keys are forgotten. It takes time in
-    /// proportion to the number of expired keys. Only the counts of a single shard belong to the
-    /// same moment.
+    /// proportion to the number of expired keys. The shards are read one after another, so the
+    /// counts are not an atomic snapshot.
     pub fn snapshot(&self) -> MemorySnapshot {
         let now = time::now();
         let mut snapshot = MemorySnapshot::default();
@@ -160,7 +161,7 @@ fn shards(config: &MemoryStoreConfig) -> usize {
     wanted.min(SHARDS_MAX).min(useful.unwrap_or(1))
 }
 
-/// Limits the work that one call does to make room.
+/// Limits the work that one call does to free capacity.
 #[derive(Debug, Default)]
 struct DemotionBudget {
     steps: usize,
@@ -170,7 +171,7 @@ struct DemotionBudget {
 
 impl DemotionBudget {
     /// Counts a step and returns true if it is allowed. It stops early if even thousands of small
-    /// records would not free enough room, so that few of them are demoted in vain.
+    /// records would not free enough bytes, so that few of them are demoted in vain.
     fn allows_step(&mut self, missing: usize) -> bool {
         if self.steps == 0 {
             self.missing = missing;
@@ -185,7 +186,8 @@ impl DemotionBudget {
 }
 
 impl Shared {
-    /// Runs an operation on the shard of `key`, and cleans up another shard when that is due.
+    /// Runs an operation on the shard of `key`, and occasionally sweeps expired keys from another
+    /// shard.
     fn with_shard<T>(
         &self,
         key: &StoreKey,
@@ -200,7 +202,7 @@ impl Shared {
         let next_sweep_offset = shard.next_sweep_offset();
         drop(shard);
         if let Some(offset) = next_sweep_offset {
-            // A locked shard is in use, so it cleans up itself.
+            // A locked shard is in use, so its own operations sweep it.
             if let Some(mut other) = self.shard(shard_index.wrapping_add(offset)).try_lock() {
                 let _ = other.sweep(now, SWEEP_OTHER, operation);
             }
@@ -224,7 +226,8 @@ impl Shared {
         &self.shards[index & mask]
     }
 
-    /// Runs an operation until there is room for its data, or until no room can be made.
+    /// Runs an operation on the shard of `key`. If its data does not fit, frees capacity and tries
+    /// again. Returns `None` if not enough capacity can be freed.
     fn with_shard_and_capacity<T>(
         &self,
         key: &StoreKey,
@@ -353,8 +356,8 @@ impl Store for MemoryStore {
         }))
     }
 
-    /// Returns at once if no claim is running. Otherwise, returns when the key is finished,
-    /// released or purged, when its current lease ends, and after `wait` at the latest.
+    /// Returns at once if the key has no active lease. Otherwise, returns when the key is finished,
+    /// released or purged, when its current lease expires, and after `wait` at the latest.
     ///
     /// # Cancel safety
     /// A dropped future leaves nothing behind.

@@ -1,4 +1,4 @@
-//! The internal state of a store, which its responses do not show.
+//! Tests of the internal state of a store, which its responses do not show.
 
 use std::future::Future as _;
 use std::pin::pin;
@@ -256,7 +256,7 @@ async fn dropping_old_listeners_keeps_a_newer_notifier() {
     assert!(expect_ready(store.release(&claim(1))).is_ok());
     assert!(expect_ready(store.claim(&claim(1))).is_ok());
     let (third, third_notified) = listener();
-    // Both were notified, and neither has left.
+    // The first two listeners were notified, and neither has been dropped yet.
     drop((first_notified, second_notified));
     drop(first);
     drop(second);
