@@ -182,7 +182,7 @@ impl Index {
             }
             match entry.footprint() {
                 Footprint::Record(1..) => {
-                    assert_eq!(self.records.get(&position.finish_order), Some(key))
+                    assert_eq!(self.records.get(&position.finish_order), Some(key));
                 }
                 Footprint::Record(0) | Footprint::Tombstone => {
                     assert_eq!(self.empty.get(&position.finish_order), Some(key));
