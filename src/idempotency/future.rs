@@ -33,25 +33,26 @@ pub struct ResponseFuture<S: Service<I>, I, C, T, O> {
     // Dropped before the call is counted as cancelled.
     #[pin]
     state: State<S, I, C, O>,
-    tally: Tally<Shared<T>>,
+    call_guard: Tally<Shared<T>>,
 }
 
 #[pin_project(project = StateProjection)]
 pub(super) enum State<S: Service<I>, I, C, O> {
-    /// Without a key. The inner service was ready.
+    /// A request without a key, which the inner service was ready to accept.
     Forwarded(#[pin] S::Future, Arc<C>),
-    /// With a key, or without one while the inner service is not ready.
+    /// A request with a key, or a request without a key that waits until the inner service is
+    /// ready.
     Boxed(BoxedCall<O, S::Error>),
-    /// `None` after completion.
+    /// The error of a call that failed at once. `None` after completion.
     Ended(Option<CallError<S::Error>>),
 }
 
-/// Boxed, because the futures of `Prepare` and `Store` have no names.
+/// Boxed, because the futures of `Prepare` and `Store` have types that cannot be named.
 pub(super) type BoxedCall<O, E> = Pin<Box<dyn Future<Output = Result<O, CallError<E>>> + Send>>;
 
 impl<S: Service<I>, I, C, T, O> ResponseFuture<S, I, C, T, O> {
-    pub(super) const fn new(state: State<S, I, C, O>, tally: Tally<Shared<T>>) -> Self {
-        Self { state, tally }
+    pub(super) const fn new(state: State<S, I, C, O>, call_guard: Tally<Shared<T>>) -> Self {
+        Self { state, call_guard }
     }
 }
 
@@ -80,10 +81,10 @@ where
         this.state.set(State::Ended(None));
         Poll::Ready(match result {
             Ok(response) => {
-                this.tally.end(End::Ok);
+                this.call_guard.end(End::Ok);
                 Ok(response)
             }
-            Err(failure) => Err(failure.count(this.tally)),
+            Err(failure) => Err(failure.count(this.call_guard)),
         })
     }
 }

@@ -6,25 +6,27 @@
 //!    ▲  ▲  release, 1st │ ▲  ▲ claim, TakeOver                   │ retention
 //!    │  └───────────────┘ │  └────────┐                          ▼
 //!    │ retention          │ renew     │                        Absent
-//!    ├─────────────── Pending, lapsed ┤
+//!    ├──────── Pending, lease expired ┤
 //!    │ retention                      │
-//!    └─────────────────────────── Unknown ◀── release of one that took over
+//!    └─────────────────────────── Unknown ◀── release after a takeover
 //! ```
 //!
 //! # Invariants
 //! - I1: in every known state, a claim's fingerprint is compared first.
-//! - I2: only the owner of a key changes it, except for a claim that is granted.
-//! - I3: if an owner repeats an operation, the effect is that of the first time.
-//! - I4: the end of a lease changes nothing; it only permits a takeover. Returning `OutcomeUnknown`
-//!   changes nothing either.
-//! - I5: a finished key keeps its state, fingerprint and result until its retention ends. Only the
-//!   result may be demoted.
+//! - I2: only the owner of a key changes it. The exception is a granted claim, which sets the
+//!   owner.
+//! - I3: if an owner repeats an operation, the effect is the same as that of a single call.
+//! - I4: the expiry of a lease changes nothing; it only permits a takeover. Returning
+//!   `OutcomeUnknown` changes nothing either.
+//! - I5: a finished key keeps its state, fingerprint and result until its retention ends. The only
+//!   possible change is a demotion, which replaces the record by a tombstone.
 //! - I6: while a key is known, the attempt number rises with each owner. No two owners get the same
 //!   number.
-//! - I7: a rejected claim changes nothing, not even the retention. So every state ends.
+//! - I7: a rejected claim changes nothing, not even the retention. So every key expires in the end.
 //! - I8: a result is stored even if the key was forgotten in the meantime.
-//! - I9: a key is known at least until its lease ends.
-//! - I10: a release withdraws its own claim only, not the possible effects of an earlier one.
+//! - I9: a key is kept at least until its lease expires.
+//! - I10: a release withdraws only its own claim. If that claim took over, the outcome of the
+//!   earlier execution stays unknown.
 
 use std::time::Duration;
 
@@ -34,10 +36,10 @@ use super::{Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Stored, 
 
 /// The state of one key. Absent by default.
 #[derive(Debug, Default)]
-pub(super) struct Entry(Option<Known>);
+pub(super) struct Entry(Option<KnownKey>);
 
 #[derive(Debug)]
-struct Known {
+struct KnownKey {
     fingerprint: Fingerprint,
     /// The last owner that acquired the key. Storing it here instead of in each state makes an
     /// entry a sixth smaller.
@@ -49,13 +51,14 @@ struct Known {
 
 #[derive(Debug)]
 enum State {
-    /// Claimed. Lapsed after the lease has ended.
+    /// Claimed and not finished. The lease may have expired.
     Pending {
         attempt: u64,
         lease_ends: Option<Instant>,
     },
-    /// Unowned: the last owner took over a lapsed claim and released it unused. `claim` treats the
-    /// key as lapsed; `renew` and `release` treat it as absent.
+    /// Unowned: the last owner took over after an expired lease, and released the key without
+    /// running. `claim` treats this like an expired lease; `renew` and `release` treat the key as
+    /// absent.
     Unknown { attempt: u64 },
     /// Finished.
     Done(Stored),
@@ -84,7 +87,7 @@ impl Entry {
                 rejected => return rejected, // I7
             },
         };
-        self.0 = Some(Known {
+        self.0 = Some(KnownKey {
             fingerprint: claim.fingerprint,
             owner: claim.owner,
             expires: kept_until(claim, now),
@@ -130,10 +133,10 @@ impl Entry {
     #[must_use]
     pub(super) fn finish(&mut self, claim: &Claim, result: Stored, now: Instant) -> Fenced {
         let _ = self.expire(now);
-        if let Some(rejected) = self.unchanged_finish(claim) {
+        if let Some(rejected) = self.noop_finish_response(claim) {
             return rejected;
         }
-        self.0 = Some(Known {
+        self.0 = Some(KnownKey {
             fingerprint: claim.fingerprint,
             owner: claim.owner,
             expires: time::after(now, claim.retention),
@@ -144,7 +147,7 @@ impl Entry {
 
     /// Returns the response to a finish that would store nothing, or `None` if the finish would
     /// store its result.
-    pub(super) fn unchanged_finish(&self, claim: &Claim) -> Option<Fenced> {
+    pub(super) fn noop_finish_response(&self, claim: &Claim) -> Option<Fenced> {
         let known = self.0.as_ref()?;
         let is_owner = known.owner == claim.owner;
         match known.state {
@@ -180,11 +183,11 @@ impl Entry {
     /// Forgets the key if it has expired, and returns true if it had.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        let is_over = self.has_expired(now);
-        if is_over {
+        let has_expired = self.has_expired(now);
+        if has_expired {
             self.0 = None;
         }
-        is_over
+        has_expired
     }
 
     pub(super) fn has_expired(&self, now: Instant) -> bool {
@@ -211,7 +214,7 @@ impl Entry {
     /// Returns the remaining time of the lease, or `None` if no lease is running.
     pub(super) fn lease_left(&self, now: Instant) -> Option<Duration> {
         match self.0.as_ref()?.state {
-            State::Pending { lease_ends, .. } => left(lease_ends, now),
+            State::Pending { lease_ends, .. } => time_left(lease_ends, now),
             State::Unknown { .. } | State::Done(_) => None,
         }
     }
@@ -228,13 +231,13 @@ impl Entry {
     }
 }
 
-impl Known {
-    /// Returns the response to a claim. `Acquired` means that the claim may have the key.
+impl KnownKey {
+    /// Returns the response to a claim. `Acquired` means that the claim can be granted.
     fn claim_result(&self, claim: &Claim, now: Instant) -> Claimed {
         if self.fingerprint != claim.fingerprint {
             return Claimed::Mismatch; // I1
         }
-        let lapsed = match &self.state {
+        let last_attempt = match &self.state {
             State::Done(result) => return Claimed::Done(result.clone()),
             State::Unknown { attempt } => *attempt,
             State::Pending {
@@ -244,16 +247,18 @@ impl Known {
                 if self.owner == claim.owner {
                     return Claimed::Acquired { attempt: *attempt }; // I3
                 }
-                if let Some(lease_left) = left(*lease_ends, now) {
+                if let Some(lease_left) = time_left(*lease_ends, now) {
                     return Claimed::InFlight { lease_left };
                 }
                 *attempt
             }
         };
         match claim.on_lapse {
-            OnLeaseExpired::Indeterminate => Claimed::OutcomeUnknown { attempt: lapsed },
+            OnLeaseExpired::Indeterminate => Claimed::OutcomeUnknown {
+                attempt: last_attempt,
+            },
             OnLeaseExpired::TakeOver => Claimed::Acquired {
-                attempt: lapsed.saturating_add(1),
+                attempt: last_attempt.saturating_add(1),
             },
         }
     }
@@ -269,7 +274,7 @@ impl Footprint {
 }
 
 /// Returns the time until `ends`, or `None` if `ends` has passed.
-fn left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
+fn time_left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
     match ends {
         Some(ends) if ends <= now => None,
         Some(ends) => Some(ends.saturating_duration_since(now)),
@@ -277,8 +282,8 @@ fn left(ends: Option<Instant>, now: Instant) -> Option<Duration> {
     }
 }
 
-/// Returns the time at which a claim that is granted now is forgotten. That is not before its lease
-/// ends (I9).
+/// Returns the time at which a claim that is granted now is forgotten. That is never before its
+/// lease expires (I9).
 fn kept_until(claim: &Claim, now: Instant) -> Option<Instant> {
     time::after(now, claim.retention.max(claim.lease))
 }

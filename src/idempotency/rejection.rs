@@ -18,8 +18,8 @@ pub(super) struct RejectReason {
     cause: Option<Cause>,
 }
 
-/// The retry hint for conditions that may end at any moment. The remaining lease is no useful hint,
-/// because an execution may end long before its lease.
+/// The retry hint for conditions that may end at any moment. The remaining lease is not a useful
+/// hint, because an execution may end long before its lease expires.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl RejectReason {
@@ -38,13 +38,14 @@ impl RejectReason {
         Self::temporary(Kind::InFlight)
     }
 
-    /// A condition that may be over in a second. Nothing ran.
+    /// Creates a rejection for a temporary condition, with a hint to retry after one second.
+    /// Nothing ran.
     pub(super) const fn temporary(kind: Kind) -> Self {
         Self::new(kind, Executed::No).retry_soon()
     }
 
     /// The caller's deadline has passed. Nothing ran.
-    pub(super) const fn too_late() -> Self {
+    pub(super) const fn deadline_exceeded() -> Self {
         Self::new(Kind::DeadlineExceeded, Executed::No)
     }
 
@@ -89,20 +90,20 @@ impl<E> From<RejectReason> for CallError<E> {
 
 impl<E: StackError> CallError<E> {
     /// Counts the error and converts it to the error type of the service.
-    pub(super) fn count<T: Metered, R: Deref<Target = T>>(self, tally: &mut Tally<T, R>) -> E {
+    pub(super) fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> E {
         match self {
             Self::Inner(error) => {
-                tally.end(End::Error);
+                call_guard.end(End::Error);
                 error
             }
-            Self::Rejected(rejection) => rejection.count(tally).into(),
+            Self::Rejected(rejection) => rejection.count(call_guard).into(),
         }
     }
 }
 
 impl RejectReason {
-    fn count<T: Metered, R: Deref<Target = T>>(self, tally: &mut Tally<T, R>) -> Rejection {
-        let mut rejection = tally.reject(self.kind, self.executed);
+    fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> Rejection {
+        let mut rejection = call_guard.reject(self.kind, self.executed);
         if let Some(wait) = self.retry_after {
             rejection = rejection.with_retry_after(wait);
         }

@@ -13,17 +13,18 @@ use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope}
 use crate::time::{self, Instant};
 use crate::value::Name;
 
-use super::execution::{Pace, Permits, Releases, Updates, UserContext};
+use super::execution::{Permits, Releases, UpdateBackoff, UpdateKind, UserContext};
 use super::key::Namespace;
-use super::limit::TimeLimited;
+use super::time_limit::TimeLimited;
 use super::wait::Waiters;
 use super::{Disposition, IdempotencyConfig, IdempotencySnapshot, Scoped, StoreKey};
 
 /// The reason why the store did not respond.
 pub(super) type Cause = Arc<dyn StdError + Send + Sync>;
 
-/// How long a failure of the store counts. Requests that are further apart put no load on it.
-const RECENT: Duration = Duration::from_secs(1);
+/// How long the store counts as down after a failure. While it is down, claims are not retried, to
+/// reduce its load. Requests that are further apart than this cause no significant load.
+const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared<T> {
     pub(super) store: T,
@@ -31,12 +32,13 @@ pub(super) struct Shared<T> {
     pub(super) settings: Settings<IdempotencyConfig>,
     pub(super) permits: Permits,
     pub(super) releases: Releases,
-    /// The pace of results that the store did not accept at once. They do not wait for releases.
-    pub(super) results: Pace,
+    /// The backoff for results that the store did not accept at once. Releases have their own
+    /// backoff, so that results do not wait for them.
+    pub(super) result_backoff: UpdateBackoff,
     pub(super) outages: OutageLog,
     last_failure: Lock<Option<Instant>>,
-    /// The warning about a rejection whose key stays claimed.
-    pub(super) kept_rejection: Once,
+    /// Ensures that the warning about a rejected request that keeps its key is logged only once.
+    pub(super) kept_key_warning: Once,
     pub(super) waiters: Waiters,
     pub(super) metrics: Metrics,
     calls: Calls,
@@ -47,7 +49,7 @@ pub(super) struct Parts<P, C, T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) prepare: Arc<P>,
     pub(super) capture: Arc<C>,
-    /// Carries the user's task-bound context into executions.
+    /// Passes the user's task-local context into executions.
     pub(super) user_context: Option<UserContext>,
     /// True if every rejection from the inner service comes from a layer of this stack.
     pub(super) trusts_rejections: bool,
@@ -137,7 +139,7 @@ impl Metrics {
     }
 }
 
-/// The rejections of the layer and of a [`Prepare`](super::Prepare).
+/// The kinds of rejection that can come from the layer or from a [`Prepare`](super::Prepare).
 const KINDS: [Kind; 16] = [
     Kind::KeyMissing,
     Kind::KeyMalformed,
@@ -167,9 +169,9 @@ impl<T> Shared<T> {
             settings: Settings::new(config),
             permits: Permits::default(),
             releases: Releases::new(),
-            results: Pace::new(Updates::Results),
+            result_backoff: UpdateBackoff::new(UpdateKind::Results),
             outages: OutageLog::new(),
-            kept_rejection: Once::new(),
+            kept_key_warning: Once::new(),
             last_failure: Lock::new(None),
             waiters: Waiters::default(),
             metrics: Metrics::new(&scope),
@@ -181,8 +183,8 @@ impl<T> Shared<T> {
         **self.settings.get()
     }
 
-    /// Logs the response of the store if it begins or ends an outage.
-    pub(super) fn observe<R>(&self, response: &Result<R, Cause>) {
+    /// Records whether a store operation succeeded, and logs the start and the end of an outage.
+    pub(super) fn record_store_response<R>(&self, response: &Result<R, Cause>) {
         let scope = self.calls.scope();
         match response {
             Ok(_) => self.outages.succeeded(scope),
@@ -195,10 +197,12 @@ impl<T> Shared<T> {
         }
     }
 
-    /// Returns true if the last request to the store has failed, and that was recently.
+    /// Returns true if the last request to the store failed, less than [`RECENT_FAILURE_WINDOW`]
+    /// ago.
     pub(super) fn is_store_down(&self) -> bool {
         let last_failure = *self.last_failure.lock();
-        self.outages.is_failing() && last_failure.is_some_and(|at| at.elapsed() < RECENT)
+        self.outages.is_failing()
+            && last_failure.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW)
     }
 
     pub(super) fn snapshot(&self) -> IdempotencySnapshot {

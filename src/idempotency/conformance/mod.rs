@@ -14,8 +14,8 @@
 //! ```
 //!
 //! # Time
-//! Leases and retentions last a few units. Between steps, the cases wait for a few units, on
-//! tokio's clock.
+//! The second argument of [`check`] is the unit of time. Leases and retentions last a few units.
+//! Between steps, the cases wait for a few units, on tokio's clock.
 //!
 //! - A store that uses tokio's clock, as `MemoryStore` does, takes no real time if the clock is
 //!   paused.
@@ -32,15 +32,15 @@
 //!   contains no instant.
 //! - That results are durable and visible on all replicas. Test this separately.
 
+mod capacity;
 mod claims;
-mod endings;
-mod lapses;
+mod expired_leases;
+mod finishes;
 mod races;
 mod report;
-mod room;
 mod subject;
 mod times;
 
 pub use crate::test_util::{Failure, Report};
+pub use capacity::check_room;
 pub use report::check;
-pub use room::check_room;

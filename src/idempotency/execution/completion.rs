@@ -7,9 +7,9 @@ use std::time::Duration;
 use tower::BoxError;
 
 use crate::error::{Executed, Kind};
-use crate::idempotency::limit::TimeLimited;
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::idempotency::shared::{Cause, Shared, call_store, call_store_once};
+use crate::idempotency::time_limit::TimeLimited;
 use crate::idempotency::{Capture, Claim, Disposition, Fenced, OnLeaseExpired, Store, Stored};
 use crate::telemetry::{Metered as _, event, warning};
 use crate::time;
@@ -17,7 +17,7 @@ use crate::value::Rng;
 
 use super::guard::{ClaimReply, SentClaim, send_claim};
 use super::permits::{BackgroundPermit, ExecutionPermit};
-use super::release::NOT_UPDATED;
+use super::release::UPDATE_FAILED_MESSAGE;
 use super::run::ExecutionTask;
 
 /// The last update that the store gets for a claim.
@@ -35,11 +35,11 @@ pub(super) enum FinalUpdate {
 #[derive(Clone, Debug)]
 pub(super) enum UpdateResult {
     Applied,
-    /// The update must be sent once more later.
+    /// The release must be sent once more later, because the claim may still arrive.
     RepeatLater,
     /// Another owner holds the key.
     Superseded,
-    /// The store did not respond, or had no room.
+    /// The store did not respond, or had no capacity.
     Failed(Option<Cause>),
 }
 
@@ -50,7 +50,7 @@ impl FinalUpdate {
     fn result(&self, response: Result<Fenced, Cause>) -> UpdateResult {
         match (self, response) {
             (_, Err(cause)) => UpdateResult::Failed(Some(cause)),
-            // The store has no room for the finished key.
+            // The store has no capacity for the finished key.
             (Self::Finish(_), Ok(Fenced::Gone)) => UpdateResult::Failed(None),
             (Self::Finish(_), Ok(Fenced::Superseded)) => UpdateResult::Superseded,
             (Self::ReleaseTwice, Ok(_)) => UpdateResult::RepeatLater,
@@ -70,18 +70,21 @@ impl<T: Store> SentClaim<T> {
         }
     }
 
-    /// Sends the update, and repeats it once if the store does not respond.
+    /// Sends the update, and retries it once if the store does not respond.
     pub(super) async fn update(&self, update: &FinalUpdate) -> UpdateResult {
         let response = call_store(self.config.store_timeout, || self.apply(update)).await;
-        self.shared.observe(&response);
+        self.shared.record_store_response(&response);
         update.result(response)
     }
 
     /// Calls the store for an update that no caller waits for.
     ///
     /// The time in the store's queue does not count against the timeout. Otherwise, on a busy pool,
-    /// each attempt would begin again at the back, and the lease would lapse.
-    pub(super) async fn call_in_turn<F, R, E>(&self, update: impl Fn() -> F) -> Result<R, Cause>
+    /// each attempt would start again at the back of the queue, and the lease would expire.
+    pub(super) async fn call_excluding_queue_time<F, R, E>(
+        &self,
+        update: impl Fn() -> F,
+    ) -> Result<R, Cause>
     where
         F: Future<Output = Result<R, E>>,
         E: Into<BoxError>,
@@ -106,7 +109,7 @@ impl<T: Store> SentClaim<T> {
     }
 
     /// Ends the lease of an execution that left no result, so that duplicates do not find it in
-    /// flight. If the store does not respond, the lease lapses by itself.
+    /// flight. If the store does not respond, the lease expires at its normal time.
     pub(super) async fn end_lease(&self) {
         let ended = Claim {
             lease: Duration::ZERO,
@@ -114,7 +117,7 @@ impl<T: Store> SentClaim<T> {
         };
         let renew = || self.shared.store.renew(&ended);
         let response = call_store_once(self.config.store_timeout, renew).await;
-        self.shared.observe(&response);
+        self.shared.record_store_response(&response);
     }
 
     /// Sends a result in the background, until the store accepts it or the ceiling has passed.
@@ -133,11 +136,11 @@ impl<T: Store> SentClaim<T> {
             // Seeded by the owner, so that tests with a seeded owner are reproducible.
             let rng = Rng::seeded(sent.claim.owner.low_bits());
             loop {
-                let turn = sent.shared.results.turn().await;
+                let send_permit = sent.shared.result_backoff.acquire().await;
                 if started.elapsed() >= config.ceiling {
                     break;
                 }
-                let response = turn.send(&sent, || sent.apply(&update)).await;
+                let response = send_permit.send(&sent, || sent.apply(&update)).await;
                 match update.result(response) {
                     UpdateResult::Failed(_) => {}
                     UpdateResult::Applied | UpdateResult::RepeatLater => return,
@@ -152,7 +155,7 @@ impl<T: Store> SentClaim<T> {
             }
             warning(
                 sent.shared.calls().scope(),
-                NOT_UPDATED,
+                UPDATE_FAILED_MESSAGE,
                 format_args!("the store did not accept the result before the ceiling"),
             );
         });
@@ -195,7 +198,8 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             return result.map(|response| self.parts.capture.bypassed(response));
         }
         let Some(update) = update else {
-            // Before a takeover, the lease gives the request's unfinished work time to end.
+            // With `TakeOver`, the lease is left to expire. That gives the request's unfinished
+            // work time to end before a duplicate runs.
             if self.guard.sent.claim.on_lapse == OnLeaseExpired::Indeterminate {
                 self.guard.sent.end_lease().await;
             }
@@ -210,9 +214,9 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
             UpdateResult::Failed(cause) => cause,
         };
-        let is_done = matches!(update, FinalUpdate::Finish(_));
+        let is_finish = matches!(update, FinalUpdate::Finish(_));
         self.update_in_background(update);
-        if is_done {
+        if is_finish {
             self.parts.shared.metrics.finish_failed.increment(1);
             if self.guard.sent.config.strict_finish {
                 let rejection = RejectReason::new(Kind::StoreUnavailable, Executed::Yes);
@@ -244,17 +248,17 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             on_lapse: OnLeaseExpired::Indeterminate,
             ..*claim
         };
-        let ran = |kind| RejectReason::new(kind, Executed::Yes);
+        let executed_rejection = |kind| RejectReason::new(kind, Executed::Yes);
         let rejection = match send_claim(shared, &lookup, config).await {
             ClaimReply::Done(winner_result) => {
                 return replay(shared, &*self.parts.capture, winner_result);
             }
-            ClaimReply::InFlight(_) => ran(Kind::InFlight).retry_soon(),
-            ClaimReply::Lapsed => ran(Kind::OutcomeUnknown),
+            ClaimReply::InFlight(_) => executed_rejection(Kind::InFlight).retry_soon(),
+            ClaimReply::LeaseExpired => executed_rejection(Kind::OutcomeUnknown),
             // The key now belongs to another request, or to none.
             ClaimReply::Mismatch | ClaimReply::Full => return own_result,
-            // The key is free again. The lookup has the same owner, so the store accepts the own
-            // result.
+            // The key is free again. The lookup has the same owner, so the store accepts this
+            // execution's result.
             ClaimReply::Granted(mut lookup) => {
                 lookup.needs_release = false;
                 self.update_in_background(own_update);
@@ -262,12 +266,15 @@ impl<P, C, T: Store> ExecutionTask<P, C, T> {
             }
             // If the store granted this claim, dropping its guard releases it, so the key returns
             // to its earlier state.
-            ClaimReply::NoReply(_, cause) => ran(Kind::StoreUnavailable).because(cause),
+            ClaimReply::NoReply(_, cause) => {
+                executed_rejection(Kind::StoreUnavailable).because(cause)
+            }
         };
         Err(rejection.into())
     }
 
-    /// The execution keeps its permit until the store accepts its result.
+    /// Sends the update in the background. For a result, the execution keeps its permit until that
+    /// background task ends.
     fn update_in_background(&mut self, update: FinalUpdate) {
         let sent = &self.guard.sent;
         if let FinalUpdate::Finish(_) = update {

@@ -1,4 +1,4 @@
-//! A part of the keys, behind one lock.
+//! One shard of the memory store: a subset of the keys, behind one lock.
 
 use std::collections::HashMap;
 use std::collections::hash_map;
@@ -15,8 +15,8 @@ use super::capacity::{Operation, Usage};
 use super::hash::KeyHashBuilder;
 use super::index::{Index, IndexPosition};
 
-/// How many operations of a shard pass before it cleans up another shard.
-const VISIT_INTERVAL: usize = 8;
+/// Each time a shard has run this many operations, expired keys are swept from another shard.
+const SWEEP_OTHER_INTERVAL: usize = 8;
 
 /// A map shrinks if it uses less than an eighth of its capacity and the capacity is larger than
 /// this.
@@ -47,7 +47,7 @@ impl Shard {
         }
     }
 
-    /// Returns `None` if the key is new and there is no room for it.
+    /// Returns `None` if the key is new and the store has no capacity for it.
     pub(super) fn claim(
         &mut self,
         claim: &Claim,
@@ -77,7 +77,7 @@ impl Shard {
         known.unwrap_or(Fenced::Gone)
     }
 
-    /// Returns `None` if there is no room for the result, or for a new key.
+    /// Returns `None` if the store has no capacity for the result, or for a new key.
     pub(super) fn finish(
         &mut self,
         claim: &Claim,
@@ -97,8 +97,9 @@ impl Shard {
             self.change(&claim.key, now, operation, |_| ());
             return self.add(claim.key, operation, record, finish);
         }
-        // A finish that stores nothing needs no room, and must not demote another record.
-        if indexed.entry.unchanged_finish(claim).is_none() && !operation.take(Usage::record(record))
+        // A finish that stores nothing needs no capacity, and must not demote another record.
+        if indexed.entry.noop_finish_response(claim).is_none()
+            && !operation.take(Usage::record(record))
         {
             return None;
         }
@@ -128,16 +129,16 @@ impl Shard {
         known.is_some()
     }
 
-    /// Checks at most `most` due keys and forgets the expired ones. Returns the number of checked
-    /// keys.
+    /// Checks at most `max_keys` keys whose indexed expiry has passed, and removes those that have
+    /// really expired. Returns the number of checked keys.
     pub(super) fn sweep(
         &mut self,
         now: Instant,
-        most: usize,
+        max_keys: usize,
         operation: &mut Operation<'_>,
     ) -> usize {
-        let due = (0..most).map_while(|_| {
-            let key = self.index.due(now)?;
+        let due = (0..max_keys).map_while(|_| {
+            let key = self.index.pop_due(now)?;
             if let Some(indexed) = self.entries.get_mut(&key) {
                 indexed.position.clear_expiry();
             }
@@ -166,8 +167,8 @@ impl Shard {
         })
     }
 
-    /// Returns the notifier for the end of the running claim, and the remaining lease. Returns
-    /// `None` if no claim is running.
+    /// Returns the notifier that signals the end of the current claim, and the remaining lease.
+    /// Returns `None` if the key has no active lease.
     pub(super) fn listen(
         &mut self,
         key: StoreKey,
@@ -182,7 +183,8 @@ impl Shard {
     pub(super) fn stop_listening(&mut self, key: &StoreKey, notifier: Arc<Notify>) {
         let current = self.notifiers.get(key);
         // The map and this listener hold one reference each. Ours is dropped before the lock is
-        // released. So if two listeners leave together, the second one finds itself alone.
+        // released. So if two listeners leave together, the second one reads a count of 2 and
+        // removes the notifier.
         if current.is_some_and(|current| Arc::ptr_eq(current, &notifier))
             && Arc::strong_count(&notifier) == 2
         {
@@ -191,12 +193,12 @@ impl Shard {
         }
     }
 
-    /// Counts an operation. Sometimes returns the distance to another shard that is due for
-    /// cleanup, so that keys expire even in shards that are not used.
-    pub(super) fn next_visit(&mut self) -> Option<usize> {
+    /// Counts an operation. After every [`SWEEP_OTHER_INTERVAL`] operations, returns the offset of
+    /// the next shard to sweep. So expired keys are removed even from shards that are not used.
+    pub(super) fn next_sweep_offset(&mut self) -> Option<usize> {
         self.operations = self.operations.wrapping_add(1);
-        let is_time = self.operations % VISIT_INTERVAL == 0;
-        is_time.then_some(self.operations / VISIT_INTERVAL)
+        let is_time = self.operations % SWEEP_OTHER_INTERVAL == 0;
+        is_time.then_some(self.operations / SWEEP_OTHER_INTERVAL)
     }
 
     /// Returns the numbers of claimed keys, finished keys, and tombstones among the finished ones.
@@ -215,31 +217,31 @@ impl Shard {
         operation: &mut Operation<'_>,
         change: impl FnOnce(&mut Entry) -> T,
     ) -> Option<T> {
-        let hash_map::Entry::Occupied(mut place) = self.entries.entry(*key) else {
+        let hash_map::Entry::Occupied(mut occupied) = self.entries.entry(*key) else {
             return None;
         };
-        let IndexedEntry { entry, position } = place.get_mut();
+        let IndexedEntry { entry, position } = occupied.get_mut();
         let before = entry.footprint();
         let result = (!entry.expire(now)).then(|| change(entry));
         let after = entry.footprint();
         self.index.update(*key, position, before, entry);
-        let is_free = entry.lease_left(now).is_none();
+        let has_no_lease = entry.lease_left(now).is_none();
         if after == Footprint::Nothing {
-            place.remove();
+            occupied.remove();
             operation.free(Usage::KEY.plus(Usage::record(before.bytes())));
             shrink(&mut self.entries);
         } else {
-            // The room for a new record was taken earlier.
+            // `finish` has already taken the capacity for a new record.
             let shrunk = before.bytes().saturating_sub(after.bytes());
             operation.free(Usage::record(shrunk));
         }
-        if is_free && !self.notifiers.is_empty() {
+        if has_no_lease && !self.notifiers.is_empty() {
             operation.notify_at_end(self.notifiers.remove(key));
         }
         result
     }
 
-    /// Adds a key with a record of `record` bytes, if there is room.
+    /// Adds a key with a record of `record` bytes, if the store has capacity.
     fn add<T>(
         &mut self,
         key: StoreKey,
@@ -263,8 +265,8 @@ impl Shard {
     }
 }
 
-/// Returns unused memory. Each call takes as many steps as there are keys, but only after several
-/// times as many removals.
+/// Frees the unused memory of a map. Shrinking takes time in proportion to the number of keys, but
+/// happens only after several times as many removals.
 fn shrink<T>(map: &mut HashMap<StoreKey, T, KeyHashBuilder>) {
     if map.capacity() > SHRINK_MIN_CAPACITY && map.len() < map.capacity() / 8 {
         map.shrink_to(map.len().saturating_mul(2));
