@@ -98,10 +98,10 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn start(&self, place: usize, folder: &Path) -> Result<Child, BoxError> {
+    fn start(&self, index: usize, folder: &Path) -> Result<Child, BoxError> {
         let mut child = Command::new(std::env::current_exe()?)
-            .arg(&self.urls[place])
-            .arg(folder.join(place.to_string()))
+            .arg(&self.urls[index])
+            .arg(folder.join(index.to_string()))
             .args(&self.urls)
             .stdout(Stdio::piped())
             .spawn()?;
@@ -109,8 +109,8 @@ impl Nodes {
         let leads = self.leads.clone();
         std::thread::spawn(move || {
             for line in lines.map_while(Result::ok) {
-                println!("  node {place} {line}");
-                let _ = leads.send((place, Instant::now()));
+                println!("  node {index} {line}");
+                let _ = leads.send((index, Instant::now()));
             }
         });
         Ok(child)
@@ -147,8 +147,8 @@ async fn run(folder: &Path) -> Result<(), BoxError> {
         urls,
         leads,
     };
-    for place in 0..3 {
-        let child = nodes.start(place, folder)?;
+    for index in 0..3 {
+        let child = nodes.start(index, folder)?;
         nodes.children.push(child);
     }
     let mut next = async || match timeout(Duration::from_secs(20), leader.recv()).await {

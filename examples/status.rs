@@ -63,10 +63,10 @@ async fn main() -> Result<(), BoxError> {
 
     // Simulated traffic. The partner `c.example` always fails.
     let fails = Arc::clone(&outage);
-    let service = service_fn(move |_| answer(fails.load(Ordering::Relaxed)));
+    let service = service_fn(move |_| respond(fails.load(Ordering::Relaxed)));
     tokio::spawn(call_often(payments.service(service), ["payments"]));
     let service =
-        service_fn(|request: Request<()>| answer(request.uri().host() == Some("c.example")));
+        service_fn(|request: Request<()>| respond(request.uri().host() == Some("c.example")));
     tokio::spawn(call_often(
         partners.layer(service),
         ["a.example", "b.example", "c.example"],
@@ -77,7 +77,7 @@ async fn main() -> Result<(), BoxError> {
         format!("the payment service fails: {}\n", !failed)
     };
     let app = Router::new()
-        .route("/", get(async || answer(false).await))
+        .route("/", get(async || respond(false).await))
         .layer(orders)
         // Outside of all layers that may reject requests.
         .route("/outage", post(toggle))
@@ -102,7 +102,7 @@ fn with_body(request: Request<()>) -> Request<String> {
 }
 
 /// Stands in for a service that takes 10 to 40 ms.
-async fn answer(fails: bool) -> Result<Response<String>, Infallible> {
+async fn respond(fails: bool) -> Result<Response<String>, Infallible> {
     let latency = Rng::thread().duration(Duration::from_millis(10)..=Duration::from_millis(40));
     sleep(latency).await;
     let mut response = Response::new(String::new());

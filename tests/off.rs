@@ -122,7 +122,7 @@ fn further_layers() -> Result<Vec<(&'static str, Client)>, BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn layer_that_is_off_neither_ends_nor_repeats_calls() -> Result<(), BoxError> {
+async fn layer_that_is_off_neither_ends_nor_retries_calls() -> Result<(), BoxError> {
     for (layer, client) in layers()?.into_iter().chain(further_layers()?) {
         for deadline in [Deadline::NEVER, Deadline::within(Duration::ZERO)] {
             for _ in 0..3 {

@@ -21,9 +21,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 type Handler = BoxCloneService<u32, (), BoxError>;
 
 /// Reports whether it was dropped by a panic.
-struct Witness(Sender<bool>);
+struct DropReporter(Sender<bool>);
 
-impl Drop for Witness {
+impl Drop for DropReporter {
     fn drop(&mut self) {
         self.0.send(thread::panicking()).unwrap();
     }
@@ -47,9 +47,9 @@ fn assert_no_panic(layered: impl Fn(Handler) -> Handler) {
         let (blocks, is_blocked) = channel();
         let (dropped, is_panic) = channel();
         let handler = service_fn(move |_| {
-            let (blocks, witness) = (blocks.clone(), Witness(dropped.clone()));
+            let (blocks, reporter) = (blocks.clone(), DropReporter(dropped.clone()));
             async move {
-                let _witness = witness;
+                let _reporter = reporter;
                 for _ in 0..yields {
                     yield_now().await;
                 }

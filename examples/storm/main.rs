@@ -137,8 +137,8 @@ fn offer(contender: &Contender, started: Instant, seconds: usize) {
             record.offered(begun);
             tokio::spawn(async move {
                 if caller.call().await {
-                    let answered = Instant::now();
-                    record.good(answered, answered - begun);
+                    let ended = Instant::now();
+                    record.good(ended, ended - begun);
                 }
             });
         }

@@ -9,7 +9,7 @@ use tower::service_fn;
 use crate::kit::{
     Act, Fleet, Replica, WORKS, boxed, ejected, get, in_turn, paced, pool, respond, stack,
 };
-use crate::situation::Dice;
+use crate::situation::SplitMix;
 use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
@@ -66,7 +66,7 @@ async fn burst_of_cancelled_calls_causes_no_failover() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tier_whose_calls_are_cancelled_for_long_is_left() {
+async fn lasting_cancellations_in_a_tier_cause_a_failover() {
     let fleet = Fleet::new([WORKS; 4]);
     let pool = fleet.tiers(3);
     let client = boxed(pool.clone());
@@ -83,13 +83,13 @@ async fn tier_whose_calls_are_cancelled_for_long_is_left() {
 async fn requests_that_fail_everywhere_cause_no_failover() {
     for (near, share, attempts, act) in [
         (2, 0.05, 3, Act::Status(500)),
-        (2, 0.1, 3, Act::Rests(5)),
+        (2, 0.1, 3, Act::Unavailable(5)),
         (3, 0.1, 3, Act::Hangs),
         (1, 0.3, 3, Act::Status(500)),
         (2, 0.25, 1, Act::Status(500)),
     ] {
-        let mut dice = Dice(1);
-        let is_broken: Vec<_> = (0..2000).map(|_| dice.chance(share)).collect();
+        let mut rng = SplitMix(1);
+        let is_broken: Vec<_> = (0..2000).map(|_| rng.chance(share)).collect();
         let endpoints = (0..=near).map(|number| {
             let is_broken = is_broken.clone();
             let service = service_fn(move |request: Request<String>| {
@@ -109,7 +109,7 @@ async fn requests_that_fail_everywhere_cause_no_failover() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_of_requests_that_fail_in_all_tiers_ejects_nothing() {
+async fn streak_of_requests_that_fail_in_all_tiers_ejects_nothing() {
     let fleet = Fleet::new([Act::Status(500); 3]);
     let pool = fleet.tiers(2);
     for key in 0..30 {

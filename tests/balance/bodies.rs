@@ -28,7 +28,7 @@ enum End {
     /// A gRPC status in the trailers. Only a call with the status 0 takes time.
     Trailers(u16),
     /// The same in the head.
-    Head(u16),
+    Headers(u16),
     Cut,
     Stalls,
     /// The head is quick, and the body takes this many milliseconds.
@@ -41,7 +41,7 @@ async fn respond(end: End) -> io::Result<Response<Body>> {
     let mut head = Response::builder().header("content-type", "application/grpc");
     match end {
         End::Trailers(0) => sleep(20 * MS).await,
-        End::Head(status) => head = head.header("grpc-status", status),
+        End::Headers(status) => head = head.header("grpc-status", status),
         _ => {}
     }
     let last = async move {
@@ -55,7 +55,7 @@ async fn respond(end: End) -> io::Result<Response<Body>> {
                     0.into(),
                 )])))
             }
-            End::Trailers(status) | End::Head(status) => {
+            End::Trailers(status) | End::Headers(status) => {
                 let status = ("grpc-status".parse().unwrap(), status.into());
                 Ok(Frame::<Bytes>::trailers(HeaderMap::from_iter([status])))
             }
@@ -129,13 +129,13 @@ async fn read_all(is_grpc: bool, endpoints: [Endpoint<Replica>; 3]) -> BalanceHa
 }
 
 #[tokio::test(start_paused = true)]
-async fn quick_head_with_a_bad_end_attracts_no_calls() {
+async fn quick_headers_with_a_failing_body_attract_no_calls() {
     for (is_grpc, end, is_failure) in [
         (false, End::Cut, true),
         (true, End::Cut, true),
         (true, End::Trailers(14), true),
         (true, End::Trailers(12), false),
-        (true, End::Head(12), false),
+        (true, End::Headers(12), false),
     ] {
         let bad = &read_all(is_grpc, endpoints(end, 0)).await.snapshot()[0];
         assert!(
@@ -147,7 +147,7 @@ async fn quick_head_with_a_bad_end_attracts_no_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tier_whose_bodies_fail_is_left() {
+async fn failing_bodies_in_a_tier_cause_a_failover() {
     for (is_grpc, end) in [(false, End::Cut), (true, End::Trailers(14))] {
         let handle = read_all(is_grpc, endpoints(end, 1)).await;
         assert_eq!(ejected(&handle), [0], "{end:?}");
@@ -172,7 +172,7 @@ async fn replica_that_streams_slowly_gets_fewer_streams() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stream_is_load_until_it_ends_and_a_kept_head_is_not() {
+async fn open_stream_counts_as_load_but_kept_headers_do_not() {
     let endpoints = [one("a", End::Streams(50))];
     let pool = Balance::http("stock", endpoints, BalanceConfig::default()).unwrap();
     let (handle, request) = (pool.handle(), || Request::new(String::new()));
@@ -202,7 +202,7 @@ async fn calls_beside_streams(end: End, has_keys: bool, pause: Duration, gap: Du
         let is_down = Arc::clone(&is_down);
         let service = service_fn(move |request: Request<Body>| {
             respond(match request.uri().path() {
-                _ if name == "c" && is_down.load(Relaxed) => End::Head(14),
+                _ if name == "c" && is_down.load(Relaxed) => End::Headers(14),
                 "/shop.Stock/Watch" => End::Stalls,
                 _ if name == "c" => end,
                 _ => End::Trailers(0),
@@ -245,13 +245,13 @@ async fn calls_beside_streams(end: End, has_keys: bool, pause: Duration, gap: Du
 #[tokio::test(start_paused = true)]
 async fn idle_streams_send_no_calls_to_an_endpoint_that_fails() {
     for (has_keys, most) in [(false, 15), (true, 115)] {
-        let calls = calls_beside_streams(End::Head(14), has_keys, MS, 30 * MS).await;
+        let calls = calls_beside_streams(End::Headers(14), has_keys, MS, 30 * MS).await;
         assert!(calls <= most, "{calls}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_streams_do_not_tilt_a_burst() {
+async fn old_streams_do_not_skew_the_shares_of_a_burst() {
     let calls = calls_beside_streams(End::Trailers(0), false, 60 * SECOND, Duration::ZERO).await;
     assert!((95..=105).contains(&calls), "{calls}");
 }

@@ -83,7 +83,7 @@ async fn dead_endpoint_gets_no_probes_and_returns_without_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn verdict_changes_at_the_threshold() {
+async fn health_state_changes_at_the_threshold() {
     let [calls, checks] = [(); 2].map(|()| Fleet::new([WORKS; 2]));
     let pool = checked(&calls, &checks, &[0, 0]);
     sleep(500 * MS).await;
@@ -167,7 +167,7 @@ fn checks_start_with_a_runtime_and_end_with_it() {
 }
 
 #[test]
-fn wrong_check_is_an_error_that_names_its_setting() {
+fn invalid_check_is_an_error_that_names_its_setting() {
     let check = || ActiveCheck::<Replica>::http("/").unwrap();
     let fleet = Fleet::new([WORKS]);
     for (check, field) in [
@@ -219,7 +219,7 @@ async fn until_errors_are(handle: &BalanceHandle, expected: [Option<&str>; 2]) {
 }
 
 #[tokio::test]
-async fn http_server_that_drains_leaves() -> Result<(), BoxError> {
+async fn draining_http_server_leaves_the_rotation() -> Result<(), BoxError> {
     let healths = [(); 2].map(|()| Health::new(&Registry::new()));
     let mut urls = Vec::new();
     for health in &healths {
@@ -246,7 +246,7 @@ fn tonic_server(health: Option<&Health>) -> Result<Channel, BoxError> {
 }
 
 #[tokio::test]
-async fn tonic_server_that_drains_leaves() -> Result<(), BoxError> {
+async fn draining_tonic_server_leaves_the_rotation() -> Result<(), BoxError> {
     let health = Health::new(&Registry::new());
     let channels = [tonic_server(Some(&health))?, tonic_server(None)?];
     let checked = |service| {

@@ -204,7 +204,7 @@ async fn balancer_sends_nothing_beyond_the_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hedge_goes_elsewhere_and_its_loser_is_no_failure() {
+async fn hedge_goes_elsewhere_and_its_loser_is_not_a_failure() {
     for has_retry in [true, false] {
         let fleet = Fleet::new([WORKS; 2]);
         // With a key, the hedge would otherwise go to the same endpoint.
@@ -277,7 +277,7 @@ impl Service<Request<String>> for NeverReady {
 }
 
 #[tokio::test(start_paused = true)]
-async fn error_of_readiness_is_a_failure_and_no_eviction() {
+async fn readiness_error_is_a_failure_and_keeps_the_endpoint() {
     let fleet = Fleet::new([WORKS]);
     let pool = pool([
         fleet.endpoint(0),

@@ -12,7 +12,7 @@ use crate::kit::{Act, Fleet, Pool, Replica, WORKS, boxed, ejected, get, in_turn,
 use crate::support::{Events, MS, SECOND, runtime};
 
 #[derive(Clone, Debug)]
-enum Answer {
+enum Lookup {
     /// The numbers of endpoints. Each is the port of its address.
     Ports(Vec<u16>),
     Fails,
@@ -21,7 +21,7 @@ enum Answer {
 }
 
 struct Zone {
-    answer: Answer,
+    lookup: Lookup,
     lookups: Vec<Instant>,
     connects: Vec<u16>,
 }
@@ -29,9 +29,9 @@ struct Zone {
 type Shared = Arc<Mutex<Zone>>;
 
 /// Returns a balancer that follows a zone. The closure fails for port 98, and panics for 99.
-fn following(fleet: &Fleet, answer: Answer) -> (Pool, Shared) {
+fn dns_balancer(fleet: &Fleet, lookup: Lookup) -> (Pool, Shared) {
     let zone = Arc::new(Mutex::new(Zone {
-        answer,
+        lookup,
         lookups: Vec::new(),
         connects: Vec::new(),
     }));
@@ -48,7 +48,7 @@ fn following(fleet: &Fleet, answer: Answer) -> (Pool, Shared) {
         assert_eq!(name, "stock.test:80");
         let mut zone = lookups.lock().unwrap();
         zone.lookups.push(Instant::now());
-        resolve(zone.answer.clone())
+        resolve(zone.lookup.clone())
     });
     (
         Balance::http("stock", dns, BalanceConfig::default()).unwrap(),
@@ -56,15 +56,15 @@ fn following(fleet: &Fleet, answer: Answer) -> (Pool, Shared) {
     )
 }
 
-async fn resolve(answer: Answer) -> io::Result<Vec<SocketAddr>> {
-    match answer {
-        Answer::Ports(ports) => Ok(ports
+async fn resolve(lookup: Lookup) -> io::Result<Vec<SocketAddr>> {
+    match lookup {
+        Lookup::Ports(ports) => Ok(ports
             .into_iter()
             .map(|it| ([127, 0, 0, 1], it).into())
             .collect()),
-        Answer::Fails => Err(io::Error::other("no such host")),
-        Answer::Hangs => std::future::pending().await,
-        Answer::Panics => panic!("broken resolver"),
+        Lookup::Fails => Err(io::Error::other("no such host")),
+        Lookup::Hangs => std::future::pending().await,
+        Lookup::Panics => panic!("broken resolver"),
     }
 }
 
@@ -76,9 +76,9 @@ fn names(pool: &Pool) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn new_address_is_found_while_all_is_well() {
     let fleet = Fleet::new([WORKS; 3]);
-    let (pool, zone) = following(&fleet, Answer::Ports(vec![1, 0, 1]));
+    let (pool, zone) = dns_balancer(&fleet, Lookup::Ports(vec![1, 0, 1]));
     assert!(get(&boxed(pool.clone()), 0).await.is_some());
-    zone.lock().unwrap().answer = Answer::Ports(vec![2, 1]);
+    zone.lock().unwrap().lookup = Lookup::Ports(vec![2, 1]);
     sleep(10 * SECOND).await;
     assert_eq!(names(&pool), ["127.0.0.1:1", "127.0.0.1:2"]);
     sleep(100 * SECOND).await;
@@ -96,18 +96,18 @@ async fn new_address_is_found_while_all_is_well() {
 #[tokio::test(start_paused = true)]
 async fn failures_cause_a_lookup_at_most_once_a_second() {
     let fleet = Fleet::new([Act::Refuses, WORKS]);
-    let (pool, zone) = following(&fleet, Answer::Ports(vec![0]));
+    let (pool, zone) = dns_balancer(&fleet, Lookup::Ports(vec![0]));
     let client = boxed(pool);
     paced(&client, 350, 10).await;
     assert_eq!(zone.lock().unwrap().lookups.len(), 4);
-    zone.lock().unwrap().answer = Answer::Ports(vec![1]);
+    zone.lock().unwrap().lookup = Lookup::Ports(vec![1]);
     assert_eq!(paced(&client, 100, 10).await[99], Some(1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn known_address_stays_ejected_after_a_lookup() {
     let fleet = Fleet::new([Act::Refuses, WORKS]);
-    let (pool, _zone) = following(&fleet, Answer::Ports(vec![0, 1]));
+    let (pool, _zone) = dns_balancer(&fleet, Lookup::Ports(vec![0, 1]));
     paced(&boxed(pool.clone()), 200, 1).await;
     sleep(60 * SECOND).await;
     assert_eq!(ejected(&pool.handle()), [0]);
@@ -115,19 +115,19 @@ async fn known_address_stays_ejected_after_a_lookup() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_lookup_keeps_the_list_and_warns_once() {
-    let (empty, wrong) = (Answer::Ports(vec![]), Answer::Ports(vec![98]));
-    for answer in [empty, wrong, Answer::Fails, Answer::Hangs] {
+    let (empty, wrong) = (Lookup::Ports(vec![]), Lookup::Ports(vec![98]));
+    for lookup in [empty, wrong, Lookup::Fails, Lookup::Hangs] {
         let (fleet, events) = (Fleet::new([WORKS; 2]), Events::capture());
-        let (pool, zone) = following(&fleet, Answer::Ports(vec![0]));
+        let (pool, zone) = dns_balancer(&fleet, Lookup::Ports(vec![0]));
         sleep(MS).await;
-        zone.lock().unwrap().answer = answer.clone();
+        zone.lock().unwrap().lookup = lookup.clone();
         sleep(120 * SECOND).await;
         assert_eq!(get(&boxed(pool.clone()), 0).await, Some(0));
-        zone.lock().unwrap().answer = Answer::Ports(vec![1]);
+        zone.lock().unwrap().lookup = Lookup::Ports(vec![1]);
         sleep(32 * SECOND).await;
         assert_eq!(get(&boxed(pool), 0).await, Some(1));
         let lines = events.fields();
-        assert_eq!(lines.len(), 2, "{answer:?}: {lines:?}");
+        assert_eq!(lines.len(), 2, "{lookup:?}: {lines:?}");
         assert!(lines[0].contains("lookup failed") && lines[0].contains("stock.test:80"));
     }
 }
@@ -135,10 +135,10 @@ async fn failed_lookup_keeps_the_list_and_warns_once() {
 #[tokio::test(start_paused = true)]
 async fn panics_of_the_closures_do_not_end_the_lookups() {
     let fleet = Fleet::new([WORKS; 2]);
-    let (pool, zone) = following(&fleet, Answer::Panics);
+    let (pool, zone) = dns_balancer(&fleet, Lookup::Panics);
     for (ports, expected) in [(vec![99, 0], "127.0.0.1:0"), (vec![1], "127.0.0.1:1")] {
         sleep(MS).await;
-        zone.lock().unwrap().answer = Answer::Ports(ports);
+        zone.lock().unwrap().lookup = Lookup::Ports(ports);
         sleep(SECOND).await;
         assert_eq!(names(&pool), [expected]);
     }
@@ -147,17 +147,17 @@ async fn panics_of_the_closures_do_not_end_the_lookups() {
 #[tokio::test(start_paused = true)]
 async fn call_before_the_first_list_waits_until_its_timeout() {
     let fleet = Fleet::new([WORKS]);
-    let (pool, zone) = following(&fleet, Answer::Fails);
+    let (pool, zone) = dns_balancer(&fleet, Lookup::Fails);
     let (client, start) = (stack(&pool, 1), Instant::now());
     assert_eq!((get(&client, 0).await, start.elapsed()), (None, SECOND));
     sleep(500 * MS).await;
-    zone.lock().unwrap().answer = Answer::Ports(vec![0]);
+    zone.lock().unwrap().lookup = Lookup::Ports(vec![0]);
     assert_eq!(paced(&client, 3, 1).await, [Some(0); 3]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lookups_end_with_the_last_clone() {
-    let (pool, zone) = following(&Fleet::new([WORKS]), Answer::Ports(vec![0]));
+    let (pool, zone) = dns_balancer(&Fleet::new([WORKS]), Lookup::Ports(vec![0]));
     let (_handle, clone) = (pool.handle(), pool.clone());
     drop(pool);
     sleep(11 * SECOND).await;
@@ -169,7 +169,7 @@ async fn lookups_end_with_the_last_clone() {
 
 #[test]
 fn balancer_from_outside_a_runtime_starts_in_its_first_call() {
-    let (pool, _zone) = following(&Fleet::new([WORKS]), Answer::Ports(vec![0]));
+    let (pool, _zone) = dns_balancer(&Fleet::new([WORKS]), Lookup::Ports(vec![0]));
     let results = runtime().block_on(in_turn(&boxed(pool), 1));
     assert_eq!(results, [Some(0)]);
 }
@@ -177,15 +177,15 @@ fn balancer_from_outside_a_runtime_starts_in_its_first_call() {
 #[test]
 fn lookups_start_again_after_their_runtime_has_ended() {
     let fleet = Fleet::new([Act::Refuses, WORKS]);
-    let (pool, zone) = following(&fleet, Answer::Ports(vec![0]));
+    let (pool, zone) = dns_balancer(&fleet, Lookup::Ports(vec![0]));
     let client = stack(&pool, 1);
     assert_eq!(runtime().block_on(in_turn(&client, 1)), [None]);
-    zone.lock().unwrap().answer = Answer::Ports(vec![1]);
+    zone.lock().unwrap().lookup = Lookup::Ports(vec![1]);
     assert_eq!(runtime().block_on(paced(&client, 2, 10)), [None, Some(1)]);
 }
 
 #[test]
-fn wrong_name_or_interval_is_an_error() {
+fn invalid_name_or_interval_is_an_error() {
     let field = |name: &str, interval| {
         let dns = Dns::new(name, |_| Ok(Endpoint::new("a", ()))).interval(interval);
         let built = Balance::new("stock", dns, BalanceConfig::default());

@@ -48,7 +48,7 @@ async fn one_call_of_a_burst_ends_an_old_ejection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failure_elsewhere_tests_an_expired_ejection() {
+async fn failure_elsewhere_probes_an_expired_ejection() {
     for first_tier in [2, 1] {
         let fleet = Fleet::new([WORKS; 2]);
         let client = after_a_fault(&fleet, first_tier).await;
@@ -68,7 +68,7 @@ async fn quiet_client_keeps_avoiding_a_dead_endpoint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rare_pages_lose_no_calls_to_endpoints_that_stay_dead() {
+async fn rare_bursts_lose_no_calls_to_endpoints_that_stay_dead() {
     let shapes = [(2, 1, 1), (6, 4, 4), (3, 3, 1)];
     let cases = [Act::Refuses, Act::Hangs].map(|act| shapes.map(|shape| (act, shape)));
     for (act, (endpoints, first_tier, dead)) in cases.concat() {
@@ -214,7 +214,7 @@ async fn dead_endpoint_that_its_check_has_found_costs_one_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn broken_endpoint_with_the_only_passing_check_is_left() {
+async fn broken_endpoint_with_the_only_passing_check_is_avoided() {
     // "Not ready" holds until the other endpoint has failed enough calls for an ejection.
     for (check, most) in [(Act::Status(500), 8), (Act::Status(503), 12)] {
         let calls = Fleet::new([WORKS, Act::Refuses]);

@@ -62,7 +62,7 @@ async fn ejection_needs_consecutive_failures() {
     for (failures, act) in [
         (5, Act::Refuses),
         (5, Act::Hangs),
-        (4, Act::Rests(1)),
+        (4, Act::Unavailable(1)),
         (8, Act::Refuses),
     ] {
         let pair = Pair::new(BalanceConfig::default().eject_after(failures), act).await;
@@ -90,14 +90,14 @@ async fn ejection_doubles_up_to_its_maximum() {
 #[tokio::test(start_paused = true)]
 async fn retry_after_extends_an_ejection_up_to_5_minutes() {
     for (asked, expected) in [(45, 45), (u32::MAX, 300)] {
-        let pair = Pair::ejected(BalanceConfig::default(), Act::Rests(asked)).await;
+        let pair = Pair::ejected(BalanceConfig::default(), Act::Unavailable(asked)).await;
         pair.fleet.set([0], Act::Takes(500 * MS));
         assert_eq!(pair.next_probe().await, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_probe_runs_and_a_dropped_one_frees_its_place() {
+async fn one_probe_runs_and_a_dropped_one_frees_its_slot() {
     let pair = Pair::ejected(BalanceConfig::default(), Act::Refuses).await;
     pair.fleet.set([1], Act::Hangs);
     in_turn(&pair.bare, 4).await;
@@ -215,7 +215,7 @@ async fn rare_calls_are_not_all_probes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_endpoint_grows_during_the_slow_start() {
+async fn share_of_a_new_endpoint_grows_during_the_slow_start() {
     for (slow_start, at_first) in [(10 * SECOND, 10..70), (Duration::ZERO, 120..200)] {
         let fleet = Fleet::new([Act::Takes(MS); 3]);
         let pool = crate::kit::pool(fleet.first(2));

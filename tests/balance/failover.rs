@@ -33,7 +33,7 @@ async fn post(client: &Client) -> u16 {
 async fn listed_status_moves_a_post_and_ejects_its_endpoint() {
     for (act, first_tier) in [
         (Act::Status(402), 1),
-        (Act::Rests(3600), 1),
+        (Act::Unavailable(3600), 1),
         (Act::Status(402), 2),
     ] {
         let fleet = Fleet::new([act, WORKS]);

@@ -19,7 +19,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
 use crate::kit::{Act, is_degraded, respond};
-use crate::situation::Dice;
+use crate::situation::SplitMix;
 use crate::support::{MS, SECOND, runtime, seeds};
 
 type Tokens = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
@@ -33,7 +33,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug)]
 struct World {
     /// The tier and the weight of each endpoint.
-    places: Vec<(u8, u32)>,
+    tiers_and_weights: Vec<(u8, u32)>,
     acts: Arc<Mutex<Vec<Act>>>,
     /// The share of the requests that fail on every endpoint.
     broken: f64,
@@ -52,44 +52,52 @@ struct Results {
 }
 
 impl World {
-    fn draw(dice: &mut Dice) -> Self {
-        let sizes = [1 + dice.below(5), dice.below(3), dice.below(4) / 3];
+    fn generate(rng: &mut SplitMix) -> Self {
+        let sizes = [1 + rng.below(5), rng.below(3), rng.below(4) / 3];
         let tiers = (0..).zip(sizes).flat_map(|(tier, size)| vec![tier; size]);
-        let place = |tier| (tier, [100, 100, 50, 10][dice.below(4)]);
-        let places: Vec<_> = tiers.map(place).collect();
+        let tier_and_weight = |tier| (tier, [100, 100, 50, 10][rng.below(4)]);
+        let tiers_and_weights: Vec<_> = tiers.map(tier_and_weight).collect();
         Self {
-            acts: Arc::new(Mutex::new(vec![WORKS; places.len()])),
-            places,
-            broken: [0.0, dice.scale(0.01, 0.15)][dice.below(2)],
-            stream: [Duration::ZERO, 300 * MS][dice.below(2)],
-            workers: [2, 4, 12, 40][dice.below(4)],
-            attempts: [1, 3][dice.below(2)],
+            acts: Arc::new(Mutex::new(vec![WORKS; tiers_and_weights.len()])),
+            tiers_and_weights,
+            broken: [0.0, rng.scale(0.01, 0.15)][rng.below(2)],
+            stream: [Duration::ZERO, 300 * MS][rng.below(2)],
+            workers: [2, 4, 12, 40][rng.below(4)],
+            attempts: [1, 3][rng.below(2)],
         }
     }
 
     fn pool(&self, seed: u64) -> Pool {
-        let endpoints = self.places.iter().enumerate().map(|(number, place)| {
-            let (acts, stream) = (Arc::clone(&self.acts), self.stream);
-            let service = service_fn(move |request: Request<String>| {
-                let act = match acts.lock().unwrap()[number] {
-                    Act::Takes(_) if request.body() == "broken" => Act::Status(500),
-                    act => act,
-                };
-                let token = sleep(stream);
-                let body = stream::once(token).map(|()| Ok(Frame::data("token".into())));
-                let body = StreamBody::new(body.boxed());
-                async move { Ok(respond(number, act).await?.map(|_| body)) }
-            });
-            let endpoint = Endpoint::new(number.to_string(), Replica::new(service));
-            endpoint.tier(place.0).weight(place.1)
-        });
+        let endpoints =
+            self.tiers_and_weights
+                .iter()
+                .enumerate()
+                .map(|(number, tier_and_weight)| {
+                    let (acts, stream) = (Arc::clone(&self.acts), self.stream);
+                    let service = service_fn(move |request: Request<String>| {
+                        let act = match acts.lock().unwrap()[number] {
+                            Act::Takes(_) if request.body() == "broken" => Act::Status(500),
+                            act => act,
+                        };
+                        let token = sleep(stream);
+                        let body = stream::once(token).map(|()| Ok(Frame::data("token".into())));
+                        let body = StreamBody::new(body.boxed());
+                        async move { Ok(respond(number, act).await?.map(|_| body)) }
+                    });
+                    let endpoint = Endpoint::new(number.to_string(), Replica::new(service));
+                    endpoint.tier(tier_and_weight.0).weight(tier_and_weight.1)
+                });
         let pool = Balance::http("stock", endpoints, BalanceConfig::default());
         pool.unwrap().rng(Rng::seeded(seed))
     }
 
     /// Sets the behaviour of each endpoint by its tier.
     fn set(&self, mut act: impl FnMut(u8) -> Act) {
-        *self.acts.lock().unwrap() = self.places.iter().map(|(tier, _)| act(*tier)).collect();
+        *self.acts.lock().unwrap() = self
+            .tiers_and_weights
+            .iter()
+            .map(|(tier, _)| act(*tier))
+            .collect();
     }
 
     /// Sends about this many calls in this time through a new stack.
@@ -99,16 +107,16 @@ impl World {
         let stack = stack.map_breaker(|breaker| breaker.rng(Rng::seeded(seed)));
         let client = stack.build().unwrap().service(pool.clone());
         let (end, pause) = (Instant::now() + time, time * self.workers / calls);
-        let served = vec![0; self.places.len()];
+        let served = vec![0; self.tiers_and_weights.len()];
         let results = Mutex::new(Results { failed: 0, served });
         let worker = async |number: u32| {
-            let mut dice = Dice(seed << 8 | u64::from(number));
+            let mut rng = SplitMix(seed << 8 | u64::from(number));
             loop {
-                sleep(pause.mul_f64(dice.between(0.0, 2.0))).await;
+                sleep(pause.mul_f64(rng.between(0.0, 2.0))).await;
                 if Instant::now() >= end {
                     break;
                 }
-                let is_broken = dice.chance(self.broken);
+                let is_broken = rng.chance(self.broken);
                 let request = Request::new(if is_broken { "broken" } else { "" }.to_owned());
                 match client.clone().oneshot(request).await {
                     Ok(response) if response.status().is_success() => {
@@ -146,46 +154,48 @@ impl World {
     }
 }
 
-fn fault(dice: &mut Dice) -> Act {
+fn fault(rng: &mut SplitMix) -> Act {
     let faults = [
         Act::Refuses,
         Act::Status(502),
         Act::Hangs,
         Act::Takes(600 * MS),
         Act::Limits(20),
-        Act::Rests(3600),
+        Act::Unavailable(3600),
     ];
-    faults[dice.below(faults.len())]
+    faults[rng.below(faults.len())]
 }
 
 async fn live_through(seed: u64) {
-    let dice = &mut Dice(seed);
-    let world = World::draw(dice);
+    let rng = &mut SplitMix(seed);
+    let world = World::generate(rng);
     let pool = world.pool(seed);
     for round in 0..3 {
         // First most endpoints fail. Then tier 0 is back, and the others are not.
-        world.set(|_| [fault(dice), WORKS][dice.below(4) / 3]);
-        world.traffic(&pool, 200, 60 * SECOND, dice.bits()).await;
-        world.set(|tier| if tier == 0 { WORKS } else { fault(dice) });
-        world.traffic(&pool, 60, 60 * SECOND, dice.bits()).await;
+        world.set(|_| [fault(rng), WORKS][rng.below(4) / 3]);
+        world.traffic(&pool, 200, 60 * SECOND, rng.bits()).await;
+        world.set(|tier| if tier == 0 { WORKS } else { fault(rng) });
+        world.traffic(&pool, 60, 60 * SECOND, rng.bits()).await;
         world.set(|_| WORKS);
-        if dice.chance(0.3) {
+        if rng.chance(0.3) {
             // Only a success ends an ejection, so the pause alone is not enough.
             sleep(3 * HOUR).await;
-            world.traffic(&pool, 400, 200 * SECOND, dice.bits()).await;
+            world.traffic(&pool, 400, 200 * SECOND, rng.bits()).await;
         } else {
-            world.traffic(&pool, 400, 2 * HOUR, dice.bits()).await;
+            world.traffic(&pool, 400, 2 * HOUR, rng.bits()).await;
         }
         let state = format!("round {round} of {world:?}: {:?}", pool.handle().snapshot());
         assert!(!is_degraded(&pool.handle()).await, "{state}");
 
-        let exam = dice.bits();
+        let exam = rng.bits();
         let new = world.examine(&world.pool(exam), exam).await;
         let old = world.examine(&pool, exam).await;
         let state = format!("{old:?} instead of {new:?} in {state}");
         assert!(old[0].failed <= new[0].failed, "{state}");
         assert!(old[1].failed <= new[1].failed + 10, "{state}");
-        let shares = World::shares(&old[0]).into_iter().zip(&world.places);
+        let shares = World::shares(&old[0])
+            .into_iter()
+            .zip(&world.tiers_and_weights);
         for ((share, (tier, _)), of_new) in shares.zip(World::shares(&new[0])) {
             assert!((share - of_new).abs() < 0.3, "{state}");
             assert!(*tier == 0 || share < 0.02, "{state}");
@@ -194,7 +204,7 @@ async fn live_through(seed: u64) {
 }
 
 #[test]
-fn balancer_is_as_new_after_each_healthy_stretch() {
+fn balancer_recovers_fully_after_each_healthy_period() {
     for seed in seeds(0..4) {
         runtime().block_on(live_through(seed));
     }

@@ -31,7 +31,7 @@ pub(crate) enum Act {
     /// Responds with 429 and this `Retry-After`.
     Limits(u32),
     /// The same with 503.
-    Rests(u32),
+    Unavailable(u32),
     /// Responds at once with this status.
     Status(u16),
 }
@@ -102,7 +102,7 @@ pub(crate) async fn respond(number: usize, act: Act) -> io::Result<Response<usiz
         Act::Refuses => return Err(io::ErrorKind::ConnectionRefused.into()),
         Act::Hangs => std::future::pending().await,
         Act::Status(status) => return Ok(Response::builder().status(status).body(number).unwrap()),
-        Act::Limits(wait) | Act::Rests(wait) => {
+        Act::Limits(wait) | Act::Unavailable(wait) => {
             let status = if matches!(act, Act::Limits(_)) {
                 429
             } else {

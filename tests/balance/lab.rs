@@ -16,7 +16,7 @@ use tower::load::{CompleteOnResponse, PeakEwmaDiscover};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt, service_fn};
 
-use crate::situation::{Dice, Fault, Situation};
+use crate::situation::{Fault, Scenario, SplitMix};
 use crate::support::{MS, SECOND, runtime, seeds};
 
 /// A request is the seed of its call, so that it takes equally long with each balancer.
@@ -55,50 +55,47 @@ fn time(seconds: f64) -> Duration {
 }
 
 struct Server {
-    situation: Situation,
+    scenario: Scenario,
     number: u32,
     start: Instant,
     workers: Semaphore,
     /// The workers and the queue.
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
 impl Server {
-    fn transport(situation: &Situation, number: u32) -> Transport {
-        let places = situation
-            .workers
-            .saturating_add(situation.queue)
-            .min(1 << 24);
+    fn transport(scenario: &Scenario, number: u32) -> Transport {
+        let slots = scenario.workers.saturating_add(scenario.queue).min(1 << 24);
         let server = Arc::new(Self {
-            situation: situation.clone(),
+            scenario: scenario.clone(),
             number,
             start: Instant::now(),
-            workers: Semaphore::new(situation.workers as usize),
-            places: Arc::new(Semaphore::new(places as usize)),
+            workers: Semaphore::new(scenario.workers as usize),
+            slots: Arc::new(Semaphore::new(slots as usize)),
         });
         Transport::new(service_fn(move |seed| Arc::clone(&server).serve(seed)))
     }
 
     async fn serve(self: Arc<Self>, seed: u64) -> Result<(), BoxError> {
-        let it = &self.situation;
-        let mut dice = Dice(seed ^ Attempt::current().map_or(1, |it| it.number().into()));
-        let mut work = dice.lognormal(it.latency, it.sigma);
-        let mut fails = dice.chance(it.background);
+        let it = &self.scenario;
+        let mut rng = SplitMix(seed ^ Attempt::current().map_or(1, |it| it.number().into()));
+        let mut work = rng.lognormal(it.latency, it.sigma);
+        let mut fails = rng.chance(it.background);
         match it.fault_of(self.number, self.start.elapsed().as_secs_f64()) {
             Some(Fault::Hangs) => std::future::pending().await,
-            Some(Fault::Fails(share)) => fails |= dice.chance(share),
+            Some(Fault::Fails(share)) => fails |= rng.chance(share),
             Some(Fault::Slow(times)) => work *= times,
             None => {}
         }
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        if fails || place.is_err() {
-            drop(place);
+        let slot = Arc::clone(&self.slots).try_acquire_owned();
+        if fails || slot.is_err() {
+            drop(slot);
             sleep(MS).await;
             return Err(if fails { "failed".into() } else { Full.into() });
         }
         let cancels = it.cancels;
         let job = async move {
-            let _held = (place, self.workers.acquire().await);
+            let _held = (slot, self.workers.acquire().await);
             sleep(time(work)).await;
         };
         if cancels {
@@ -110,8 +107,8 @@ impl Server {
     }
 }
 
-fn transport(situation: &Situation, chooser: Chooser, seed: u64) -> Transport {
-    let servers = (0..situation.endpoints).map(|number| Server::transport(situation, number));
+fn transport(scenario: &Scenario, chooser: Chooser, seed: u64) -> Transport {
+    let servers = (0..scenario.endpoints).map(|number| Server::transport(scenario, number));
     let servers: Vec<_> = servers.collect();
     match chooser {
         Chooser::Ours => {
@@ -130,40 +127,41 @@ fn transport(situation: &Situation, chooser: Chooser, seed: u64) -> Transport {
             Transport::new(Buffer::new(p2c::Balance::new(loads), 1024))
         }
         Chooser::Random => {
-            let shared = Arc::new(Mutex::new((servers, Dice(!seed))));
+            let shared = Arc::new(Mutex::new((servers, SplitMix(!seed))));
             Transport::new(service_fn(move |request| {
-                let (servers, dice) = &mut *shared.lock().unwrap();
-                servers[dice.below(servers.len())].clone().oneshot(request)
+                let (servers, rng) = &mut *shared.lock().unwrap();
+                servers[rng.below(servers.len())].clone().oneshot(request)
             }))
         }
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Figures {
+struct Stats {
     failed_percent: f64,
     p99_millis: f64,
 }
 
-async fn traffic(situation: &Situation, chooser: Chooser, seed: u64) -> Figures {
-    let stack = Stack::plain_client("lab").timeout(time(situation.timeout));
-    let stack = stack.retry(situation.attempts).classify(outcome);
+async fn traffic(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
+    let stack = Stack::plain_client("lab").timeout(time(scenario.timeout));
+    let stack = stack.retry(scenario.attempts).classify(outcome);
     let stack = stack.map_retry(|retry| retry.rng(Rng::seeded(seed)));
     let stack = stack.map_breaker(|breaker| breaker.rng(Rng::seeded(seed)));
     let client = stack
         .build()
         .unwrap()
-        .boxed(transport(situation, chooser, seed));
-    let (start, mut dice, mut at, mut calls) = (Instant::now(), Dice(seed << 32), 0.0, Vec::new());
-    while at < situation.duration {
+        .boxed(transport(scenario, chooser, seed));
+    let (start, mut rng, mut at, mut calls) =
+        (Instant::now(), SplitMix(seed << 32), 0.0, Vec::new());
+    while at < scenario.duration {
         sleep_until(start + time(at)).await;
-        for _ in 0..situation.burst {
-            let (call, sent) = (client.clone().oneshot(dice.bits()), Instant::now());
+        for _ in 0..scenario.burst {
+            let (call, sent) = (client.clone().oneshot(rng.bits()), Instant::now());
             calls.push(tokio::spawn(async move {
                 (call.await.is_err(), sent.elapsed())
             }));
         }
-        at += dice.exponential(f64::from(situation.burst) / situation.rate);
+        at += rng.exponential(f64::from(scenario.burst) / scenario.rate);
     }
     let (mut failed, mut all, mut durations) = (0.0, 0.0, Vec::new());
     for call in calls {
@@ -173,18 +171,18 @@ async fn traffic(situation: &Situation, chooser: Chooser, seed: u64) -> Figures 
         durations.push(duration);
     }
     durations.sort();
-    Figures {
+    Stats {
         failed_percent: 100.0 * failed / all,
         p99_millis: durations[durations.len() * 99 / 100].as_secs_f64() * 1000.0,
     }
 }
 
-fn run(situation: &Situation, chooser: Chooser, seed: u64) -> Figures {
-    runtime().block_on(traffic(situation, chooser, seed))
+fn run(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
+    runtime().block_on(traffic(scenario, chooser, seed))
 }
 
 /// The figure that counts in a situation, and its highest allowed value.
-type Goal = (fn(Figures) -> f64, f64);
+type Goal = (fn(Stats) -> f64, f64);
 
 const GOALS: [Goal; 7] = [
     (|it| it.p99_millis, 31.0),
@@ -198,18 +196,18 @@ const GOALS: [Goal; 7] = [
 
 #[test]
 #[ignore = "takes minutes; `.ci/run balance` runs it"]
-fn seven_situations_meet_their_goals() {
-    for (row, (situation, (figure, goal))) in (1..).zip(Situation::table().iter().zip(GOALS)) {
+fn seven_scenarios_meet_their_goals() {
+    for (row, (scenario, (measure, goal))) in (1..).zip(Scenario::table().iter().zip(GOALS)) {
         let [ours, tower, random] = [Chooser::Ours, Chooser::Tower, Chooser::Random]
-            .map(|chooser| figure(run(situation, chooser, 100 + row)));
+            .map(|chooser| measure(run(scenario, chooser, 100 + row)));
         println!("| {row} | {random:.3} | {tower:.3} | {ours:.3} | {goal} |");
         assert!(ours <= goal);
     }
 }
 
 #[test]
-fn quick_failures_attract_only_the_calls_of_tower() {
-    let [_, mut short, .., rare] = Situation::table();
+fn quick_failures_attract_calls_only_with_towers_balancer() {
+    let [_, mut short, .., rare] = Scenario::table();
     short.duration = 2.0;
     assert!(run(&short, Chooser::Ours, 1).failed_percent < 0.2);
     assert!(run(&short, Chooser::Tower, 1).failed_percent > 5.0);
@@ -218,17 +216,17 @@ fn quick_failures_attract_only_the_calls_of_tower() {
 
 /// Without its rule for full endpoints, the balancer would make every call late here.
 #[test]
-fn survivor_that_cannot_take_all_calls_still_answers() {
-    let situation = Situation {
+fn survivor_that_cannot_take_all_calls_still_serves_some() {
+    let scenario = Scenario {
         endpoints: 2,
         fault: Fault::Fails(1.0),
         faulty: 1,
         latency: 0.1,
         rate: 60.0,
         duration: 40.0,
-        ..Situation::usual()
+        ..Scenario::usual()
     };
-    let failed = |chooser| run(&situation, chooser, 1).failed_percent;
+    let failed = |chooser| run(&scenario, chooser, 1).failed_percent;
     assert!(failed(Chooser::Ours) < failed(Chooser::Random));
 }
 
@@ -236,7 +234,7 @@ fn survivor_that_cannot_take_all_calls_still_answers() {
 #[test]
 fn calls_near_their_timeout_stay_away_from_a_hung_endpoint() {
     for (sigma, most) in [(0.05, 1.0), (0.3, 5.0)] {
-        let situation = Situation {
+        let scenario = Scenario {
             endpoints: 2,
             workers: 1000,
             faulty: 1,
@@ -244,23 +242,23 @@ fn calls_near_their_timeout_stay_away_from_a_hung_endpoint() {
             sigma,
             rate: 30.0,
             duration: 120.0,
-            ..Situation::usual()
+            ..Scenario::usual()
         };
-        let failed = run(&situation, Chooser::Ours, 1).failed_percent;
+        let failed = run(&scenario, Chooser::Ours, 1).failed_percent;
         assert!(failed < most, "{failed} with a spread of {sigma}");
     }
 }
 
 /// Returns the number of situations in which a random choice answers over two points more calls.
-fn worse_than_random(situations: u64) -> u64 {
+fn worse_than_random(scenarios: u64) -> u64 {
     let (mut worse, mut better, mut gain, mut all) = (0, 0, 0.0, 0.0);
     // The policy was tuned on seeds below 10,000.
-    for seed in seeds(10_000..10_000 + situations) {
-        let situation = Situation::draw(seed);
-        let failed = |chooser| run(&situation, chooser, seed).failed_percent;
+    for seed in seeds(10_000..10_000 + scenarios) {
+        let scenario = Scenario::generate(seed);
+        let failed = |chooser| run(&scenario, chooser, seed).failed_percent;
         let points = failed(Chooser::Random) - failed(Chooser::Ours);
         if points < -2.0 {
-            println!("{points:.1} points with seed {seed}: {situation:?}");
+            println!("{points:.1} points with seed {seed}: {scenario:?}");
         }
         worse += u64::from(points < -2.0);
         better += u64::from(points > 2.0);
@@ -275,12 +273,12 @@ fn worse_than_random(situations: u64) -> u64 {
 }
 
 #[test]
-fn first_generated_situations_are_no_worse_than_random() {
+fn first_generated_scenarios_are_no_worse_than_random() {
     assert_eq!(worse_than_random(4), 0);
 }
 
 #[test]
 #[ignore = "takes minutes; `.ci/run balance` runs it"]
-fn at_most_2_percent_of_situations_are_worse_than_random() {
+fn at_most_2_percent_of_scenarios_are_worse_than_random() {
     assert!(worse_than_random(500) <= 10);
 }

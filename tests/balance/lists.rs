@@ -18,7 +18,7 @@ fn named(name: &str) -> Endpoint<()> {
 }
 
 #[test]
-fn wrong_list_is_an_error_that_names_the_value() {
+fn invalid_list_is_an_error_that_names_the_value() {
     let many = |count: u32| (0..count).map(|it| named(&it.to_string())).collect();
     for (endpoints, start) in [
         (
@@ -51,7 +51,7 @@ fn wrong_list_is_an_error_that_names_the_value() {
 }
 
 #[test]
-fn wrong_setting_is_an_error_that_names_it() {
+fn invalid_setting_is_an_error_that_names_it() {
     let (config, hour) = (BalanceConfig::default, 3600 * SECOND);
     for (config, field) in [
         (config().eject_after(0), Some("eject_after")),
@@ -77,7 +77,7 @@ fn wrong_setting_is_an_error_that_names_it() {
 }
 
 #[test]
-fn wrong_url_is_an_error_without_its_secrets() {
+fn invalid_url_is_an_error_without_its_secrets() {
     for url in [
         "",
         "stock",
@@ -106,7 +106,7 @@ fn wrong_url_is_an_error_without_its_secrets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_replacement_keeps_the_old_list() {
+async fn invalid_replacement_keeps_the_old_list() {
     let fleet = Fleet::new([WORKS; 2]);
     let pool = pool(fleet.first(1));
     pool.replace([]).unwrap_err();
@@ -116,7 +116,7 @@ async fn wrong_replacement_keeps_the_old_list() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn known_endpoint_keeps_its_state_at_another_place() {
+async fn known_endpoint_keeps_its_state_at_another_position() {
     let fleet = Fleet::new([Act::Refuses, WORKS, WORKS, WORKS]);
     let pool = pool(fleet.first(3));
     paced(&boxed(pool.clone()), 100, 1).await;

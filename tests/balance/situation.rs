@@ -4,9 +4,9 @@ use std::ops::Range;
 
 /// A seeded source of random numbers (`SplitMix64`).
 #[derive(Clone, Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SplitMix(pub(crate) u64);
 
-impl Dice {
+impl SplitMix {
     pub(crate) fn bits(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let bits = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -53,7 +53,7 @@ pub(crate) enum Fault {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Situation {
+pub(crate) struct Scenario {
     pub(crate) endpoints: u32,
     /// The calls that an endpoint runs at once. Further calls wait in its queue.
     pub(crate) workers: u32,
@@ -78,7 +78,7 @@ pub(crate) struct Situation {
     pub(crate) attempts: u32,
 }
 
-impl Situation {
+impl Scenario {
     /// Ten healthy endpoints with calls of 10 ms, at 60 % of their capacity. Faults begin at 1 s.
     pub(crate) fn usual() -> Self {
         Self {
@@ -128,46 +128,46 @@ impl Situation {
     }
 
     /// Draws a situation with about 4,000 calls.
-    pub(crate) fn draw(seed: u64) -> Self {
-        let dice = &mut Dice(seed);
+    pub(crate) fn generate(seed: u64) -> Self {
+        let rng = &mut SplitMix(seed);
         let mut count = |low: u32, high: u32| {
-            let drawn = dice.scale(low.into(), f64::from(high) + 1.0);
+            let drawn = rng.scale(low.into(), f64::from(high) + 1.0);
             (low..high)
                 .find(|it| f64::from(it + 1) > drawn)
                 .unwrap_or(high)
         };
         let (endpoints, workers) = (count(2, 50), count(1, 8));
         let (queue, burst, faulty) = (count(1, 64), count(2, 40), count(1, endpoints));
-        let latency = dice.scale(0.002, 300.0);
-        let load = if dice.chance(0.25) {
-            dice.scale(0.001, 0.1)
+        let latency = rng.scale(0.002, 300.0);
+        let load = if rng.chance(0.25) {
+            rng.scale(0.001, 0.1)
         } else {
-            dice.between(0.1, 0.95)
+            rng.between(0.1, 0.95)
         };
         let rate = load * f64::from(endpoints * workers) / latency;
         let duration = 4000.0 / rate;
-        let begin = duration * dice.between(-0.2, 0.5);
+        let begin = duration * rng.between(-0.2, 0.5);
         Self {
             endpoints,
             workers,
-            queue: [u32::MAX, queue * workers][dice.below(2)],
-            cancels: dice.chance(0.5),
+            queue: [u32::MAX, queue * workers][rng.below(2)],
+            cancels: rng.chance(0.5),
             latency,
-            sigma: dice.between(0.1, 1.2),
-            background: [0.0, dice.scale(0.001, 0.5)][dice.below(2)],
-            fault: match dice.below(4) {
+            sigma: rng.between(0.1, 1.2),
+            background: [0.0, rng.scale(0.001, 0.5)][rng.below(2)],
+            fault: match rng.below(4) {
                 0 => Fault::Fails(1.0),
-                1 => Fault::Fails(dice.between(0.05, 0.9)),
+                1 => Fault::Fails(rng.between(0.05, 0.9)),
                 2 => Fault::Hangs,
-                _ => Fault::Slow(dice.scale(2.0, 20.0)),
+                _ => Fault::Slow(rng.scale(2.0, 20.0)),
             },
-            faulty: if dice.chance(0.15) { 0 } else { faulty },
-            during: begin..begin + duration * dice.between(0.1, 1.2),
+            faulty: if rng.chance(0.15) { 0 } else { faulty },
+            during: begin..begin + duration * rng.between(0.1, 1.2),
             rate,
-            burst: if dice.chance(0.25) { burst } else { 1 },
+            burst: if rng.chance(0.25) { burst } else { 1 },
             duration,
-            timeout: latency * dice.scale(4.0, 100.0),
-            attempts: [1, 3][dice.below(2)],
+            timeout: latency * rng.scale(4.0, 100.0),
+            attempts: [1, 3][rng.below(2)],
         }
     }
 

@@ -47,7 +47,7 @@ async fn no_get_fails_if_a_tier_is_dead_from_the_start() {
 /// The 50 calls before the first timeout need more retries than the budget of a new stack has. So
 /// this stack has no limit, and a failure would be the fault of the balancer or of the breaker.
 #[tokio::test(start_paused = true)]
-async fn tier_that_hangs_is_left_at_its_first_timeout() {
+async fn hanging_tier_fails_over_at_its_first_timeout() {
     let fleet = Fleet::new([Act::Hangs, Act::Hangs, Act::Hangs, WORKS]);
     let stack = Stack::client("stock")
         .without_body_timeout()

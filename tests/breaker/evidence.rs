@@ -63,7 +63,7 @@ async fn endless_calls_delay_the_opening_for_one_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn service_that_mostly_fails_needs_a_longer_run() {
+async fn service_that_mostly_fails_needs_a_longer_streak() {
     let (service, handle) = default_breaker();
     for _ in 0..50 {
         calls(&service, 19, Act::fail()).await;
@@ -184,7 +184,7 @@ async fn probes_that_outlive_failures_close_unless_they_hang() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_failure_or_second_pause_holds_no_burst_back() {
+async fn old_failure_or_second_pause_does_not_block_a_burst() {
     let (service, _) = default_breaker();
     calls(&service, 1, Act::answer()).await;
     calls(&service, 1, Act::fail()).await;
@@ -215,10 +215,10 @@ async fn new_rule_applies_to_an_open_circuit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn burst_after_a_pause_passes_unless_settings_object() {
+async fn burst_after_a_pause_passes_unless_settings_forbid_it() {
     let default = || BreakerConfig::default().jitter(Ratio::ZERO);
     let half = default().failure_ratio(Ratio::percent(50).unwrap());
-    for (config, pause, answers) in [
+    for (config, pause, successes) in [
         (default(), 500 * MS, 1),
         (default(), 501 * MS, 100),
         (default().open_base(60 * SECOND), 120 * SECOND, 1),
@@ -228,25 +228,25 @@ async fn burst_after_a_pause_passes_unless_settings_object() {
         let (service, _) = breaker(config);
         burst(&service, 100, |_| Act::fail().after(MS)).await;
         sleep(pause).await;
-        let answered = burst(&service, 100, |_| Act::answer().after(3 * SECOND)).await;
-        assert_eq!(answered, answers, "after {pause:?}");
+        let succeeded = burst(&service, 100, |_| Act::answer().after(3 * SECOND)).await;
+        assert_eq!(succeeded, successes, "after {pause:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_that_came_one_at_a_time_need_a_pause_of_10_s() {
-    for (pause, answers) in [(10, 1), (11, 100)] {
+    for (pause, successes) in [(10, 1), (11, 100)] {
         let (service, _) = default_breaker();
         calls(&service, 20, Act::fail()).await;
         sleep(pause * SECOND).await;
-        let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
-        assert_eq!(answered, answers, "after {pause} s");
+        let succeeded = burst(&service, 100, |_| Act::answer().after(MS)).await;
+        assert_eq!(succeeded, successes, "after {pause} s");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn long_outage_needs_a_longer_pause() {
-    for (pause, answers) in [(5, 1), (7, 100)] {
+    for (pause, successes) in [(5, 1), (7, 100)] {
         let (service, _) = default_breaker();
         burst(&service, 100, |_| Act::fail().after(MS)).await;
         for _ in 0..20 {
@@ -254,8 +254,8 @@ async fn long_outage_needs_a_longer_pause() {
             calls(&service, 1, Act::fail()).await;
         }
         sleep(pause * SECOND).await;
-        let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
-        assert_eq!(answered, answers, "after {pause} s");
+        let succeeded = burst(&service, 100, |_| Act::answer().after(MS)).await;
+        assert_eq!(succeeded, successes, "after {pause} s");
     }
 }
 
@@ -269,12 +269,12 @@ async fn first_failure_after_a_pause_opens_again() {
 
     handle.open_for(SECOND);
     sleep(20 * SECOND).await;
-    let answered = burst(&service, 100, |_| Act::answer().after(MS)).await;
-    assert_eq!(answered, 1, "an opening by the handle is no outage");
+    let succeeded = burst(&service, 100, |_| Act::answer().after(MS)).await;
+    assert_eq!(succeeded, 1, "an opening by the handle is no outage");
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_follows_the_ratio_unless_it_is_set() {
+async fn rule_is_derived_from_the_ratio_unless_it_is_set() {
     let at = |percent| BreakerConfig::default().failure_ratio(Ratio::percent(percent).unwrap());
     for (config, opens) in [
         (at(89), true),
@@ -292,7 +292,7 @@ async fn rule_follows_the_ratio_unless_it_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requested_time_is_cut_unless_open_max_is_set() {
+async fn pushback_time_is_capped_unless_open_max_is_set() {
     let wait = Failure::overload().with_pushback(Pushback::After(30 * SECOND));
     let default = BreakerConfig::default();
     for (config, open) in [(default.clone(), 1), (default.open_max(60 * SECOND), 30)] {

@@ -22,7 +22,7 @@ fn by_count() -> BreakerConfig {
 }
 
 /// Makes 40 calls, 5 ms apart, of which the first fails. Returns the number of answers.
-async fn page_with_one_failure(service: &Guarded) -> usize {
+async fn burst_with_one_failure(service: &Guarded) -> usize {
     let one = async |nth: u32| {
         sleep(nth * 5 * MS).await;
         let act = match nth {
@@ -101,14 +101,14 @@ async fn one_failure_a_minute_after_others_costs_no_other_call() {
             let (service, _) = breaker(config.clone());
             calls(&service, failures, Act::fail()).await;
             sleep(60 * SECOND).await;
-            let answers = page_with_one_failure(&service).await;
-            assert_eq!(answers, 39, "after {failures} failures with {config:?}");
+            let successes = burst_with_one_failure(&service).await;
+            assert_eq!(successes, 39, "after {failures} failures with {config:?}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_few_good_probes_do_not_keep_the_circuit_half_open() {
+async fn too_few_successful_probes_do_not_keep_circuit_half_open() {
     let config = BreakerConfig::default().probes(5).probe_successes(5);
     let (service, _) = breaker(config.forget_failures(true));
     calls(&service, 20, Act::fail()).await;
@@ -117,18 +117,18 @@ async fn too_few_good_probes_do_not_keep_the_circuit_half_open() {
         calls(&service, 1, Act::answer()).await;
     }
     sleep(15 * SECOND).await;
-    assert_eq!(page_with_one_failure(&service).await, 39);
+    assert_eq!(burst_with_one_failure(&service).await, 39);
 }
 
 #[tokio::test(start_paused = true)]
 async fn opening_by_the_handle_expires_unless_it_has_no_end() {
-    for (duration, answers) in [(600 * SECOND, 39), (Duration::MAX, 0)] {
+    for (duration, successes) in [(600 * SECOND, 39), (Duration::MAX, 0)] {
         let (service, handle) = breaker(BreakerConfig::default());
         handle.open_for(duration);
         sleep(599 * SECOND).await;
         rejected(&service).await;
         sleep(26 * SECOND).await;
-        assert_eq!(page_with_one_failure(&service).await, answers);
+        assert_eq!(burst_with_one_failure(&service).await, successes);
     }
 }
 
@@ -163,7 +163,7 @@ async fn probes_that_hang_keep_the_failures_from_expiring() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_that_its_caller_leaves_is_one_failure() {
+async fn burst_that_its_caller_cancels_is_one_failure() {
     for has_deadline in [false, true] {
         let layer = BreakerLayer::new("upstream", consecutive(2)).unwrap();
         let limit = TimeoutLayer::new("upstream", 30 * SECOND).unwrap();
@@ -181,7 +181,7 @@ async fn page_that_its_caller_leaves_is_one_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn third_page_without_any_success_opens_the_circuit() {
+async fn third_burst_without_any_success_opens_the_circuit() {
     let (service, handle) = breaker(BreakerConfig::default());
     for state in [State::Closed, State::Closed, State::Open] {
         let page = join_all((0..30).map(|_| call(&service, Act::hang())));

@@ -167,7 +167,7 @@ async fn open_circuit_releases_inner_permit_on_poll_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn opening_wakes_waiting_task_and_frees_its_queue_place() {
+async fn opening_wakes_waiting_task_and_frees_its_queue_slot() {
     let (service, handle) = limited();
     let busy = tokio::spawn(service.clone().oneshot(Act::hang()));
     tokio::task::yield_now().await;

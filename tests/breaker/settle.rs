@@ -50,7 +50,7 @@ fn bench(
 
 impl<S: Service<Act, Response = Option<Unsettled>, Error = BoxError> + Clone> Bench<S> {
     /// Returns a call that has its response but is not settled.
-    async fn answered(&self) -> Unsettled {
+    async fn responded(&self) -> Unsettled {
         self.response_after(Act::answer()).await
     }
 
@@ -67,7 +67,7 @@ impl<S: Service<Act, Response = Option<Unsettled>, Error = BoxError> + Clone> Be
     async fn half_open(&self) {
         self.circuit.reset();
         for _ in 0..VOLUME {
-            self.answered().await.settle(FAILED);
+            self.responded().await.settle(FAILED);
         }
         assert_eq!(self.circuit.state(), State::Open);
         advance(6 * SECOND).await;
@@ -83,14 +83,14 @@ fn small() -> BreakerConfig {
 #[tokio::test(start_paused = true)]
 async fn call_is_counted_only_when_settled() {
     let bench = bench(small());
-    let calls = [bench.answered().await, bench.answered().await];
+    let calls = [bench.responded().await, bench.responded().await];
     assert_eq!(bench.counts(), (0, 0, 0));
     let [first, second] = calls;
     first.settle(FAILED);
     assert_eq!(bench.counts(), (1, 1, 0));
     second.settle(Outcome::Success);
     assert_eq!(bench.counts(), (2, 1, 0));
-    bench.answered().await.settle(Outcome::Ignored);
+    bench.responded().await.settle(Outcome::Ignored);
     assert_eq!(bench.counts(), (2, 1, 0));
 }
 
@@ -99,7 +99,7 @@ async fn failures_after_the_response_open_the_circuit() {
     let bench = bench(small());
     for _ in 0..4 {
         assert_eq!(bench.circuit.state(), State::Closed);
-        bench.answered().await.settle(FAILED);
+        bench.responded().await.settle(FAILED);
     }
     assert_eq!(bench.circuit.state(), State::Open);
 }
@@ -108,7 +108,10 @@ async fn failures_after_the_response_open_the_circuit() {
 async fn pushback_after_response_opens_for_requested_duration() {
     let bench = bench(small());
     let retry_after = Failure::overload().with_pushback(Pushback::After(7 * SECOND));
-    bench.answered().await.settle(Outcome::Failure(retry_after));
+    bench
+        .responded()
+        .await
+        .settle(Outcome::Failure(retry_after));
     assert_eq!(bench.circuit.state(), State::Open);
     assert_eq!(bench.circuit.snapshot().time_left(), Some(7 * SECOND));
 }
@@ -135,7 +138,7 @@ async fn settled_response_uses_classifier_outcome() {
 #[tokio::test(start_paused = true)]
 async fn dropped_unsettled_call_is_cancelled_at_response_age() {
     let ignoring = bench(small());
-    drop(ignoring.answered().await);
+    drop(ignoring.responded().await);
     assert_eq!(ignoring.counts(), (0, 0, 0));
 
     let counting = bench(small().cancelled(Cancelled::FailureAfter(SECOND)));
@@ -166,7 +169,7 @@ async fn late_response_is_slow_but_long_stream_is_not() {
 #[tokio::test(start_paused = true)]
 async fn panic_while_reading_body_is_a_failure() {
     let bench = bench(small());
-    let mut call = bench.answered().await;
+    let mut call = bench.responded().await;
     assert_eq!(call.run(|| 7), 7);
     let unwound = catch_unwind(AssertUnwindSafe(|| call.run(|| panic!("in the body"))));
     assert!(unwound.is_err());
@@ -177,7 +180,7 @@ async fn panic_while_reading_body_is_a_failure() {
 #[tokio::test(start_paused = true)]
 async fn call_settled_in_later_epoch_is_stale() {
     let bench = bench(small());
-    let (ended, dropped) = (bench.answered().await, bench.answered().await);
+    let (ended, dropped) = (bench.responded().await, bench.responded().await);
     bench.circuit.reset();
     ended.settle(FAILED);
     drop(dropped);
@@ -188,16 +191,16 @@ async fn call_settled_in_later_epoch_is_stale() {
 async fn unsettled_probe_holds_slot_until_lease_ends() {
     let bench = bench(small().probes(1).probe_successes(1));
     bench.half_open().await;
-    let probe = bench.answered().await;
+    let probe = bench.responded().await;
     let rejected = bench.service.clone().oneshot(Act::answer()).await;
     assert!(rejected.is_err(), "the probe holds the only slot");
     probe.settle(Outcome::Success);
     assert_eq!(bench.circuit.state(), State::Closed);
 
     bench.half_open().await;
-    drop(bench.answered().await);
+    drop(bench.responded().await);
     assert_eq!(bench.circuit.state(), State::HalfOpen);
-    let probe = bench.answered().await;
+    let probe = bench.responded().await;
     advance(30 * SECOND).await;
     assert_eq!(bench.circuit.snapshot().state(), State::Open);
     probe.settle(Outcome::Success);
@@ -212,7 +215,7 @@ async fn unsettled_probe_holds_slot_until_lease_ends() {
 #[tokio::test(start_paused = true)]
 async fn call_can_be_settled_after_layer_is_dropped() {
     let bench = bench(small());
-    let call = bench.answered().await;
+    let call = bench.responded().await;
     drop(bench);
     call.settle(FAILED);
 }
@@ -235,7 +238,7 @@ async fn uncounted_failure_with_response_is_a_success() {
     assert_eq!(snapshot.calls(), 4, "an uncounted error is ignored");
 
     let bench = bench(small());
-    bench.answered().await.settle(quota);
+    bench.responded().await.settle(quota);
     assert_eq!(bench.counts(), (1, 0, 0));
 }
 
@@ -243,7 +246,7 @@ async fn uncounted_failure_with_response_is_a_success() {
 async fn long_stream_of_a_probe_is_not_the_usual_duration() {
     let bench = bench(small().probes(1).probe_successes(1).overdue_factor(5));
     bench.half_open().await;
-    let probe = bench.answered().await;
+    let probe = bench.responded().await;
     advance(25 * SECOND).await;
     probe.settle(Outcome::Success);
     let hung = bench.service.clone().oneshot(Act::hang());

@@ -253,7 +253,7 @@ fn textbook_breaker_decides_as_its_model() {
 }
 
 #[test]
-fn textbook_defaults_follow_the_rule_in_any_order() {
+fn textbook_defaults_are_derived_from_the_rule_in_any_order() {
     let (five, default) = (NonZeroU32::new(5), BreakerConfig::default);
     let textbook = BreakerConfig::textbook(SECOND);
     let rule_last = default().probes(3).consecutive_failures(five);
@@ -273,7 +273,7 @@ fn textbook_defaults_follow_the_rule_in_any_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn setting_outranks_the_textbook_defaults() {
+async fn setting_overrides_the_textbook_defaults() {
     let config = BreakerConfig::default()
         .failure_ratio(Ratio::percent(90).unwrap())
         .probe_successes(1)

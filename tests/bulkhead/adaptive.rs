@@ -157,8 +157,8 @@ async fn limit_returns_although_rare_calls_or_bursts_continue() {
             burst(calls).await;
             sleep(every * SECOND).await;
         }
-        let answers = burst(100).await.iter().flatten().count();
-        assert_eq!(answers, 100, "after {calls} calls every {every} s");
+        let successes = burst(100).await.iter().flatten().count();
+        assert_eq!(successes, 100, "after {calls} calls every {every} s");
     }
 }
 
@@ -184,7 +184,7 @@ async fn limit_holds_in_a_lasting_overload_of_long_calls() {
         });
     }
     let results: Vec<_> = futures::StreamExt::collect(calls).await;
-    let answered = results[4000..].iter().flatten();
-    let mean = answered.clone().sum::<std::time::Duration>() / answered.map(|_| 1).sum();
+    let succeeded = results[4000..].iter().flatten();
+    let mean = succeeded.clone().sum::<std::time::Duration>() / succeeded.map(|_| 1).sum();
     assert!(mean < 35 * SECOND, "{mean:?}");
 }

@@ -78,7 +78,7 @@ async fn rejected_idle_clone_takes_no_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_clone_takes_no_place_in_a_buffer() {
+async fn idle_clone_takes_no_slot_in_a_buffer() {
     let mut buffer = Buffer::new(service_fn(serve), 1);
     let (service, _) = over(config(3, 0), buffer.clone());
     let mut idle = [service.clone(), service.clone(), service.clone()];

@@ -30,7 +30,7 @@ pub(crate) struct TestService {
 
 pub(crate) struct TestRequest {
     id: u32,
-    answer: oneshot::Receiver<TestResult>,
+    reply: oneshot::Receiver<TestResult>,
 }
 
 pub(crate) struct TestFuture {
@@ -80,8 +80,8 @@ impl Future for TestFuture {
         if self.request.id == PANICS_IN_FUTURE {
             resume_unwind(Box::new("panic in the inner future"));
         }
-        match Pin::new(&mut self.request.answer).poll(cx) {
-            Poll::Ready(Ok(answer)) => Poll::Ready(answer),
+        match Pin::new(&mut self.request.reply).poll(cx) {
+            Poll::Ready(Ok(reply)) => Poll::Ready(reply),
             Poll::Ready(Err(_)) | Poll::Pending => Poll::Pending,
         }
     }
@@ -133,7 +133,7 @@ where
         &mut self,
         id: u32,
     ) -> (oneshot::Sender<TestResult>, Response<H::Response>) {
-        let (sender, answer) = oneshot::channel();
+        let (sender, reply) = oneshot::channel();
         let mut cx = Context::from_waker(Waker::noop());
         assert!(matches!(
             self.service.poll_ready(&mut cx),
@@ -141,7 +141,7 @@ where
         ));
         (
             sender,
-            Box::pin(self.service.call(TestRequest { id, answer })),
+            Box::pin(self.service.call(TestRequest { id, reply })),
         )
     }
 

@@ -19,7 +19,7 @@ use crate::support::SECOND;
 #[tokio::test(start_paused = true)]
 async fn dropped_waiting_call_leaves_the_queue() {
     let mut bulkhead = TestBulkhead::new(config(1, 3));
-    let (answer, mut running) = bulkhead.call();
+    let (reply, mut running) = bulkhead.call();
     let (_, polled) = bulkhead.call();
     let (_, mut stays) = bulkhead.call();
     let (_, unpolled) = bulkhead.call();
@@ -27,7 +27,7 @@ async fn dropped_waiting_call_leaves_the_queue() {
     assert!(is_pending(&mut polled) && is_pending(&mut stays));
     drop((unpolled, polled));
     assert_eq!(bulkhead.counts(), (1, 1));
-    answer.send(Ok(0)).unwrap();
+    reply.send(Ok(0)).unwrap();
     assert!(matches!(poll(&mut running), Poll::Ready(Ok(0))));
     assert_eq!(bulkhead.counts(), (1, 0), "granted to the remaining call");
     assert!(is_pending(&mut stays));
@@ -52,10 +52,10 @@ async fn unused_permit_of_a_dropped_call_goes_to_the_next() {
 #[tokio::test(start_paused = true)]
 async fn permit_is_released_when_the_response_is_ready() {
     let mut bulkhead = TestBulkhead::new(config(1, 0));
-    let answers: [TestResult; 2] = [Ok(7), Err("no".into())];
-    for (id, answer) in (0..).zip(answers) {
+    let results: [TestResult; 2] = [Ok(7), Err("no".into())];
+    for (id, reply) in (0..).zip(results) {
         let (sender, mut response) = bulkhead.call();
-        sender.send(answer).unwrap();
+        sender.send(reply).unwrap();
         match poll(&mut response) {
             Poll::Ready(Ok(seven)) => assert_eq!(seven, 7),
             Poll::Ready(Err(error)) => assert_eq!(error.to_string(), "no", "untouched"),
@@ -77,16 +77,16 @@ impl Wake for LoggingWaker {
 
 #[tokio::test(start_paused = true)]
 async fn inner_future_is_dropped_before_the_permit_is_released() {
-    for is_answered in [true, false] {
+    for responds in [true, false] {
         let mut bulkhead = TestBulkhead::new(config(1, 1));
-        let (answer, mut running) = bulkhead.call();
+        let (reply, mut running) = bulkhead.call();
         assert!(is_pending(&mut running));
         let (_, mut waits) = bulkhead.call();
         let waker = Waker::from(Arc::new(LoggingWaker(bulkhead.inner.clone())));
         let mut cx = Context::from_waker(&waker);
         assert!(waits.as_mut().poll(&mut cx).is_pending());
-        if is_answered {
-            answer.send(Ok(0)).unwrap();
+        if responds {
+            reply.send(Ok(0)).unwrap();
             assert!(poll(&mut running).is_ready());
         } else {
             drop(running);
@@ -130,8 +130,8 @@ async fn drops_and_panics_release_the_permit() {
 async fn hold_can_keep_the_permit_after_the_response() {
     let layer = BulkheadLayer::new("desk", config(1, 0)).unwrap();
     let mut bulkhead = TestBulkhead::over(layer.hold(WithPermit));
-    let (answer, mut response) = bulkhead.call();
-    answer.send(Ok(5)).unwrap();
+    let (reply, mut response) = bulkhead.call();
+    reply.send(Ok(5)).unwrap();
     let Poll::Ready(Ok((five, permit))) = poll(&mut response) else {
         panic!("it was answered");
     };
@@ -141,8 +141,8 @@ async fn hold_can_keep_the_permit_after_the_response() {
     std::thread::spawn(move || drop(permit)).join().unwrap();
     assert_eq!(bulkhead.counts(), (0, 0));
 
-    let (answer, mut fails) = bulkhead.call();
-    answer.send(Err("no".into())).unwrap();
+    let (reply, mut fails) = bulkhead.call();
+    reply.send(Err("no".into())).unwrap();
     assert!(matches!(poll(&mut fails), Poll::Ready(Err(_))));
     assert_eq!(
         bulkhead.counts(),

@@ -77,13 +77,13 @@ async fn wait_ends_exactly_at_max_wait() {
 #[tokio::test(start_paused = true)]
 async fn waiting_task_is_woken_by_permit_and_by_timeout() {
     let mut bulkhead = TestBulkhead::new(config(1, 2));
-    let (answer, running) = bulkhead.call();
+    let (reply, running) = bulkhead.call();
     let (next, waits) = bulkhead.call();
     let (_, late) = bulkhead.call();
     let [running, waits, late] = [running, waits, late].map(tokio::spawn);
     tokio::task::yield_now().await;
     let before = Instant::now();
-    answer.send(Ok(1)).unwrap();
+    reply.send(Ok(1)).unwrap();
     assert_eq!(running.await.unwrap().unwrap(), 1);
     let error = late.await.unwrap().unwrap_err();
     assert_eq!(error.rejection().unwrap().kind(), Kind::QueueTimeout);

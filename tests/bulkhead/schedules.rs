@@ -24,7 +24,7 @@ struct Call {
     key: u32,
     id: u32,
     response: Response<(u32, Permit)>,
-    answer: Option<oneshot::Sender<TestResult>>,
+    reply: Option<oneshot::Sender<TestResult>>,
     responded: Option<bool>,
     deadline: Option<Instant>,
     stage: Stage,
@@ -117,7 +117,7 @@ impl Schedule {
             0..=5 => self.arrive(key).await,
             6..=10 => self.poll(),
             11 | 12 => self.cancel(),
-            13 | 14 => self.answer(),
+            13 | 14 => self.reply(),
             15 => self.release(),
             16 | 17 => advance(millis(below(&self.rng, 300))).await,
             18 => self.resize(),
@@ -171,12 +171,12 @@ impl Schedule {
             self.started.push(id);
             Stage::Running
         };
-        let (answer, response) = called.expect("no panic");
+        let (reply, response) = called.expect("no panic");
         self.calls.push(Call {
             key,
             id,
             response,
-            answer: Some(answer),
+            reply: Some(reply),
             responded: None,
             deadline,
             stage,
@@ -254,14 +254,14 @@ impl Schedule {
         }
     }
 
-    fn answer(&mut self) {
+    fn reply(&mut self) {
         let Some(mut call) = self.any() else {
             return;
         };
         let is_ok = below(&self.rng, 2) == 0;
-        let answer = if is_ok { Ok(0) } else { Err("no".into()) };
-        if let Some(sender) = call.answer.take() {
-            sender.send(answer).expect("the call is alive");
+        let reply = if is_ok { Ok(0) } else { Err("no".into()) };
+        if let Some(sender) = call.reply.take() {
+            sender.send(reply).expect("the call is alive");
             call.responded = Some(is_ok);
         }
         self.calls.push(call);

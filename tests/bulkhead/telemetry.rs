@@ -47,7 +47,7 @@ impl Recorded {
 async fn running_waiting_and_rejected_calls_are_counted() {
     let mut recorded = Recorded::new(1, 2);
     let bulkhead = &mut recorded.bulkhead;
-    let (answer, mut running) = bulkhead.call();
+    let (reply, mut running) = bulkhead.call();
     let (failure, mut waits) = bulkhead.call();
     let (_, mut late) = bulkhead.call();
     let _full = bulkhead.call();
@@ -60,7 +60,7 @@ async fn running_waiting_and_rejected_calls_are_counted() {
     ]);
 
     advance(SECOND / 4).await;
-    answer.send(Ok(0)).unwrap();
+    reply.send(Ok(0)).unwrap();
     assert!(poll(&mut running).is_ready());
     assert!(is_pending(&mut waits));
     recorded.assert_shows(&[
@@ -134,11 +134,11 @@ async fn timed_layer_records_durations_including_the_wait() {
         metrics.record(|| BulkheadLayer::new(Name::from("desk").timed(), config(1, 1)).unwrap());
     let mut bulkhead = TestBulkhead::over(layer);
     let (_, cancelled) = bulkhead.call();
-    let (answer, mut waits) = bulkhead.call();
+    let (reply, mut waits) = bulkhead.call();
     assert!(is_pending(&mut waits));
     advance(SECOND / 4).await;
     drop(cancelled);
-    answer.send(Ok(0)).unwrap();
+    reply.send(Ok(0)).unwrap();
     assert!(poll(&mut waits).is_ready());
 
     assert_eq!(metrics.durations(), [0.25]);

@@ -59,7 +59,7 @@ async fn broken_body_is_an_error_and_is_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stale_response_covers_a_body_that_breaks_or_stalls() {
+async fn stale_response_replaces_a_body_that_breaks_or_stalls() {
     let bodies: [fn() -> Body; 2] = [stalled, || frames([Err(Broken)])];
     for body in bodies {
         let web = Web::new(

@@ -58,7 +58,7 @@ async fn valid_copy_of_a_caller_costs_no_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_304_answers_only_its_user_and_its_condition() {
+async fn stored_304_serves_only_its_user_and_its_condition() {
     for cache in [http(config()), http(config()).shared()] {
         let web = Web::new(cache, "");
         let page = serve(&web, "cache-control: public, max-age=60", 0);

@@ -74,7 +74,7 @@ async fn fetch_ends_with_its_last_waiter_unless_it_refreshes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_that_comes_as_the_last_waiter_leaves_is_answered() {
+async fn call_that_comes_as_the_last_waiter_leaves_gets_a_result() {
     let bench = Bench::new(config());
     let mut first = Box::pin(bench.get(0));
     assert!(futures::poll!(&mut first).is_pending());
@@ -124,7 +124,7 @@ async fn failure_reaches_all_waiters_and_is_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn error_that_is_an_answer_is_neither_hidden_nor_copied() {
+async fn error_that_is_not_a_failure_is_neither_hidden_nor_copied() {
     let origin = Origin::new();
     let cache = layer(config().stale_if_error(HOUR));
     let cache = cache.classify(|_: Result<&u32, &BoxError>| Outcome::Success);
@@ -168,7 +168,7 @@ async fn running_fetch_cannot_undo_an_invalidation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn invalidated_result_does_not_cover_a_running_fetch() {
+async fn invalidated_result_is_not_served_during_a_running_fetch() {
     let bench = Bench::stale(config().stale_if_error(HOUR), Act::Fails).await;
     let call = bench.start(0).await;
     bench.cache.invalidate(&0);

@@ -57,7 +57,7 @@ async fn failed_refresh_in_the_background_fails_no_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stale_result_covers_failures_only_within_its_window() {
+async fn stale_result_replaces_failures_only_within_its_window() {
     for act in [Act::Fails, Act::Rejects, Act::Panics] {
         let bench = Bench::stale(config().stale_if_error(MINUTE), act).await;
         for result in join_all([bench.get(0), bench.get(0)]).await {
@@ -92,7 +92,7 @@ async fn outage(bench: &Bench, act: Act) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outage_of_a_minute_answers_all_calls_with_few_fetches() {
+async fn all_calls_in_a_minute_of_outage_are_served_with_few_fetches() {
     for (pause, most) in [(SECOND, 61), (10 * SECOND, 7)] {
         let bench = Bench::new(config().stale_if_error(HOUR).failure_pause(pause));
         outage(&bench, Act::Fails).await;
@@ -126,7 +126,7 @@ async fn slow_fetch_continues_after_the_soft_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stale_result_answers_at_the_deadline_of_its_caller() {
+async fn stale_result_is_returned_at_the_deadline_of_its_caller() {
     let bench = Bench::stale(config().stale_if_error(HOUR), Act::Hangs).await;
     let result = Deadline::within(SECOND).scope(bench.get(0)).await;
     assert_eq!(result.unwrap(), 1);
@@ -150,7 +150,7 @@ async fn hung_fetch_is_abandoned_and_blocks_its_key_no_longer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hung_refreshes_leave_room_for_new_ones() {
+async fn hung_refreshes_do_not_block_new_ones() {
     let config = config().stale_while_revalidate(HOUR).fetches_max(4);
     let bench = Bench::stale(config.abandon_after(SECOND), Act::Hangs).await;
     for _ in 0..20 {

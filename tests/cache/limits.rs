@@ -9,7 +9,7 @@ use crate::kit::{Bench, MINUTE, config};
 use crate::web::{FRESH, Web, http};
 
 #[tokio::test(start_paused = true)]
-async fn least_recently_used_entry_makes_room() {
+async fn least_recently_used_entry_is_evicted() {
     for entries in [1, 2, 100] {
         let bench = Bench::new(config().entries(entries));
         for key in 0..=entries {
@@ -54,7 +54,7 @@ async fn new_limit_keeps_the_entries_that_fit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_beyond_the_waiters_go_by_themselves() {
+async fn calls_above_the_waiter_limit_call_the_service_directly() {
     for (waiters, fetches) in [(1, 10), (9, 2), (10, 1), (u32::MAX, 1)] {
         let bench = Bench::new(config().waiters_max(waiters));
         let results = join_all((0..10).map(|_| bench.get(0))).await;
@@ -64,7 +64,7 @@ async fn calls_beyond_the_waiters_go_by_themselves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_beyond_the_fetches_go_by_themselves() {
+async fn calls_above_the_fetch_limit_call_the_service_directly() {
     for (most, stored) in [(1, 1), (9, 9), (10, 10), (u32::MAX, 10)] {
         let bench = Bench::new(config().fetches_max(most));
         for _ in 0..2 {
@@ -87,7 +87,7 @@ async fn cache_that_is_off_shares_nothing_and_forgets() {
 }
 
 #[test]
-fn setting_that_is_wrong_or_has_no_effect_is_an_error() {
+fn setting_that_is_invalid_or_has_no_effect_is_an_error() {
     let handle = Bench::new(config()).cache.handle();
     for (field, wrong) in [
         ("ttl", CacheConfig::default()),

@@ -14,7 +14,7 @@ use crate::kit::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
 use crate::support::Metrics;
 
 #[tokio::test(start_paused = true)]
-async fn stack_answers_from_its_cache_as_the_file_sets_it() -> Result<(), BoxError> {
+async fn stack_responds_from_its_cache_as_the_file_sets_it() -> Result<(), BoxError> {
     let (origin, registry, metrics) = (
         Origin::new(),
         Registry::new(),

@@ -117,7 +117,7 @@ struct Caller {
 
 /// All of a response that the cache must not change, and the version of its page.
 #[derive(Debug, PartialEq)]
-struct Answer {
+struct Observed {
     status: StatusCode,
     path: String,
     headers: [Option<HeaderValue>; 3],
@@ -169,7 +169,7 @@ impl Caller {
     }
 
     /// Returns the answer and its `Cache-Status`.
-    async fn read(&self, path: &str, headers: &HeaderMap) -> (Answer, Option<HeaderValue>) {
+    async fn read(&self, path: &str, headers: &HeaderMap) -> (Observed, Option<HeaderValue>) {
         let request = self.request(Method::GET, path, headers);
         let response = self.send(request).await.unwrap();
         let (status, path) = (response.status(), response.url().path().to_owned());
@@ -187,14 +187,14 @@ impl Caller {
             None => (&*body).read_to_string(&mut text).unwrap(),
         };
         let (version, text) = text.split_once(' ').unwrap_or_default();
-        let answer = Answer {
+        let observed = Observed {
             status,
             path,
             headers,
             text: text.to_owned(),
             version: version.parse().ok(),
         };
-        (answer, source)
+        (observed, source)
     }
 }
 
@@ -304,7 +304,7 @@ async fn run(seed: u64, sources: &mut BTreeMap<String, u32>) {
 }
 
 #[test]
-fn cache_changes_no_answer_but_for_allowed_staleness() {
+fn cache_changes_no_response_except_for_allowed_staleness() {
     let (mut seeds, mut sources) = (seeds(0..rounds(240)), BTreeMap::new());
     for seed in &mut seeds {
         let mut runtime = tokio::runtime::Builder::new_current_thread();

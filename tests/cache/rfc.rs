@@ -271,7 +271,7 @@ async fn late_call_gets_no_response_that_was_stale_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stale_response_covers_a_rate_limit_with_any_status() {
+async fn stale_response_replaces_a_rate_limit_with_any_status() {
     for (lines, code) in [
         ("retry-after: 60", 200),
         ("x-ratelimit-remaining: 0\nx-ratelimit-reset: 60", 200),
@@ -286,7 +286,7 @@ async fn stale_response_covers_a_rate_limit_with_any_status() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn not_modified_opens_a_response_to_no_further_user() {
+async fn not_modified_does_not_share_a_response_with_more_users() {
     for mark in [
         "vary: cookie",
         "vary: origin, Cookie",

@@ -184,7 +184,7 @@ async fn shared_cache_follows_vary_private_and_authorization() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn crowd_of_a_gateway_makes_one_fetch_for_each_variant() {
+async fn concurrent_gateway_calls_make_one_fetch_for_each_variant() {
     let web = Web::new(shared(), &format!("{FRESH}\nvary: language"));
     let calls =
         (0..1000).map(|user| request("/", &format!("user: {user}\nlanguage: {}", user % 3)));

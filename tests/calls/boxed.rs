@@ -66,7 +66,7 @@ async fn rejection_of_send_with_is_found() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn error_itself_keeps_its_proof_and_its_chain() {
+async fn unboxed_error_keeps_its_executed_value_and_its_chain() {
     let [_, rejected] = errors().await;
     let source: &Rejection = rejected.source().unwrap().downcast_ref().unwrap();
     assert_eq!(source.executed(), Executed::No);
@@ -103,7 +103,7 @@ async fn charges(config: IdempotencyConfig) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keyed_handler_counts_it_as_any_other_error() {
+async fn keyed_handler_treats_a_boxed_call_error_as_any_other() {
     assert_eq!(charges(IdempotencyConfig::at_most_once()).await, 1);
     assert_eq!(charges(IdempotencyConfig::at_least_once()).await, 3);
 }

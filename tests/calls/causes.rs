@@ -41,7 +41,7 @@ fn find<'a, T: StdError + 'static>(error: &'a (dyn StdError + 'static)) -> Optio
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_login_shows_in_the_error_and_in_the_log() {
+async fn failed_attempt_shows_in_the_error_and_in_the_log() {
     let events = Events::capture();
     let stack = Stack::plain_client("db").retry(exact());
     let stack: FunctionStack = stack.breaker(opens_at_once()).build().unwrap().into();

@@ -66,7 +66,7 @@ async fn later_middleware_sees_each_attempt_with_its_extensions() {
 }
 
 #[tokio::test]
-async fn post_is_retried_only_if_it_never_left() {
+async fn post_is_retried_only_if_it_was_never_sent() {
     let (down, seen) = (Refusing::new(), Seen::default());
     let client = with(stack().build().unwrap());
     let post = client.post(&down.url).body("order");

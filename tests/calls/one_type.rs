@@ -70,7 +70,7 @@ async fn client_stack_retries_in_each_way_and_has_a_handle() {
 }
 
 #[test]
-fn debug_form_has_the_name_and_the_parts() {
+fn debug_form_has_the_name_and_the_layers() {
     let stack = Stack::plain_client("db").without_retry().build().unwrap();
     let text =
         r#"FunctionStack { name: "db", parts: ["bulkhead", "breaker", "timeout", "deadline"] }"#;

@@ -137,7 +137,7 @@ async fn early_redirect_of_a_large_post_is_recognised() {
 
 /// In `main`, a task that has used up tokio's budget is woken as after a redirect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn task_without_budget_is_no_redirect() {
+async fn exhausted_task_budget_is_not_taken_for_a_redirect() {
     for way in WAYS {
         let mock = Mock::start([Act::Status(429)]).await;
         let mut call = pin!(post(way, client(), &mock.url));
@@ -153,7 +153,7 @@ async fn task_without_budget_is_no_redirect() {
 
 /// A new HTTP/2 connection wakes its own request through the pool.
 #[tokio::test]
-async fn new_http2_connection_is_no_redirect() {
+async fn new_http2_connection_is_not_taken_for_a_redirect() {
     for way in WAYS {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());

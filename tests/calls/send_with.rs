@@ -113,7 +113,7 @@ async fn refused_posts_are_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn post_that_never_left_is_retried() {
+async fn post_that_was_never_sent_is_retried() {
     refused_posts_are_retried().await;
     tokio::spawn(refused_posts_are_retried()).await.unwrap();
 }
@@ -140,7 +140,7 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
 
 /// The page of `Resend::Rejected` warns of this.
 #[tokio::test]
-async fn resend_rejected_repeats_a_post_that_was_redirected_to_a_dead_host() {
+async fn resend_rejected_retries_a_post_redirected_to_a_dead_host() {
     let down = Refusing::new();
     for (resend, posts) in [(Resend::Auto, 1), (Resend::Rejected, 2)] {
         let stack = stack().retry(RetryConfig::default().attempts(2).resend(resend));
@@ -222,7 +222,7 @@ async fn redirects_follow_the_policy_of_the_client() {
 
 /// The first attempt ran, and the later ones found no server.
 #[tokio::test]
-async fn executed_speaks_of_all_attempts() {
+async fn executed_reflects_all_attempts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -242,7 +242,7 @@ async fn executed_speaks_of_all_attempts() {
 }
 
 #[tokio::test]
-async fn answers_and_mistakes_are_not_outages() {
+async fn responses_and_caller_mistakes_are_not_outages() {
     let (mock, (stack, retries)) = (Mock::start([Act::Status(404)]).await, counting());
     let missing = client().get(&mock.url).send_with(&stack).await;
     assert_eq!(missing.outage(), None);
@@ -301,7 +301,7 @@ async fn dead_host_opens_only_its_own_circuit() {
 }
 
 #[tokio::test]
-async fn optional_parts_take_effect() {
+async fn optional_layers_take_effect() {
     let mock = Mock::failing_once().await;
     let stack = stack()
         .deadline(Duration::from_secs(600))

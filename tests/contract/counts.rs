@@ -6,7 +6,7 @@ use futures::FutureExt;
 use mainstay::test_util::{Act, Probe};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
 
-use super::matrix::Verdict;
+use super::matrix::ClauseResult;
 use super::subject::{Bench, Stack, Subject, paused};
 
 /// Calls that complete, are cancelled or panic, and the expected outcome label of each.
@@ -40,9 +40,9 @@ impl Completion {
 const UNMETERED: &str = "the layer counts no calls, because it never rejects any";
 
 /// Checks that the outermost layer counts each call once, with the right outcome.
-pub(crate) fn counted_once<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) -> Verdict {
+pub(crate) fn counted_once<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) -> ClauseResult {
     let Some(layer) = subject.metered else {
-        return Verdict::DoesNotApply(UNMETERED);
+        return ClauseResult::DoesNotApply(UNMETERED);
     };
     recorded(subject, async |mut bench, metrics| {
         for (act, completion, outcome) in ENDS {
@@ -53,13 +53,13 @@ pub(crate) fn counted_once<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) ->
             assert_eq!(counted, [(outcome.to_owned(), 1)], "{act:?} {completion:?}");
         }
     });
-    Verdict::Kept
+    ClauseResult::Kept
 }
 
 /// Checks that every gauge has its initial value again when no call is in flight.
-pub(crate) fn gauges_return<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) -> Verdict {
+pub(crate) fn gauges_return<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) -> ClauseResult {
     if subject.metered.is_none() {
-        return Verdict::DoesNotApply(UNMETERED);
+        return ClauseResult::DoesNotApply(UNMETERED);
     }
     recorded(subject, async |mut bench, metrics| {
         metrics.snapshot(); // resets the gauges to zero, so the next snapshot shows the difference
@@ -76,7 +76,7 @@ pub(crate) fn gauges_return<M: Fn(Probe) -> S, S: Stack>(subject: &Subject<M>) -
             }
         }
     });
-    Verdict::Kept
+    ClauseResult::Kept
 }
 
 /// Returns the outcomes that `layer` has counted since the last snapshot.

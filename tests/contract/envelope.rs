@@ -58,21 +58,21 @@ impl Carrier for Envelope {
     fn set(&mut self, field: Field, value: &[u8]) {
         self.remove(field);
         let mut bytes = [0; LENGTH];
-        let (Some(place), Some(target)) = (
-            self.fields.iter_mut().find(|place| place.is_none()),
+        let (Some(slot), Some(target)) = (
+            self.fields.iter_mut().find(|slot| slot.is_none()),
             bytes.get_mut(..value.len()),
         ) else {
             return;
         };
         target.copy_from_slice(value);
         let length = value.len();
-        *place = Some((field, Value { bytes, length }));
+        *slot = Some((field, Value { bytes, length }));
     }
 
     fn remove(&mut self, field: Field) {
-        for place in &mut self.fields {
-            if place.is_some_and(|(name, _)| name == field) {
-                *place = None;
+        for slot in &mut self.fields {
+            if slot.is_some_and(|(name, _)| name == field) {
+                *slot = None;
             }
         }
     }

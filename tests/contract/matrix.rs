@@ -9,12 +9,12 @@ use super::subject::{Stack, Subject};
 use super::{clauses, counts};
 
 /// The result of a clause that did not panic.
-pub(crate) enum Verdict {
+pub(crate) enum ClauseResult {
     Kept,
     DoesNotApply(&'static str),
 }
 
-type Clause<M> = (&'static str, fn(&Subject<M>) -> Verdict);
+type Clause<M> = (&'static str, fn(&Subject<M>) -> ClauseResult);
 
 /// The results so far.
 #[derive(Default)]
@@ -52,8 +52,8 @@ impl Matrix {
         self.clauses = clauses.iter().map(|(clause, _)| *clause).collect();
         let cells = clauses.iter().map(|(clause, check)| {
             match catch_unwind(AssertUnwindSafe(|| check(subject))) {
-                Ok(Verdict::Kept) => "ok",
-                Ok(Verdict::DoesNotApply(reason)) => {
+                Ok(ClauseResult::Kept) => "ok",
+                Ok(ClauseResult::DoesNotApply(reason)) => {
                     self.notes
                         .push(format!("n/a     {}, {clause}: {reason}", subject.name));
                     "n/a"

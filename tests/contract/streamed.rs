@@ -32,9 +32,9 @@ pub(crate) fn body_timeout(probe: Probe) -> impl Stack {
 struct OneFrame(Option<Token>);
 
 /// Data of zero length that owns a token.
-struct Carried(Token);
+struct TokenData(Token);
 
-impl Buf for Carried {
+impl Buf for TokenData {
     fn remaining(&self) -> usize {
         0
     }
@@ -49,14 +49,14 @@ impl Buf for Carried {
 }
 
 impl Body for OneFrame {
-    type Data = Carried;
+    type Data = TokenData;
     type Error = Infallible;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Carried>, Infallible>>> {
-        Poll::Ready(self.0.take().map(|token| Ok(Frame::data(Carried(token)))))
+    ) -> Poll<Option<Result<Frame<TokenData>, Infallible>>> {
+        Poll::Ready(self.0.take().map(|token| Ok(Frame::data(TokenData(token)))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -65,7 +65,7 @@ impl Body for OneFrame {
 }
 
 /// Reads the body to its end.
-fn read<B: Body<Data = Carried>>(response: Response<B>) -> Token {
+fn read<B: Body<Data = TokenData>>(response: Response<B>) -> Token {
     let mut body = pin!(response.into_body());
     let frame = body
         .as_mut()

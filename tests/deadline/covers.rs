@@ -42,7 +42,7 @@ async fn body_has_the_deadline_of_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cover_gets_unlimited_calls_but_no_errors() {
+async fn cover_trait_gets_calls_without_a_deadline_but_no_errors() {
     let (inner, watch, _) = recording_probe();
     let cover = RecordingCover::default();
     let layer = server(DeadlineServerConfig::default()).cover(cover.clone());
@@ -59,7 +59,7 @@ async fn cover_gets_unlimited_calls_but_no_errors() {
 
 /// An event stream may last for hours on a server that limits all other responses.
 #[tokio::test(start_paused = true)]
-async fn server_settings_limit_the_head_and_a_sent_time_the_body() {
+async fn server_settings_limit_headers_and_a_sent_time_the_body() {
     let (inner, watch, _) = recording_probe();
     watch.otherwise(Act::answer().after(20 * MS));
     let default = DeadlineServerConfig::default().default_time(SECOND);
@@ -102,7 +102,7 @@ async fn server_settings_limit_the_head_and_a_sent_time_the_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_head_is_limited_by_default() {
+async fn only_the_response_headers_are_limited_by_default() {
     let (inner, _, _) = recording_probe();
     let layer = server(DeadlineServerConfig::default()).cover(HeadOnly);
     let response = call(&layer.layer(inner), millis(250)).await.unwrap();

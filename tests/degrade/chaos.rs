@@ -228,7 +228,7 @@ async fn all_layers_of_a_stack_meet_the_faults() {
 }
 
 #[test]
-fn wrong_settings_name_their_field() {
+fn invalid_settings_name_their_field() {
     let over = Ratio::new(0.500_001).unwrap();
     for (config, field) in [
         (on().fail(percent(50)).delay(over), "delay"),

@@ -46,7 +46,7 @@ fn reqwest() -> reqwest::Client {
 }
 
 #[tokio::test]
-async fn all_parts_work_with_send_with_and_the_middleware() -> Result<(), BoxError> {
+async fn all_layers_work_with_send_with_and_the_middleware() -> Result<(), BoxError> {
     let (live, (_socket, dead), switch) = (echo().await, refusing(), Switch::new("a", true));
     let teapot = || Response::builder().status(418).body("".into()).unwrap();
     let chaos = ChaosLayer::with_response::<Response<reqwest::Body>>;

@@ -17,7 +17,7 @@ use crate::kit::{Act, Script, Shop, Unready, boxed, get, kind, rejected, request
 use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
-async fn every_form_of_down_gets_the_fallback() {
+async fn every_kind_of_outage_gets_the_fallback() {
     for (act, code, rejection) in [
         (Act::Status(500), Some(500), None),
         (Act::Status(503), Some(503), None),
@@ -35,7 +35,7 @@ async fn every_form_of_down_gets_the_fallback() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn answer_of_a_working_service_is_never_replaced() {
+async fn response_of_a_working_service_is_never_replaced() {
     for status in [200, 204, 304, 400, 401, 403, 404, 409, 422, 501] {
         let shop = Shop::new([Act::Status(503), Act::Status(status)]);
         let response = shop.client.oneshot(get()).await.unwrap();
@@ -47,23 +47,23 @@ async fn answer_of_a_working_service_is_never_replaced() {
 }
 
 #[tokio::test]
-async fn rejection_is_answered_unless_it_blames_the_caller() {
+async fn rejection_gets_the_fallback_unless_the_caller_caused_it() {
     use Kind::*;
     let down = [CircuitOpen, BulkheadFull, RateLimited, Throttled, Timeout];
     let down = down.into_iter().chain([DeadlineExceeded, QuotaExhausted]);
     let mistakes = [CostTooHigh, BodyTooLarge, BodyFailed, KeyReused, InFlight];
     let all = down.map(|kind| (kind, true));
-    for (kind, is_answered) in all.chain(mistakes.map(|kind| (kind, false))) {
+    for (kind, gets_fallback) in all.chain(mistakes.map(|kind| (kind, false))) {
         let inner = service_fn(move |()| ready(Err::<u32, _>(rejected(kind, Executed::No))));
         let service = FallbackLayer::new("a", fallback::value(7)).layer(inner);
-        assert_eq!(service.oneshot(()).await.is_ok(), is_answered, "{kind}");
+        assert_eq!(service.oneshot(()).await.is_ok(), gets_fallback, "{kind}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn unsafe_request_is_answered_only_if_it_did_not_run() {
+async fn unsafe_request_gets_the_fallback_only_if_it_did_not_run() {
     let keyed = || with(request("POST"), "idempotency-key", "7");
-    for (act, is_answered) in [
+    for (act, gets_fallback) in [
         (Act::Refuses, true),
         (Act::Status(421), true),
         (Act::Status(503), false),
@@ -74,23 +74,23 @@ async fn unsafe_request_is_answered_only_if_it_did_not_run() {
         for request in [request("POST"), request("PUT"), request("DELETE"), keyed()] {
             let executed = Shop::new([act]).cause(request).await;
             let executed = executed.map(|cause| cause.executed());
-            assert_eq!(executed, is_answered.then_some(Executed::No), "{act:?}");
+            assert_eq!(executed, gets_fallback.then_some(Executed::No), "{act:?}");
         }
     }
 }
 
 /// A key allows a retry after an attempt that has run. The last error then proves nothing.
 #[tokio::test(start_paused = true)]
-async fn payment_is_answered_only_if_no_attempt_can_have_run() {
+async fn payment_gets_the_fallback_only_if_no_attempt_can_have_run() {
     let unsent = [Act::Refuses, Act::Status(421)];
     let all = [unsent, [Act::Resets, Act::Hangs], [Act::Status(503); 2]].concat();
     for number in 0..all.len().pow(3) {
         let picks = [1, all.len(), all.len().pow(2)].map(|by| number / by % all.len());
         let shop = Shop::new(picks.map(|pick| all[pick]));
         let payment = with(request("POST"), "idempotency-key", "7");
-        let is_answered = shop.cause(payment).await.is_some();
+        let gets_fallback = shop.cause(payment).await.is_some();
         let mut sent = picks.iter().take(shop.service.requests());
-        assert_eq!(is_answered, sent.all(|pick| *pick < 2), "{picks:?}");
+        assert_eq!(gets_fallback, sent.all(|pick| *pick < 2), "{picks:?}");
     }
 }
 
@@ -118,7 +118,7 @@ async fn breaker_still_sees_the_failures_and_opens() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_is_answered_at_the_deadline_of_its_caller() {
+async fn call_gets_the_fallback_at_the_deadline_of_its_caller() {
     let (shop, start) = (Shop::new([Act::Hangs]), Instant::now());
     let cause = Deadline::within(SECOND).scope(shop.cause(get())).await;
     assert_eq!(kind(cause), Some(Kind::DeadlineExceeded));
@@ -179,10 +179,10 @@ async fn service_that_is_not_ready_gets_the_fallback_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cancelled_call_does_not_ask_the_fallback() {
-    let answer = fallback::from_fn(|_| -> Option<u32> { panic!("asked") });
+async fn cancelled_call_does_not_run_the_fallback() {
+    let substitute = fallback::from_fn(|_| -> Option<u32> { panic!("asked") });
     let inner = service_fn(|()| std::future::pending::<Result<u32, BoxError>>());
-    let call = FallbackLayer::new("a", answer).layer(inner).oneshot(());
+    let call = FallbackLayer::new("a", substitute).layer(inner).oneshot(());
     timeout(SECOND, call).await.unwrap_err();
 }
 
@@ -235,8 +235,9 @@ async fn function_without_a_retry_counts_as_unsafe() -> Result<(), BoxError> {
 
 #[tokio::test(start_paused = true)]
 async fn function_of_a_fallback_can_decline() {
-    let answer = fallback::from_fn(|cause| (cause.code() == Some(503)).then(|| Response::new("")));
-    let layer = (FallbackLayer::http("shop", answer), error::layer());
+    let substitute =
+        fallback::from_fn(|cause| (cause.code() == Some(503)).then(|| Response::new("")));
+    let layer = (FallbackLayer::http("shop", substitute), error::layer());
     let client = layer.layer(Script::new([Act::Status(503), Act::Status(500)]));
     for status in [200, 500] {
         let response = client.clone().oneshot(get()).await.unwrap();
@@ -276,7 +277,7 @@ async fn cause_has_the_error_and_the_path() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_gets_no_body_and_only_if_cached_no_fallback() {
+async fn head_request_gets_no_body_and_only_if_cached_no_fallback() {
     let shop = Shop::new([Act::Status(504)]);
     let head = shop.client.clone().oneshot(request("HEAD")).await.unwrap();
     assert_eq!((head.status().as_u16(), &**head.body()), (200, ""));

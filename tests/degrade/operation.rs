@@ -57,7 +57,7 @@ async fn switch_follows_each_form_in_the_file() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_line_is_named_and_changes_nothing() {
+async fn invalid_line_is_named_and_changes_nothing() {
     let (shop, file) = (Shop::new([Act::Status(200)]), File::new("wrong"));
     for (settings, field) in [
         ("switch.enabled = false", "shop.switch.enabled"),
@@ -111,7 +111,7 @@ async fn eventful(shop: &Shop) -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_part_has_a_line_on_the_status_page() -> Result<(), BoxError> {
+async fn each_layer_has_a_line_on_the_status_page() -> Result<(), BoxError> {
     let shop = Shop::new([Act::Status(500)]);
     let router = Health::new(&shop.registry).router::<()>();
     eventful(&shop).await?;
@@ -141,7 +141,7 @@ async fn each_part_has_a_line_on_the_status_page() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn card_names_the_switch_if_no_call_passes() -> Result<(), BoxError> {
+async fn status_page_names_the_switch_if_no_call_passes() -> Result<(), BoxError> {
     let shop = Shop::new([Act::Status(200)]);
     let router = Health::new(&shop.registry).router::<()>();
     shop.switch.reconfigure(false)?;

@@ -34,7 +34,7 @@ async fn request_that_the_second_service_got_may_have_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outer_fallback_does_not_answer_what_the_second_got() {
+async fn outer_fallback_skips_a_request_sent_to_the_second_service() {
     let open = service_fn(async |()| Err::<u32, _>(rejected(Kind::CircuitOpen, Executed::No)));
     let second = service_fn(async |()| Err::<u32, _>("lost"));
     let outer = FallbackLayer::new("outer", fallback::value(7)).safe(false);
@@ -44,7 +44,7 @@ async fn outer_fallback_does_not_answer_what_the_second_got() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn second_service_that_was_not_called_leaves_not_run() {
+async fn request_has_not_run_if_the_second_service_was_not_called() {
     let open = service_fn(async |()| Err::<u32, _>(rejected(Kind::CircuitOpen, Executed::No)));
     for second in [Unready::Fails, Unready::Pending] {
         let call = FallbackLayer::new("a", fallback::service(second)).layer(open);

@@ -39,7 +39,7 @@ fn larger_share_removes_no_user() {
 
 /// The hash of this name and user is `0xf4fb_74c4_7f99_be30`, which ends in 985,200 in decimal.
 #[test]
-fn user_has_the_same_place_in_every_release() {
+fn user_has_the_same_position_in_every_release() {
     for (share, is_in) in [(0.985_200, false), (0.985_201, true)] {
         let switch = Switch::new("10.0.0.1:8080", Ratio::new(share).unwrap());
         assert_eq!(switch.is_on_for("user-7"), is_in);
@@ -54,7 +54,7 @@ fn off_applies_to_all_users_of_a_share() {
 }
 
 #[test]
-fn call_without_a_user_passes_by_chance() {
+fn call_without_a_user_is_admitted_at_random() {
     let switch = Switch::new("checkout", percent(30));
     let passed = (0..10_000).filter(|_| switch.is_on()).count();
     assert!((2_700..3_300).contains(&passed), "{passed}");
@@ -103,7 +103,7 @@ async fn call_that_is_off_does_not_wait_for_the_service() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn empty_header_is_no_user() {
+async fn empty_header_is_not_a_user() {
     let shop = Shop::new([Act::Status(200)]);
     shop.switch.reconfigure(percent(50)).unwrap();
     for _ in 0..100 {

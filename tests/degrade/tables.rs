@@ -74,7 +74,7 @@ fn short_form_has_the_same_effect_with_any_code() -> Result<(), BoxError> {
 }
 
 #[test]
-fn code_returns_to_a_switch_that_outlives_its_stacks() -> Result<(), BoxError> {
+fn switch_that_outlives_its_stacks_reverts_to_the_code() -> Result<(), BoxError> {
     let (switch, registry) = (Switch::new("job", share(30)), Registry::new());
     registry.apply(json!({ "job": { "switch": "off" } }))?;
     for _ in 0..3 {

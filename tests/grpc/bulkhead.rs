@@ -34,7 +34,7 @@ async fn permit_is_held_until_the_trailers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_in_head_releases_permit() {
+async fn status_in_headers_releases_permit() {
     assert_eq!(permits_in_use(status("14")).await, [0, 0]);
 }
 

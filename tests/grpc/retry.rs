@@ -28,7 +28,7 @@ fn code(response: &Response<Body>) -> Option<&str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failure_in_head_is_retried_with_attempt_header() {
+async fn failure_in_headers_is_retried_with_attempt_header() {
     let upstream = Upstream::of([status("14"), status("8")]);
     let (response, retry) = call(&upstream, COUNT).await;
     assert_eq!(code(&response), None, "the third response is a stream");

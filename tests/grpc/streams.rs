@@ -15,14 +15,16 @@ use tower::{BoxError, Layer, ServiceExt};
 use super::kit::{Upstream, message, reply, request, status, streaming};
 use crate::support::{Body, Broken, Item, SECOND, trailers};
 
-type Judged = Response<SettledBody<Body>>;
+type SettledResponse = Response<SettledBody<Body>>;
 
 fn config() -> BreakerConfig {
     BreakerConfig::default().min_calls(4).jitter(Ratio::ZERO)
 }
 
 /// Sends one request for each response in the script, through a breaker.
-async fn call<const N: usize>(script: [Response<Body>; N]) -> (Vec<Judged>, BreakerHandle) {
+async fn call<const N: usize>(
+    script: [Response<Body>; N],
+) -> (Vec<SettledResponse>, BreakerHandle) {
     let config = config().pushback(OnPushback::Trip);
     let layer = BreakerLayer::grpc("stock", config).unwrap();
     let service = layer.layer(Upstream::of(script));
@@ -49,7 +51,7 @@ fn counts(circuit: &BreakerHandle) -> (u64, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_is_counted_in_head_and_trailers() {
+async fn status_is_counted_in_headers_and_trailers() {
     for code in Code::ALL {
         let number = code.number().to_string();
         let expected = match ByCode::default().outcome(code) {
@@ -130,7 +132,7 @@ async fn stream_without_status_is_a_failure() {
 
 /// For example a body with a known length. Its reader need not poll for the end.
 #[tokio::test(start_paused = true)]
-async fn end_with_last_message_settles_the_call() {
+async fn end_with_last_message_records_the_result() {
     let whole = http_body_util::Full::new(Bytes::from_static(b"abc"));
     let whole = whole.map_err(|never| match never {}).boxed_unsync();
     let (mut responses, circuit) = call([Response::new(whole)]).await;
@@ -180,7 +182,7 @@ async fn probe_passes_with_its_first_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stream_that_is_dropped_after_a_late_head_is_not_overdue() {
+async fn stream_that_is_dropped_after_late_headers_is_not_overdue() {
     let layer = BreakerLayer::grpc("stock", config()).unwrap();
     let service = layer.layer(tower::service_fn(async |_: http::Request<Bytes>| {
         tokio::time::sleep(SECOND).await;
@@ -251,7 +253,7 @@ async fn frames_are_neither_delayed_nor_read_ahead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn custom_codes_apply_to_heads_and_trailers() {
+async fn custom_codes_apply_to_headers_and_trailers() {
     let by = ByCode::default().transient([Code::NotFound]);
     let layer = BreakerLayer::grpc("stock", config()).unwrap();
     let layer = layer.classify(by).settle(AtTrailers::new(by));
@@ -264,7 +266,7 @@ async fn custom_codes_apply_to_heads_and_trailers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failure_by_custom_classifier_is_settled_at_head() {
+async fn failure_by_custom_classifier_is_recorded_at_the_headers() {
     let failed = |_: Result<&Response<Body>, &mainstay::Error<Broken>>| {
         mainstay::Outcome::Failure(mainstay::Failure::transient())
     };

@@ -151,7 +151,7 @@ async fn closed_connection_is_unavailable_and_a_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failure_in_head_is_retried_after_its_pushback() {
+async fn failure_in_headers_is_retried_after_its_pushback() {
     type Seen = Arc<Mutex<Vec<(Instant, Option<String>)>>>;
     let seen = Seen::default();
     let record = Arc::clone(&seen);

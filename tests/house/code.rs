@@ -85,8 +85,8 @@ fn words(file: &Source) -> Vec<Fault> {
     ];
     let tokens = file.untested();
     let mut faults = Vec::new();
-    for (word, place, remedy) in rules {
-        let is_home = file.path.starts_with(place);
+    for (word, module, remedy) in rules {
+        let is_home = file.path.starts_with(module);
         for at in (0..tokens.len()).filter(|_| !is_home) {
             if follows(&tokens[at..], word) {
                 let what = format!("`{}` is not allowed here", word.replace(' ', ""));

@@ -279,7 +279,7 @@ impl Cutter<'_> {
 }
 
 #[test]
-fn comments_are_no_tokens_and_what_stands_in_strings_is_none_either() {
+fn comments_and_the_content_of_strings_are_not_tokenized() {
     let code = "a /* b\n */ 'x' '\\'' &'life \"c // \\\" d\" r#\"e\"f\"# // g\nbr\"h\" r#i";
     let seen: Vec<_> = tokens(code)
         .into_iter()

@@ -148,12 +148,12 @@ async fn handler_panic_reaches_the_caller_and_outcome_is_unknown() {
             assert_eq!(panic.downcast_ref::<&str>(), Some(&"scripted panic"));
 
             assert_eq!(app.layer.handle().snapshot().executing(), 0);
-            let answer = app.call(pay()).await;
+            let result = app.call(pay()).await;
             if let Some(run) = after {
-                assert_eq!(text(&answer), run);
+                assert_eq!(text(&result), run);
                 assert_eq!(app.handler.attempts(), [1, 2]);
             } else {
-                let rejection = expect_rejection(&answer);
+                let rejection = expect_rejection(&result);
                 assert_eq!(rejection.kind(), Kind::OutcomeUnknown);
                 assert_eq!(rejection.executed(), Executed::Unknown);
                 assert_eq!(rejection.retry_after(), None, "to wait does not help");

@@ -51,8 +51,8 @@ async fn attempts_share_a_key_and_calls_do_not() {
     let service =
         IdempotencyKeyLayer::new("api").layer(retry.layer(error::layer().layer(server(&seen))));
     for _ in 0..2 {
-        let answer = service.clone().oneshot(request(Method::POST)).await;
-        assert_eq!(answer.unwrap().status(), StatusCode::OK);
+        let result = service.clone().oneshot(request(Method::POST)).await;
+        assert_eq!(result.unwrap().status(), StatusCode::OK);
     }
     let seen = seen.lock().unwrap();
     assert_eq!(seen.len(), 6, "a POST with a key is repeated");

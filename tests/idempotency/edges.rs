@@ -144,10 +144,10 @@ async fn store_panic_is_raised_once_and_frees_the_key() {
             counts.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
     }));
-    let answer = call.await;
+    let result = call.await;
     sleep(SECOND).await;
     std::panic::set_hook(before);
-    assert!(answer.is_err());
+    assert!(result.is_err());
     assert_eq!(panics.load(std::sync::atomic::Ordering::Relaxed), 1);
     assert!(app.store.entries().is_empty());
     assert_eq!(text(&app.call(pay()).await), "run 1");
@@ -167,8 +167,8 @@ async fn blocked_handler_sees_its_lost_lease() {
         let after = execution.is_lease_lost();
         Err::<Response, BoxError>(format!("{before} {after}").into())
     });
-    let answer = app.layer.layer(inner).oneshot(pay()).await;
-    assert_eq!(answer.unwrap_err().to_string(), "false true");
+    let result = app.layer.layer(inner).oneshot(pay()).await;
+    assert_eq!(result.unwrap_err().to_string(), "false true");
 }
 
 /// Fault 14: a handler that keeps its execution after the end does not see a lost lease later.
@@ -197,8 +197,8 @@ async fn lease_state_is_frozen_when_the_execution_ends() {
             *keeps.lock().unwrap() = Execution::current();
             std::future::ready(Err::<Response, BoxError>("late".into()))
         });
-        let answer = app.layer.layer(inner).oneshot(with_key(key, "")).await;
-        assert_eq!(answer.unwrap_err().to_string(), "late");
+        let result = app.layer.layer(inner).oneshot(with_key(key, "")).await;
+        assert_eq!(result.unwrap_err().to_string(), "late");
         let mut execution = kept.lock().unwrap().take().unwrap();
         assert_eq!(execution.is_lease_lost(), is_lost);
         sleep(LEASE).await;

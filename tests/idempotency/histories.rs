@@ -121,7 +121,7 @@ impl Process {
                 tokio::select! {
                     biased;
                     () = died(dies) => std::future::pending().await,
-                    answer = handle(&log, client, request, &rng) => answer,
+                    result = handle(&log, client, request, &rng) => result,
                 }
             }
         });
@@ -131,7 +131,7 @@ impl Process {
         tokio::select! {
             biased;
             () = died(dead) => None,
-            answer = call => Some(answer.unwrap_or_else(|_| Err("the handler panicked".into()))),
+            result = call => Some(result.unwrap_or_else(|_| Err("the handler panicked".into()))),
         }
     }
 }
@@ -277,9 +277,9 @@ impl History {
         let leaves = (below(&self.rng, 5) == 0).then(|| millis(&self.rng, 20_000));
         clients.spawn(async move {
             let call = process.call(&log, client, request.clone(), rng);
-            let answer = tokio::time::timeout(leaves.unwrap_or(Duration::MAX), call).await;
-            if let Ok(Some(answer)) = answer {
-                log.answers.lock().unwrap().push((client, request, answer));
+            let result = tokio::time::timeout(leaves.unwrap_or(Duration::MAX), call).await;
+            if let Ok(Some(result)) = result {
+                log.results.lock().unwrap().push((client, request, result));
             }
         });
     }
@@ -314,8 +314,8 @@ impl History {
                     key: Some(key.to_owned()),
                     body: BODIES[0],
                 };
-                let answer = calm.layer(quick).oneshot(request).await;
-                let kind = answer
+                let result = calm.layer(quick).oneshot(request).await;
+                let kind = result
                     .err()
                     .and_then(|error| Some(error.rejection()?.kind()));
                 assert_ne!(

@@ -24,14 +24,14 @@ pub(crate) const TENANTS: [&str; 2] = ["acme", "apex"];
 #[derive(Default)]
 pub(crate) struct HistoryLog {
     pub(crate) effects: Mutex<Vec<Effect>>,
-    pub(crate) answers: Mutex<Vec<(u64, Request, CallResult)>>,
+    pub(crate) results: Mutex<Vec<(u64, Request, CallResult)>>,
     pub(crate) purges: Mutex<HashMap<(&'static str, String), usize>>,
 }
 
 impl HistoryLog {
     pub(crate) fn check(&self, is_once: bool) {
         let effects = self.effects.lock().unwrap();
-        let answers = self.answers.lock().unwrap();
+        let results = self.results.lock().unwrap();
         let purges = self.purges.lock().unwrap();
         for tenant in TENANTS {
             for key in KEYS {
@@ -61,23 +61,23 @@ impl HistoryLog {
                 let of_key = |request: &Request| {
                     request.tenant == Some(tenant) && request.key.as_deref() == Some(&key)
                 };
-                let mut texts = answers
+                let mut texts = results
                     .iter()
                     .filter(|(_, request, _)| of_key(request))
-                    .filter_map(|(_, _, answer)| answer.as_ref().ok())
+                    .filter_map(|(_, _, result)| result.as_ref().ok())
                     .map(|response| response.text.as_str());
                 if is_once && renewed == 0 {
                     let first = texts.next();
                     assert!(
                         texts.all(|text| Some(text) == first),
-                        "two different responses: {answers:?}"
+                        "two different responses: {results:?}"
                     );
                 }
             }
         }
-        for (client, request, answer) in answers.iter() {
+        for (client, request, result) in results.iter() {
             let ran = effects.iter().any(|effect| effect.client == *client);
-            match answer {
+            match result {
                 Ok(response) => {
                     let text = response.text.trim_start_matches("huge ");
                     let is_own = text.split('#').next() == Some(claim_of(request).as_str());

@@ -342,8 +342,8 @@ pub(crate) async fn run_ready_tasks() {
 }
 
 #[track_caller]
-pub(crate) fn expect_rejection(answer: &CallResult) -> Rejection {
-    match answer {
+pub(crate) fn expect_rejection(result: &CallResult) -> Rejection {
+    match result {
         Err(error) => match error.rejection() {
             Some(rejection) => rejection.clone(),
             None => panic!("not a rejection: {error}"),
@@ -353,13 +353,13 @@ pub(crate) fn expect_rejection(answer: &CallResult) -> Rejection {
 }
 
 #[track_caller]
-pub(crate) fn kind(answer: &CallResult) -> Kind {
-    expect_rejection(answer).kind()
+pub(crate) fn kind(result: &CallResult) -> Kind {
+    expect_rejection(result).kind()
 }
 
 #[track_caller]
-pub(crate) fn text(answer: &CallResult) -> &str {
-    match answer {
+pub(crate) fn text(result: &CallResult) -> &str {
+    match result {
         Ok(response) => &response.text,
         Err(error) => panic!("rejected: {error}"),
     }

@@ -111,8 +111,8 @@ async fn retry_outside_claims_again_for_each_attempt() {
 
     let handler = TestHandler::scripted([Act::Fail]);
     let service = retry().layer(layer(at_most_once(), &node).layer(handler.service()));
-    let answer = service.oneshot(with_key("k-2", "")).await;
-    assert_eq!(kind(&answer), Kind::ResultUnavailable);
+    let result = service.oneshot(with_key("k-2", "")).await;
+    assert_eq!(kind(&result), Kind::ResultUnavailable);
     assert_eq!(handler.runs(), 1);
 }
 

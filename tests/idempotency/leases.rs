@@ -36,11 +36,11 @@ async fn on_lapse_decides_after_the_lease_of_a_dead_process() {
             kind(&app.call(with_key("k-1", "pay 6")).await),
             Kind::KeyReused
         );
-        let answer = app.call(pay()).await;
+        let result = app.call(pay()).await;
         match expected {
-            None => assert_eq!(kind(&answer), Kind::OutcomeUnknown),
+            None => assert_eq!(kind(&result), Kind::OutcomeUnknown),
             Some(attempt) => {
-                assert_eq!(text(&answer), "run 1");
+                assert_eq!(text(&result), "run 1");
                 assert_eq!(app.handler.attempts(), [attempt]);
             }
         }
@@ -48,7 +48,7 @@ async fn on_lapse_decides_after_the_lease_of_a_dead_process() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn updates_keep_their_place_in_a_long_queue() {
+async fn updates_keep_their_position_in_a_long_queue() {
     for wait in [SECOND + MS, 2 * SECOND, 9 * SECOND, 17 * SECOND] {
         let store = MapStore::default();
         let busy = App::with(&store, at_least_once(), [Act::RespondAfter(LEASE * 2)]);
@@ -160,8 +160,8 @@ async fn late_finish_applies_without_a_takeover() {
         let app = App::new(config, [Act::RespondAfter(LEASE * 2)]);
         app.node.always(Op::Renew, Fault::Hang);
         let first = app.start(pay()).await;
-        let answer = first.await.unwrap();
-        assert_eq!(text(&answer), "run 1");
+        let result = first.await.unwrap();
+        assert_eq!(text(&result), "run 1");
         let replay = app.call(pay()).await.unwrap();
         assert!(replay.is_replay && replay.text == "run 1");
         assert_eq!(app.handler.runs(), 1);
@@ -305,8 +305,8 @@ async fn claim_granted_after_its_lease_does_not_run() {
     app.node.next(Op::Claim, Fault::SlowReply(MS));
     let call = app.start(pay()).await;
     advance(SECOND * 2).await;
-    let answer = call.await.unwrap();
-    assert!(answer.is_err(), "{answer:?}");
+    let result = call.await.unwrap();
+    assert!(result.is_err(), "{result:?}");
     assert_eq!(app.handler.runs(), 0);
     sleep(SECOND).await;
     assert!(app.store.entries().is_empty(), "the key was released");

@@ -74,8 +74,8 @@ impl Consumer {
     }
 }
 
-fn expect_rejection(answer: &CallResult) -> Option<Kind> {
-    answer.as_ref().err()?.rejection().map(Rejection::kind)
+fn expect_rejection(result: &CallResult) -> Option<Kind> {
+    result.as_ref().err()?.rejection().map(Rejection::kind)
 }
 
 /// Fault 41.
@@ -189,8 +189,8 @@ async fn fingerprint_and_error_handling_can_be_set() {
     let call = |id, body| service.clone().oneshot(Message { id, body });
     assert_eq!(call(Some("m"), "a").await.unwrap(), "a");
     assert_eq!(call(Some("m"), "a").await.unwrap(), "seen before");
-    let kind = |answer: Result<&'static str, Error<&'static str>>| {
-        let error = answer.unwrap_err();
+    let kind = |result: Result<&'static str, Error<&'static str>>| {
+        let error = result.unwrap_err();
         error
             .rejection()
             .map(|rejection| (rejection.kind(), rejection.executed()))
@@ -203,8 +203,8 @@ async fn fingerprint_and_error_handling_can_be_set() {
         let missing = Some((Kind::KeyMissing, Executed::No));
         assert_eq!(kind(call(no_id, "a").await), missing);
     }
-    let nobody = call(Some("n"), "nobody's").await;
-    assert_eq!(kind(nobody), Some((Kind::ScopeMissing, Executed::No)));
+    let unscoped = call(Some("n"), "nobody's").await;
+    assert_eq!(kind(unscoped), Some((Kind::ScopeMissing, Executed::No)));
     assert_eq!(kind(call(Some("f"), "bad").await), None);
     let done = Some((Kind::ResultUnavailable, Executed::Yes));
     assert_eq!(kind(call(Some("f"), "bad").await), done);

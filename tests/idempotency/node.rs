@@ -141,9 +141,9 @@ impl Node {
                 Ok(apply(&self.store))
             }
             Fault::SlowReply(wait) => {
-                let answer = apply(&self.store);
+                let result = apply(&self.store);
                 sleep(wait).await;
-                Ok(answer)
+                Ok(result)
             }
             Fault::Twice => {
                 apply(&self.store);

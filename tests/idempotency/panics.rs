@@ -258,13 +258,13 @@ async fn last_waker_is_woken_at_any_stage() {
     for stage in STAGES {
         let (app, mut call) = at(stage).await;
         let mut rounds = 0;
-        let answer = loop {
+        let result = loop {
             let (first, last) = (CountingWaker::new(), CountingWaker::new());
-            if let Poll::Ready(answer) = first.poll_once(call.as_mut()) {
-                break answer;
+            if let Poll::Ready(result) = first.poll_once(call.as_mut()) {
+                break result;
             }
-            if let Poll::Ready(answer) = last.poll_once(call.as_mut()) {
-                break answer;
+            if let Poll::Ready(result) = last.poll_once(call.as_mut()) {
+                break result;
             }
             sleep(SECOND * 5).await;
             assert!(last.wakes() > 0, "{stage:?}: the call is not woken");
@@ -272,8 +272,8 @@ async fn last_waker_is_woken_at_any_stage() {
         };
         assert!(rounds > 0, "{stage:?}");
         match stage {
-            Stage::Releasing => assert_eq!(kind(&answer), Kind::BulkheadFull),
-            _ => assert_eq!(text(&answer), "run 1", "{stage:?}"),
+            Stage::Releasing => assert_eq!(kind(&result), Kind::BulkheadFull),
+            _ => assert_eq!(text(&result), "run 1", "{stage:?}"),
         }
         assert_eq!(app.layer.handle().snapshot().executing(), 0, "{stage:?}");
     }
@@ -321,8 +321,8 @@ fn outcome_is_unknown_when_the_runtime_ends() {
     assert!(waker.poll_once(call.as_mut()).is_pending());
     drop(ending);
     assert!(waker.wakes() > 0);
-    let Poll::Ready(answer) = waker.poll_once(call.as_mut()) else {
+    let Poll::Ready(result) = waker.poll_once(call.as_mut()) else {
         panic!("the call is still pending");
     };
-    assert_eq!(kind(&answer), Kind::OutcomeUnknown);
+    assert_eq!(kind(&result), Kind::OutcomeUnknown);
 }

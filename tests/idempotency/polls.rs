@@ -55,14 +55,14 @@ async fn execution_continues_while_its_caller_does_not_poll() {
     assert_eq!(kind(&app.call(pay()).await), Kind::InFlight, "renewed");
     sleep(LEASE * 2).await;
     assert!(app.call(pay()).await.unwrap().is_replay);
-    let answer = call.now_or_never().expect("the call has ended");
-    assert_eq!(text(&answer), "run 1");
-    assert!(!answer.unwrap().is_replay);
+    let result = call.now_or_never().expect("the call has ended");
+    assert_eq!(text(&result), "run 1");
+    assert!(!result.unwrap().is_replay);
 }
 
 /// A replay, a mismatch and a duplicate in flight are each answered in one poll, without a task.
 #[tokio::test(start_paused = true)]
-async fn duplicate_is_answered_in_its_first_poll() {
+async fn duplicate_gets_its_result_in_its_first_poll() {
     let app = App::new(at_most_once(), [Act::Respond, Act::Hang]);
     app.call(pay()).await.unwrap();
     let _running = app.start(with_key("k-2", "pay 5")).await;

@@ -124,7 +124,7 @@ async fn rejection_forwarded_by_the_handler_does_not_free_the_key() {
 
 /// The same with layers of this crate in between, which forward the rejection like their own.
 #[tokio::test(start_paused = true)]
-async fn rejection_forwarded_through_layers_is_no_proof() {
+async fn rejection_forwarded_through_layers_does_not_free_the_key() {
     let charges = Charges::default();
     let timeout = TimeoutLayer::new("charges", TimeoutConfig::default()).unwrap();
     let breaker = BreakerLayer::new("charges", BreakerConfig::default()).unwrap();

@@ -68,10 +68,10 @@ async fn inner_rejection_decides_by_its_executed_value() {
             let layer = layer_of("pay", at_most_once(), TextCapture { on_error }, &node);
             let app = App::with_layer(layer, node, [Act::Reject(executed)]);
             assert_eq!(kind(&app.call(pay()).await), Kind::CircuitOpen);
-            let answer = app.call(pay()).await;
+            let result = app.call(pay()).await;
             match then {
-                None => assert_eq!(text(&answer), "run 2"),
-                Some(expected) => assert_eq!(kind(&answer), expected),
+                None => assert_eq!(text(&result), "run 2"),
+                Some(expected) => assert_eq!(kind(&result), expected),
             }
         }
     }
@@ -92,7 +92,7 @@ async fn takeover_after_an_unknown_outcome_waits_for_the_lease() {
 
 /// Fault 25: the capture decides about errors of the handler.
 #[tokio::test(start_paused = true)]
-async fn handler_error_follows_on_error() {
+async fn on_error_decides_about_a_handler_error() {
     for (on_error, then) in [
         (OnError::Release, None),
         (OnError::Unknown, Some(Kind::OutcomeUnknown)),
@@ -103,10 +103,10 @@ async fn handler_error_follows_on_error() {
         let app = App::with_layer(layer, node, [Act::Fail]);
         let error = app.call(pay()).await.unwrap_err();
         assert_eq!(error.to_string(), "failed 1", "untouched");
-        let answer = app.call(pay()).await;
+        let result = app.call(pay()).await;
         match then {
-            None => assert_eq!(text(&answer), "run 2"),
-            Some(expected) => assert_eq!(kind(&answer), expected),
+            None => assert_eq!(text(&result), "run 2"),
+            Some(expected) => assert_eq!(kind(&result), expected),
         }
     }
 }
@@ -183,7 +183,7 @@ fn app_behind_gate(store: &MapStore) -> (App, tokio::sync::watch::Sender<Option<
 
 /// Fault 37.
 #[tokio::test(start_paused = true)]
-async fn duplicate_is_answered_while_inner_is_not_ready() {
+async fn duplicate_gets_its_result_while_inner_is_not_ready() {
     let store = MapStore::default();
     let before = App::with(&store, at_most_once(), []);
     before.call(pay()).await.unwrap();

@@ -56,8 +56,8 @@ async fn store_down_run_bypasses_the_claim_and_marks_the_response() {
     let open = config().store_down(StoreDown::Run);
     let app = App::new(open, [Act::RespondAfter(SECOND)]);
     app.node.is_down(Fault::Hang);
-    let answer = app.call(pay()).await.unwrap();
-    assert!(answer.is_bypass && !answer.is_replay);
+    let result = app.call(pay()).await.unwrap();
+    assert!(result.is_bypass && !result.is_replay);
     assert_eq!(app.handler.attempts(), [0], "the handler sees no execution");
     assert_eq!(app.node.operations(Op::Renew), 0);
 
@@ -229,7 +229,7 @@ async fn full_store_rejects_new_keys_and_still_replays() {
 
 /// Faults 20 and 34: the store has lost its data and has no room for the result.
 #[tokio::test(start_paused = true)]
-async fn result_without_room_is_retried() {
+async fn result_for_a_full_store_is_retried() {
     let store = MapStore::with_capacity(1);
     let app = App::with(
         &store,

@@ -261,8 +261,8 @@ fn telemetry_contains_no_key_scope_or_body() {
         };
         let mut texts = Vec::new();
         for key in ["a", "a", "b", "b", "c", "d", "d"] {
-            let answer = app.call(secret(key)).await;
-            texts.push(format!("{answer:?}"));
+            let result = app.call(secret(key)).await;
+            texts.push(format!("{result:?}"));
         }
         texts.push(format!("{:?} {:?}", app.layer, app.layer.handle()));
         let mut service = tower::Layer::layer(&app.layer, app.handler.service());

@@ -155,7 +155,7 @@ fn record_is_kept_up_to_its_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn record_of_another_type_is_an_error_and_no_run() {
+async fn record_of_another_type_is_an_error_and_nothing_runs() {
     let once = once(IdempotencyConfig::at_least_once());
     once.run("key", || value(receipt())).await.unwrap();
     for _ in 0..2 {

@@ -53,18 +53,18 @@ async fn one_waiter_runs_after_the_first_request_fails() {
         let mut apps = vec![first];
         apps.extend((1..nodes).map(|_| open()));
         let calls = (0..100).map(|at| apps[at % nodes].call(pay()));
-        let answers = join_all(calls).await;
+        let results = join_all(calls).await;
         let runs: usize = apps.iter().map(|app| app.handler.runs()).sum();
         assert_eq!(runs, 2);
-        let failed: Vec<_> = answers.iter().filter(|answer| answer.is_err()).collect();
+        let failed: Vec<_> = results.iter().filter(|result| result.is_err()).collect();
         assert_eq!(failed.len(), 1);
         assert_eq!(kind(failed[0]), Kind::CircuitOpen);
-        let executed = answers.iter().flatten().filter(|answer| !answer.is_replay);
+        let executed = results.iter().flatten().filter(|result| !result.is_replay);
         assert_eq!(executed.count(), 1);
-        let mut texts: Vec<_> = answers
+        let mut texts: Vec<_> = results
             .iter()
             .flatten()
-            .map(|answer| &answer.text)
+            .map(|result| &result.text)
             .collect();
         texts.dedup();
         assert_eq!(texts.len(), 1, "{texts:?}");
@@ -192,11 +192,11 @@ async fn waiters_for_a_lost_execution_follow_on_lapse() {
     dead.node.is_down(Fault::Hang);
     let started = Instant::now();
     let app = App::with(&store, waiting(LEASE * 2), []);
-    let answers = join_all((0..10).map(|_| app.call(pay()))).await;
+    let results = join_all((0..10).map(|_| app.call(pay()))).await;
     assert!(
-        answers
+        results
             .iter()
-            .all(|answer| kind(answer) == Kind::OutcomeUnknown)
+            .all(|result| kind(result) == Kind::OutcomeUnknown)
     );
     assert!(started.elapsed() < LEASE + SECOND);
 
@@ -205,8 +205,8 @@ async fn waiters_for_a_lost_execution_follow_on_lapse() {
     let _first = dead.start(with_key("k-2", "")).await;
     dead.node.is_down(Fault::Hang);
     let app = App::with(&store, again, [Act::RespondAfter(SECOND)]);
-    let answers = join_all((0..10).map(|_| app.call(with_key("k-2", "")))).await;
-    assert!(answers.iter().all(|answer| text(answer) == "run 1"));
+    let results = join_all((0..10).map(|_| app.call(with_key("k-2", "")))).await;
+    assert!(results.iter().all(|result| text(result) == "run 1"));
     assert_eq!(app.handler.attempts(), [2]);
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn routes(runs: &RunCounter) -> Router {
         let runs = runs.clone();
         move || runs.count_run()
     };
-    let (charge, slow, long, events, busy, said) = (
+    let (charge, slow, long, events, busy, released) = (
         count(runs),
         count(runs),
         count(runs),
@@ -99,7 +99,7 @@ pub(crate) fn routes(runs: &RunCounter) -> Router {
         )
         .route(
             "/said",
-            post(move || async move { (Extension(Verdict::Release), said().to_string()) }),
+            post(move || async move { (Extension(Verdict::Release), released().to_string()) }),
         )
 }
 

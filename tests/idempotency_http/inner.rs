@@ -56,10 +56,10 @@ async fn inner_rejection_frees_the_key_and_a_timeout_does_not() {
         "the request had not run"
     );
 
-    let lapsed = problem(409, Kind::OutcomeUnknown, Some(false), None);
+    let expired = problem(409, Kind::OutcomeUnknown, Some(false), None);
     assert_eq!(
         send(&app, with_key("/slow", "slow", "")).await.problem(),
-        lapsed
+        expired
     );
     assert_eq!(runs.count(), 2);
 }

@@ -170,7 +170,7 @@ async fn undeclared_limit_keeps_the_key_and_warns_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn verdict_of_the_user_outranks_the_declaration() {
+async fn verdict_of_the_user_overrides_the_declaration() {
     let keeps = ResultPolicy::default().status(StatusCode::SERVICE_UNAVAILABLE, Verdict::Keep);
     let once = layer().capture(RecordResponse::new(keeps)).single_tenant();
     let by_policy = Router::new().route("/pay", declared()).layer(route(once));

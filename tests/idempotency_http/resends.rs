@@ -176,7 +176,7 @@ fn distant_bank(outage: Duration) -> Router {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_keys_close_the_circuit_only_after_keeping_calls_out_for_ten_seconds() {
+async fn old_keys_close_the_circuit_only_after_blocking_calls_10_s() {
     let stack = Stack::client("bank").breaker(textbook()).build().unwrap();
     let circuit = stack.handle().breaker().unwrap().clone();
     let client = stack.service(distant_bank(Duration::MAX));

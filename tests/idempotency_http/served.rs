@@ -185,15 +185,15 @@ async fn tenants_are_separated_and_a_missing_one_is_rejected() {
         request
     };
     let bodies = [("a", "bc"), ("ab", "c"), ("b", "bc"), ("a", "bc")];
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (tenant, key) in bodies {
-        answers.push(send(&app, of(tenant, key)).await);
+        responses.push(send(&app, of(tenant, key)).await);
     }
-    assert_eq!(answers[3].body, answers[0].body);
-    assert!(answers[3].is_replay() && !answers[2].is_replay());
-    let nobody = send(&app, with_key("/charges", "bc", "")).await;
+    assert_eq!(responses[3].body, responses[0].body);
+    assert!(responses[3].is_replay() && !responses[2].is_replay());
+    let anonymous = send(&app, with_key("/charges", "bc", "")).await;
     assert_eq!(
-        nobody.problem(),
+        anonymous.problem(),
         problem(400, Kind::ScopeMissing, Some(false), None),
         "an earlier attempt with a tenant may have run"
     );

@@ -155,7 +155,7 @@ async fn handler_frees_the_key_of_its_boxed_timeout_by_a_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rejection_that_the_handler_has_boxed_is_no_proof() {
+async fn rejection_that_the_handler_has_boxed_may_have_run() {
     let runs = RunCounter::default();
     let charges = runs.clone();
     let handler = service_fn(move |_: u8| {

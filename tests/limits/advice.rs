@@ -38,7 +38,7 @@ fn retry_and_quota_agree_on_each_form_of_a_wait() {
 }
 
 #[test]
-fn forbidden_is_a_rate_limit_only_with_a_wait() {
+fn status_403_is_a_rate_limit_only_with_a_wait() {
     let limit = |left| format!("x-ratelimit-remaining: {left}\nx-ratelimit-reset: 1700000090");
     let failure = RATE_LIMIT.with_pushback(Pushback::After(90 * SECOND));
     assert_eq!(outcome(403, &limit(0)).failure(), Some(failure));
@@ -66,7 +66,7 @@ async fn retry_waits_for_the_milliseconds_of_any_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn should_retry_decides_but_repeats_no_unsafe_request() {
+async fn should_retry_decides_but_retries_no_unsafe_request() {
     for name in ["x-should-retry", "Stripe-Should-Retry"] {
         for (method, status, value, requests) in [
             ("GET", 500, "false", 1),

@@ -139,7 +139,7 @@ async fn wait_includes_the_queue_and_each_end_is_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn caller_that_leaves_frees_its_place() {
+async fn caller_that_leaves_frees_its_queue_slot() {
     let model = Model::new(config());
     model.call(1000, 1000).await.unwrap();
     let (_, next) = tokio::join!(timeout(MS, model.call(900, 0)), model.call(100, 0));
@@ -191,7 +191,7 @@ async fn change_keeps_used_tokens_and_a_higher_limit_holds_no_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_call_that_was_sent_is_paid() {
+async fn only_a_call_that_was_sent_uses_quota() {
     let quota = QuotaLayer::new("peer", Rate::per_day(5)).unwrap();
     let remaining = || quota.handle().snapshot().remaining(Dimension::Requests);
 
@@ -272,7 +272,7 @@ async fn refused_connection_costs_nothing() {
 
 /// The first call passes at once, and the second one after a wait.
 #[tokio::test(start_paused = true)]
-async fn call_that_panics_is_paid() {
+async fn call_that_panics_uses_quota() {
     let quota = QuotaLayer::new("peer", Rate::per_second(1)).unwrap();
     let panics = service_fn(|()| -> Ready<Result<(), BoxError>> { panic!("after sending") });
     for _ in 0..2 {

@@ -49,7 +49,7 @@ fn config() -> ThrottleConfig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn probability_follows_the_formula_beyond_bad_luck() {
+async fn probability_follows_the_formula_above_chance_failures() {
     let eager = || config().padding(1);
     let strict = eager().accept_ratio(Ratio::percent(80).unwrap());
     for (config, statuses, share) in [

@@ -7,21 +7,21 @@ use tokio::time::advance;
 use tower::ServiceExt as _;
 
 use crate::support::SECOND;
-use crate::{Order, desk, layer, order, pass};
+use crate::{Order, layer, order, pass, service};
 
 /// Uses `used` units of `old`, and returns the calls that pass at once under `new`.
 async fn left_after(old: &[Rate], used: u32, new: &[Rate]) -> u32 {
     let config = |limits: &[Rate]| RateConfig::default().limits(limits);
     let layer = layer(config(old));
-    let desk = desk(&layer);
+    let service = service(&layer);
     let first = Order {
         tenant: 1,
         cost: used,
     };
-    desk.clone().oneshot(first).await.unwrap();
+    service.clone().oneshot(first).await.unwrap();
     layer.handle().reconfigure(config(new)).unwrap();
     let shown = layer.handle().remaining(Some(RateKey::of(&1_u64)));
-    let passed = pass(&desk, order(1)).await;
+    let passed = pass(&service, order(1)).await;
     assert_eq!(shown.iter().map(Remaining::units).min(), Some(passed));
     passed
 }
@@ -39,7 +39,7 @@ async fn used_units_stay_used() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn higher_limit_rejects_nobody() {
+async fn higher_limit_rejects_no_call() {
     let hour = Rate::per_hour;
     let (old, new) = (hour(100).burst(20), hour(1_000).burst(20));
     assert_eq!(left_after(&[old], 3, &[new]).await, 17);
@@ -54,25 +54,25 @@ async fn higher_limit_rejects_nobody() {
 #[tokio::test(start_paused = true)]
 async fn units_come_back_at_the_new_rate_from_the_change() {
     let layer = layer(Rate::per_minute(60));
-    let (handle, desk) = (layer.handle(), desk(&layer));
-    assert_eq!(pass(&desk, order(1)).await, 60);
+    let (handle, service) = (layer.handle(), service(&layer));
+    assert_eq!(pass(&service, order(1)).await, 60);
     advance(5 * SECOND).await;
     let faster = RateConfig::from(Rate::per_minute(600).burst(60));
     handle.reconfigure(faster.clone()).unwrap();
     advance(SECOND).await;
     handle.reconfigure(faster.keys(5)).unwrap();
     advance(SECOND).await;
-    assert_eq!(pass(&desk, order(1)).await, 5 + 20);
+    assert_eq!(pass(&service, order(1)).await, 5 + 20);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lowered_limit_that_is_restored_frees_no_rejected_key() {
     let layer = layer(Rate::per_day(100));
-    let (handle, desk) = (layer.handle(), desk(&layer));
-    assert_eq!(pass(&desk, order(1)).await, 100);
+    let (handle, service) = (layer.handle(), service(&layer));
+    assert_eq!(pass(&service, order(1)).await, 100);
     for count in [10, 100] {
         handle.reconfigure(Rate::per_day(count)).unwrap();
-        assert_eq!(pass(&desk, order(1)).await, 0);
+        assert_eq!(pass(&service, order(1)).await, 0);
     }
 }
 

@@ -163,7 +163,7 @@ async fn inside_cors_preflights_are_free_and_browsers_read_the_429() -> Result<(
 }
 
 #[tokio::test(start_paused = true)]
-async fn client_waits_as_told_and_its_breaker_stays_closed() -> Result<(), BoxError> {
+async fn client_obeys_the_wait_and_its_breaker_stays_closed() -> Result<(), BoxError> {
     let breaker = BreakerLayer::http("api", BreakerConfig::default().min_calls(1))?;
     let handle = breaker.handle();
     let client = ServiceBuilder::new()

@@ -50,28 +50,28 @@ fn layer(config: impl Into<RateConfig>) -> OrderLayer {
 }
 
 /// Puts a service that responds at once below `layer`.
-fn desk<K: FindKey<Order> + Clone>(
+fn service<K: FindKey<Order> + Clone>(
     layer: &RateLayer<K, OrderCost>,
 ) -> impl Service<Order, Response = u64, Error = BoxError, Future: Send> + Clone + use<K> {
-    let answer = tower::service_fn(|order: Order| async move { Ok::<_, BoxError>(order.tenant) });
-    let service: RateLimit<_, K, OrderCost> = layer.layer(answer);
-    service
+    let inner = tower::service_fn(|order: Order| async move { Ok::<_, BoxError>(order.tenant) });
+    let limited: RateLimit<_, K, OrderCost> = layer.layer(inner);
+    limited
 }
 
-async fn rejected<S>(desk: &S, order: Order) -> Rejection
+async fn rejected<S>(service: &S, order: Order) -> Rejection
 where
     S: Service<Order, Response = u64, Error = BoxError> + Clone,
 {
-    rejection(desk.clone().oneshot(order).await)
+    rejection(service.clone().oneshot(order).await)
 }
 
 /// Sends calls until one is rejected. Returns the number of those that passed.
-async fn pass<S>(desk: &S, order: Order) -> u32
+async fn pass<S>(service: &S, order: Order) -> u32
 where
     S: Service<Order, Response = u64, Error = BoxError> + Clone,
 {
     let mut passed = 0;
-    while desk.clone().oneshot(order).await.is_ok() {
+    while service.clone().oneshot(order).await.is_ok() {
         passed += 1;
     }
     passed

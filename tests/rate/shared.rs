@@ -14,7 +14,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::support::{Events, MS, Metrics, SECOND, rejection};
 use crate::{
-    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, desk, layer, order, pass, rejected,
+    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, layer, order, pass, rejected, service,
 };
 
 /// A store that follows the page of `RateStore`.
@@ -117,8 +117,8 @@ async fn three_processes_decide_like_one_layer() {
         let limits = [Rate::per_second(10), Rate::per_minute(200).burst(25)];
         let config = RateConfig::from(limits).max_wait(MS * 150 * (seed % 2));
         let (store, rng) = (MapStore::default(), Rng::seeded(seed.into()));
-        let processes = [(); 3].map(|()| desk(&store.layer(config.clone())));
-        let one = desk(&layer(config));
+        let processes = [(); 3].map(|()| service(&store.layer(config.clone())));
+        let one = service(&layer(config));
         for _ in 0..200 {
             let below = |end| u32::try_from(rng.bits() % end).unwrap();
             sleep(MS * below(100)).await;
@@ -143,11 +143,12 @@ async fn three_processes_decide_like_one_layer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn share_continues_from_the_store_and_the_store_from_it() {
+async fn local_share_and_store_continue_from_each_other() {
     let (store, events) = (MapStore::default(), Events::capture());
     let metrics = Metrics::of("rate", "desk");
-    let desk = desk(&metrics.record(|| store.layer(Rate::per_hour(90))));
-    desk.clone()
+    let service = service(&metrics.record(|| store.layer(Rate::per_hour(90))));
+    service
+        .clone()
         .oneshot(Order {
             tenant: 1,
             cost: 30,
@@ -156,10 +157,10 @@ async fn share_continues_from_the_store_and_the_store_from_it() {
         .unwrap();
 
     store.set(Health::Fails);
-    assert_eq!(pass(&desk, order(1)).await, 20, "a third of the rest");
-    assert_eq!(pass(&desk, order(2)).await, 30);
+    assert_eq!(pass(&service, order(1)).await, 20, "a third of the rest");
+    assert_eq!(pass(&service, order(2)).await, 30);
     assert_eq!(
-        rejected(&desk, order(2)).await.retry_after(),
+        rejected(&service, order(2)).await.retry_after(),
         Some(SECOND * 120)
     );
     assert!((metrics.totals()["rate_local_total"] - 53.0).abs() < 0.1);
@@ -172,14 +173,14 @@ async fn share_continues_from_the_store_and_the_store_from_it() {
     // The store is back without its data.
     *store.0.lock().unwrap() = State::default();
     sleep(SECOND).await;
-    assert_eq!(pass(&desk, order(1)).await, 90 - 30 - 20);
-    assert_eq!(pass(&desk, order(3)).await, 90);
+    assert_eq!(pass(&service, order(1)).await, 90 - 30 - 20);
+    assert_eq!(pass(&service, order(3)).await, 90);
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_of_each_share_are_charged_once() {
     let store = MapStore::default();
-    let processes = [(); 3].map(|()| desk(&store.layer(Rate::per_day(90))));
+    let processes = [(); 3].map(|()| service(&store.layer(Rate::per_day(90))));
     store.set(Health::Fails);
     for (process, cost) in processes.iter().zip([40, 5]) {
         process
@@ -201,26 +202,26 @@ async fn used_units_survive_a_change_of_the_limits() {
     for health in [Health::Works, Health::Fails] {
         let store = MapStore::default();
         let layer = store.layer(Rate::per_day(90));
-        let (handle, desk) = (layer.handle(), desk(&layer));
-        assert_eq!(pass(&desk, order(1)).await, 90);
+        let (handle, service) = (layer.handle(), service(&layer));
+        assert_eq!(pass(&service, order(1)).await, 90);
         store.set(health);
         handle
             .reconfigure([Rate::per_hour(900), Rate::per_day(120)])
             .unwrap();
         let more = if health == Health::Works { 30 } else { 10 };
-        assert_eq!(pass(&desk, order(1)).await, more);
+        assert_eq!(pass(&service, order(1)).await, more);
         handle.reconfigure(Rate::per_day(60)).unwrap();
-        assert_eq!(pass(&desk, order(1)).await, 0);
+        assert_eq!(pass(&service, order(1)).await, 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn limits_with_one_period_are_counted_apart() {
     let limits = [Rate::per_hour(10), Rate::per_hour(3_600).burst(2)];
-    let desk = desk(&MapStore::default().layer(limits));
+    let service = service(&MapStore::default().layer(limits));
     let mut passed = Vec::new();
     for _ in 0..6 {
-        passed.push(pass(&desk, order(1)).await);
+        passed.push(pass(&service, order(1)).await);
         sleep(SECOND * 2).await;
     }
     assert_eq!(passed, [2, 2, 2, 2, 2, 0]);
@@ -232,8 +233,8 @@ async fn long_timeout_does_not_make_each_call_a_probe() {
     store.set(Health::Hangs);
     let sharing = Sharing::new(store, 1).timeout(SECOND);
     let layer = RateLayer::shared("desk", Rate::per_hour(100), sharing).unwrap();
-    let (desk, started) = (desk(&layer.cost(cost as OrderCost)), Instant::now());
-    assert_eq!(pass(&desk, order(0)).await, 100);
+    let (service, started) = (service(&layer.cost(cost as OrderCost)), Instant::now());
+    assert_eq!(pass(&service, order(0)).await, 100);
     assert_eq!(started.elapsed(), SECOND);
 }
 
@@ -242,12 +243,12 @@ async fn long_timeout_grants_no_burst_after_an_outage() {
     let store = MapStore::default();
     let sharing = Sharing::new(store.clone(), 1).timeout(SECOND * 10);
     let layer = RateLayer::shared("desk", Rate::per_second(100), sharing).unwrap();
-    let desk = desk(&layer.cost(cost as OrderCost));
+    let service = service(&layer.cost(cost as OrderCost));
     store.set(Health::Fails);
-    assert_eq!(pass(&desk, order(0)).await, 100);
+    assert_eq!(pass(&service, order(0)).await, 100);
     store.set(Health::Works);
     sleep(MS * 200).await;
-    assert_eq!(pass(&desk, order(0)).await, 20);
+    assert_eq!(pass(&service, order(0)).await, 20);
     assert_eq!(store.0.lock().unwrap().keys.len(), 1, "the store decided");
 }
 
@@ -255,27 +256,30 @@ async fn long_timeout_grants_no_burst_after_an_outage() {
 async fn call_above_the_burst_of_a_share_leaves_a_debt() {
     let store = MapStore::default();
     store.set(Health::Fails);
-    let desk = desk(&store.layer(Rate::per_second(10)));
+    let service = service(&store.layer(Rate::per_second(10)));
     let large = Order {
         tenant: 1,
         cost: 10,
     };
-    desk.clone().oneshot(large).await.unwrap();
-    assert_eq!(rejected(&desk, order(1)).await.kind(), Kind::RateLimited);
-    assert_eq!(rejected(&desk, large).await.retry_after(), Some(SECOND * 3));
+    service.clone().oneshot(large).await.unwrap();
+    assert_eq!(rejected(&service, order(1)).await.kind(), Kind::RateLimited);
+    assert_eq!(
+        rejected(&service, large).await.retry_after(),
+        Some(SECOND * 3)
+    );
     sleep(SECOND * 3).await;
-    desk.oneshot(large).await.unwrap();
+    service.oneshot(large).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn store_that_hangs_delays_only_probes() {
     let store = MapStore::default();
     store.set(Health::Hangs);
-    let desk = desk(&store.layer(Rate::per_second(10_000)));
+    let service = service(&store.layer(Rate::per_second(10_000)));
     let (began, mut waits) = (Instant::now(), Vec::new());
     while began.elapsed() < SECOND {
         let started = Instant::now();
-        desk.clone().oneshot(order(1)).await.unwrap();
+        service.clone().oneshot(order(1)).await.unwrap();
         waits.push(started.elapsed());
         sleep(MS).await;
     }
@@ -288,20 +292,24 @@ async fn store_that_hangs_delays_only_probes() {
 async fn call_with_a_short_deadline_uses_the_share_in_time() {
     let store = MapStore::default();
     store.set(Health::Hangs);
-    let desk = desk(&store.layer(Rate::per_second(30)));
+    let service = service(&store.layer(Rate::per_second(30)));
     let started = Instant::now();
-    let call = Deadline::within(MS * 20).scope(desk.clone().oneshot(order(1)));
+    let call = Deadline::within(MS * 20).scope(service.clone().oneshot(order(1)));
     call.await.unwrap();
     assert_eq!(started.elapsed(), MS * 10);
     store.set(Health::Works);
-    assert_eq!(pass(&desk, order(2)).await, 30, "the store is still asked");
+    assert_eq!(
+        pass(&service, order(2)).await,
+        30,
+        "the store is still asked"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn limit_holds_for_more_keys_than_the_table_has() {
     let (store, rng) = (MapStore::default(), Rng::seeded(1));
     let config = RateConfig::from(Rate::per_day(4)).keys(10);
-    let processes = [(); 3].map(|()| desk(&store.layer(config.clone())));
+    let processes = [(); 3].map(|()| service(&store.layer(config.clone())));
     let mut passed = [0; 200];
     for tenant in (0..200_u8).cycle().take(200 * 12) {
         let process = processes[usize::try_from(rng.bits() % 3).unwrap()].clone();
@@ -317,7 +325,7 @@ async fn short_stall_rejects_no_call_within_the_limit() {
     for (stall, gap) in stalls.into_iter().flatten() {
         let store = MapStore::default();
         let layer = RateLayer::shared("desk", Rate::per_day(100), Sharing::new(store.clone(), 20));
-        let desk = desk(
+        let service = service(
             &layer
                 .unwrap()
                 .key(by_tenant as OrderKey)
@@ -326,11 +334,11 @@ async fn short_stall_rejects_no_call_within_the_limit() {
         store.set(Health::StallsUntil(Instant::now() + MS * stall));
         let page = join_all((0..20).map(async |call| {
             sleep(MS * gap * call).await;
-            desk.clone().oneshot(order(1)).await
+            service.clone().oneshot(order(1)).await
         }));
         let passed = page.await.iter().flatten().count();
         sleep(SECOND).await;
-        let left = pass(&desk, order(1)).await;
+        let left = pass(&service, order(1)).await;
         assert_eq!((passed, left), (20, 80), "stall {stall}, gap {gap}");
     }
 }
@@ -338,36 +346,36 @@ async fn short_stall_rejects_no_call_within_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn burst_long_after_one_late_reply_gets_the_whole_limit() {
     let store = MapStore::default();
-    let desk = desk(&store.layer(Rate::per_day(90)));
+    let service = service(&store.layer(Rate::per_day(90)));
     store.set(Health::StallsUntil(Instant::now() + MS * 60));
-    desk.clone().oneshot(order(1)).await.unwrap();
+    service.clone().oneshot(order(1)).await.unwrap();
     sleep(SECOND * 60).await;
     // The burst arrives during the first probe.
     store.set(Health::StallsUntil(Instant::now() + MS));
-    let burst = join_all((0..60).map(|_| desk.clone().oneshot(order(2)))).await;
+    let burst = join_all((0..60).map(|_| service.clone().oneshot(order(2)))).await;
     assert_eq!(burst.iter().flatten().count(), 60);
-    assert_eq!(pass(&desk, order(2)).await, 30);
+    assert_eq!(pass(&service, order(2)).await, 30);
 }
 
 #[tokio::test(start_paused = true)]
 async fn share_rejects_after_a_second_of_silence() {
     let store = MapStore::default();
     store.set(Health::Hangs);
-    let (desk, started) = (desk(&store.layer(Rate::per_day(90))), Instant::now());
-    assert_eq!(pass(&desk, order(1)).await, 30);
+    let (service, started) = (service(&store.layer(Rate::per_day(90))), Instant::now());
+    assert_eq!(pass(&service, order(1)).await, 30);
     assert_eq!(started.elapsed(), SECOND);
-    assert_eq!(pass(&desk, order(1)).await, 0);
+    assert_eq!(pass(&service, order(1)).await, 0);
     assert!(started.elapsed() <= SECOND + MS * 50);
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_key_without_room_gets_the_whole_limit() {
+async fn busy_key_outside_of_the_table_gets_the_whole_limit() {
     let store = MapStore::default();
-    let desk = desk(&store.layer(RateConfig::from(Rate::per_hour(90)).keys(2)));
+    let service = service(&store.layer(RateConfig::from(Rate::per_hour(90)).keys(2)));
     for tenant in 1..=2 {
-        desk.clone().oneshot(order(tenant)).await.unwrap();
+        service.clone().oneshot(order(tenant)).await.unwrap();
     }
-    assert_eq!(pass(&desk, order(3)).await, 90);
+    assert_eq!(pass(&service, order(3)).await, 90);
 }
 
 #[tokio::test(start_paused = true)]
@@ -376,8 +384,8 @@ async fn queue_is_bounded_with_and_without_the_store() {
         let store = MapStore::default();
         store.set(health);
         let config = RateConfig::from(Rate::per_second(1)).max_wait(Duration::MAX);
-        let desk = desk(&store.layer(config.queue(2)));
-        let results = join_all((0..10).map(|_| desk.clone().oneshot(order(1)))).await;
+        let service = service(&store.layer(config.queue(2)));
+        let results = join_all((0..10).map(|_| service.clone().oneshot(order(1)))).await;
         assert_eq!(results.iter().flatten().count(), 3);
     }
 }
@@ -385,10 +393,10 @@ async fn queue_is_bounded_with_and_without_the_store() {
 #[tokio::test(start_paused = true)]
 async fn new_period_keeps_the_use_that_the_process_knows() {
     let layer = MapStore::default().layer(Rate::per_day(90));
-    let desk = desk(&layer);
-    assert_eq!(pass(&desk, order(1)).await, 90);
+    let service = service(&layer);
+    assert_eq!(pass(&service, order(1)).await, 90);
     layer.handle().reconfigure(Rate::per_hour(100)).unwrap();
-    assert_eq!(pass(&desk, order(1)).await, 10);
+    assert_eq!(pass(&service, order(1)).await, 10);
 }
 
 /// A change would give each key a new burst during an upgrade.
@@ -396,7 +404,7 @@ async fn new_period_keeps_the_use_that_the_process_knows() {
 #[tokio::test(start_paused = true)]
 async fn names_of_keys_are_the_same_in_every_process() {
     let store = MapStore::default();
-    desk(&store.layer(Rate::per_second(10)))
+    service(&store.layer(Rate::per_second(10)))
         .oneshot(order(7))
         .await
         .unwrap();
@@ -442,12 +450,12 @@ fn settings_are_checked_at_their_edges() {
 async fn late_response_counts_within_a_long_timeout() {
     let store = MapStore::default();
     let rate = Rate::per_hour(10);
-    assert_eq!(pass(&desk(&store.layer(rate)), order(0)).await, 10);
+    assert_eq!(pass(&service(&store.layer(rate)), order(0)).await, 10);
     let sharing = Sharing::new(store.clone(), 1).timeout(5 * SECOND);
     let patient = RateLayer::shared("desk", rate, sharing).unwrap();
     let patient = patient.cost(cost as OrderCost);
     store.set(Health::StallsUntil(Instant::now() + 3 * SECOND));
-    let call = async { desk(&patient).oneshot(order(0)).await };
+    let call = async { service(&patient).oneshot(order(0)).await };
     Deadline::within(100 * MS).scope(call).await.unwrap();
     sleep(4 * SECOND).await;
     assert_eq!(patient.handle().remaining(None)[0].units(), 0);

@@ -21,7 +21,7 @@ const SECONDS: u32 = 12;
 
 /// Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
-struct Situation {
+struct Scenario {
     latency: u32,
     jitter: u32,
     /// The store stands still for this long at the start of every third second.
@@ -37,7 +37,7 @@ fn pick<T: Copy>(rng: &Rng, values: &[T]) -> T {
     values[usize::try_from(rng.bits() >> 40).unwrap() % values.len()]
 }
 
-impl Situation {
+impl Scenario {
     /// Returns the least part of the limit that must pass.
     const fn least(self) -> f64 {
         // A store that is away refills only one burst, and a busy process has only its share.
@@ -61,7 +61,7 @@ impl Situation {
 #[derive(Clone)]
 struct SlowStore {
     store: MapStore,
-    situation: Situation,
+    scenario: Scenario,
     began: Instant,
     rng: Rng,
     requests: Arc<AtomicU32>,
@@ -80,12 +80,12 @@ impl RateStore for SlowStore {
         let (server, key, mut sent) = (self.clone(), key.to_owned(), meters.to_vec());
         // A request that was sent is run, also if its caller has left.
         let reply = tokio::spawn(async move {
-            let situation = server.situation;
-            let jitter = server.rng.bits() % u64::from(situation.jitter + 1);
-            let one_way = (MS * situation.latency + Duration::from_millis(jitter)) / 2;
+            let scenario = server.scenario;
+            let jitter = server.rng.bits() % u64::from(scenario.jitter + 1);
+            let one_way = (MS * scenario.latency + Duration::from_millis(jitter)) / 2;
             sleep(one_way).await;
             let phase = u32::try_from(server.began.elapsed().as_millis() % 3000).unwrap();
-            sleep(MS * situation.stall.saturating_sub(phase)).await;
+            sleep(MS * scenario.stall.saturating_sub(phase)).await;
             let wait = server.store.apply(&key, &mut sent, max_wait);
             sleep(one_way).await;
             (wait, sent)
@@ -97,11 +97,11 @@ impl RateStore for SlowStore {
 }
 
 /// Returns the admitted calls as a part of the limit, and the requests for each call.
-async fn run(situation: Situation, rng: Rng) -> (f64, f64) {
+async fn run(scenario: Scenario, rng: Rng) -> (f64, f64) {
     let began = Instant::now();
     let store = SlowStore {
         store: MapStore::default(),
-        situation,
+        scenario,
         began,
         rng,
         requests: Arc::default(),
@@ -112,26 +112,26 @@ async fn run(situation: Situation, rng: Rng) -> (f64, f64) {
         std::future::ready(Ok::<_, BoxError>(count.fetch_add(1, Relaxed)))
     });
     let process = |_| {
-        let sharing = Sharing::new(store.clone(), situation.processes);
+        let sharing = Sharing::new(store.clone(), scenario.processes);
         let layer = RateLayer::shared("api", Rate::per_second(LIMIT), sharing);
         layer.unwrap().layer(inner.clone())
     };
-    let processes: Vec<_> = (0..situation.processes).map(process).collect();
+    let processes: Vec<_> = (0..scenario.processes).map(process).collect();
     let mut turns = processes.iter().cycle();
-    let calls = situation.calls_a_second * (WARM_UP + SECONDS);
+    let calls = scenario.calls_a_second * (WARM_UP + SECONDS);
     // In an uneven load, 25 calls a second take turns, and the first process gets the others.
-    let spread = situation.calls_a_second / 25;
+    let spread = scenario.calls_a_second / 25;
     for number in 0..calls {
-        sleep_until(began + SECOND * number / situation.calls_a_second).await;
-        if number == situation.calls_a_second * WARM_UP {
+        sleep_until(began + SECOND * number / scenario.calls_a_second).await;
+        if number == scenario.calls_a_second * WARM_UP {
             admitted.store(0, Relaxed);
         }
-        let process = if situation.is_uneven && number % spread > 0 {
+        let process = if scenario.is_uneven && number % spread > 0 {
             &processes[0]
         } else {
             turns.next().unwrap()
         };
-        let deadline = Deadline::within(MS * situation.deadline);
+        let deadline = Deadline::within(MS * scenario.deadline);
         let call = deadline.scope(process.clone().oneshot(()));
         tokio::spawn(call.map(drop));
     }
@@ -143,16 +143,16 @@ async fn run(situation: Situation, rng: Rng) -> (f64, f64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rate_holds_in_drawn_situations() {
+async fn rate_holds_in_generated_scenarios() {
     let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some();
     let mut wrong = Vec::new();
     for seed in 0..if is_thorough { 200 } else { 32 } {
         let rng = Rng::seeded(seed);
-        let situation = Situation::draw(&rng);
-        let (part, requests) = run(situation, rng).await;
+        let scenario = Scenario::draw(&rng);
+        let (part, requests) = run(scenario, rng).await;
         let seen = format!("seed {seed}: {part:.2} of the limit, {requests:.2} requests a call");
-        println!("{seen}, {situation:?}");
-        if !(situation.least()..=1.15).contains(&part) || requests > 1.1 {
+        println!("{seen}, {scenario:?}");
+        if !(scenario.least()..=1.15).contains(&part) || requests > 1.1 {
             wrong.push(seen);
         }
     }

@@ -18,10 +18,10 @@ use crate::http::server;
 use crate::shared::{Health, MapStore};
 use crate::support::{Events, MS, Metrics, SECOND, rejection, rounds, seeds};
 use crate::{
-    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, desk, layer, order, pass, rejected,
+    Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, layer, order, pass, rejected, service,
 };
 
-fn trial(config: impl Into<RateConfig>) -> RateConfig {
+fn dry_run(config: impl Into<RateConfig>) -> RateConfig {
     config.into().trial(true)
 }
 
@@ -43,10 +43,10 @@ fn counted(metrics: &Metrics) -> Vec<String> {
 
 /// Sends a call, which must pass without a wait.
 fn passes_at_once<S: Service<Order, Response = u64, Error = BoxError> + Clone>(
-    desk: &S,
+    service: &S,
     order: Order,
 ) {
-    let result = desk.clone().oneshot(order).now_or_never();
+    let result = service.clone().oneshot(order).now_or_never();
     assert_eq!(
         result.expect("a trial delays no call").unwrap(),
         order.tenant
@@ -68,9 +68,9 @@ async fn compare(
     ];
     let config = RateConfig::from(limits);
     let metrics = Metrics::of("rate", "desk");
-    let tried_layer = metrics.record(|| make(trial(config.clone())));
-    let tried = desk(&tried_layer);
-    let twin = desk(&make(config.clone()));
+    let shadow_layer = metrics.record(|| make(dry_run(config.clone())));
+    let shadow = service(&shadow_layer);
+    let enforcing = service(&make(config.clone()));
     let longest_pause = 1 + u64::from(below(200));
     for call in 0..400 {
         sleep(MS * below(longest_pause)).await;
@@ -84,17 +84,17 @@ async fn compare(
             SECOND
         });
         let expected = deadline
-            .scope(async { twin.clone().oneshot(order).await })
+            .scope(async { enforcing.clone().oneshot(order).await })
             .await;
         let expected = expected
             .is_err()
             .then(|| rejection(expected).kind().label());
         if call == 200 {
-            tried_layer.handle().reconfigure(config.clone()).unwrap();
+            shadow_layer.handle().reconfigure(config.clone()).unwrap();
         }
         if call < 200 {
             deadline
-                .scope(async { passes_at_once(&tried, order) })
+                .scope(async { passes_at_once(&shadow, order) })
                 .await;
             yield_now().await;
             let expected_counts: Vec<_> = expected.iter().map(|kind| format!("{kind} 1")).collect();
@@ -102,7 +102,7 @@ async fn compare(
             *kinds.entry(expected.unwrap_or("passed")).or_default() += 1;
         } else {
             let result = deadline
-                .scope(async { tried.clone().oneshot(order).await })
+                .scope(async { shadow.clone().oneshot(order).await })
                 .await;
             let kind = result.is_err().then(|| rejection(result).kind().label());
             assert_eq!(kind, expected, "call {call}, after the trial");
@@ -127,12 +127,12 @@ async fn compare_all(make: impl Fn(RateConfig) -> OrderLayer) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trial_counts_exactly_what_its_twin_rejects() {
+async fn dry_run_counts_exactly_the_calls_that_enforcing_rejects() {
     compare_all(layer).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn shared_trial_counts_exactly_what_its_twin_rejects() {
+async fn shared_dry_run_counts_the_calls_that_enforcing_rejects() {
     compare_all(|config| {
         // After the trial, the store gets the known use, less the units that return in a timeout.
         let sharing = Sharing::new(MapStore::default(), 3).timeout(Duration::from_nanos(1));
@@ -148,9 +148,9 @@ async fn hanging_store_delays_no_call_and_gets_bounded_work() {
     let metrics = Metrics::of("rate", "desk");
     let store = MapStore::default();
     store.set(Health::Hangs);
-    let desk = desk(&metrics.record(|| store.layer(trial(Rate::per_hour(30)))));
+    let service = service(&metrics.record(|| store.layer(dry_run(Rate::per_hour(30)))));
     for _ in 0..5_000 {
-        passes_at_once(&desk, order(1));
+        passes_at_once(&service, order(1));
     }
     sleep(5 * SECOND).await;
     assert!(store.requests() <= 2_048);
@@ -169,14 +169,14 @@ async fn hanging_store_delays_no_call_and_gets_bounded_work() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trial_uses_no_units_of_an_enforced_limit() {
+async fn dry_run_uses_no_units_of_an_enforced_limit() {
     let store = MapStore::default();
-    let enforced = desk(&store.layer(Rate::per_second(10)));
+    let enforced = service(&store.layer(Rate::per_second(10)));
     // The tenant 0 has no key.
     for (tenant, count, calls) in [(1, 10, 4), (1, 8, 500), (1, 50, 500), (0, 8, 500)] {
-        let tried = desk(&store.layer(trial(Rate::per_second(count))));
+        let shadow = service(&store.layer(dry_run(Rate::per_second(count))));
         for _ in 0..calls {
-            passes_at_once(&tried, order(tenant));
+            passes_at_once(&shadow, order(tenant));
             yield_now().await;
         }
         assert_eq!(pass(&enforced, order(tenant)).await, 10, "{count} {calls}");
@@ -185,10 +185,10 @@ async fn trial_uses_no_units_of_an_enforced_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn processes_in_trial_share_one_limit() {
+async fn processes_in_a_dry_run_share_one_limit() {
     let metrics = Metrics::of("rate", "desk");
     let store = MapStore::default();
-    let process = |()| desk(&metrics.record(|| store.layer(trial(Rate::per_hour(10)))));
+    let process = |()| service(&metrics.record(|| store.layer(dry_run(Rate::per_hour(10)))));
     for process in [(); 3].map(process) {
         for _ in 0..5 {
             passes_at_once(&process, order(1));
@@ -199,8 +199,8 @@ async fn processes_in_trial_share_one_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn responses_of_a_trial_have_no_fields() {
-    let server = server(trial(Rate::per_hour(1)));
+async fn responses_of_a_dry_run_have_no_rate_limit_headers() {
+    let server = server(dry_run(Rate::per_hour(1)));
     for _ in 0..3 {
         let request = Request::get("/200").header("x-forwarded-for", "192.0.2.1");
         let response = server
@@ -215,11 +215,11 @@ async fn responses_of_a_trial_have_no_fields() {
 
 #[tokio::test(start_paused = true)]
 async fn event_names_the_key_in_the_span_of_the_call() {
-    let config = trial(Rate::per_hour(1));
+    let config = dry_run(Rate::per_hour(1));
     for layer in [layer(config.clone()), MapStore::default().layer(config)] {
         let events = Events::capture();
         for _ in 0..2 {
-            let call = desk(&layer).oneshot(order(7));
+            let call = service(&layer).oneshot(order(7));
             call.instrument(tracing::info_span!("request"))
                 .await
                 .unwrap();
@@ -244,19 +244,19 @@ async fn event_names_the_key_in_the_span_of_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn layer_that_is_off_counts_nothing_in_a_trial() {
+async fn layer_that_is_off_counts_nothing_in_a_dry_run() {
     let metrics = Metrics::of("rate", "desk");
-    let config = trial(Rate::per_hour(1));
+    let config = dry_run(Rate::per_hour(1));
     let layer = metrics.record(|| layer(config.clone()));
     layer.handle().reconfigure(config.enabled(false)).unwrap();
     for _ in 0..3 {
-        passes_at_once(&desk(&layer), order(1));
+        passes_at_once(&service(&layer), order(1));
     }
     assert_eq!(counted(&metrics), [""; 0]);
     layer.handle().reconfigure(Rate::per_hour(1)).unwrap();
-    passes_at_once(&desk(&layer), order(1));
+    passes_at_once(&service(&layer), order(1));
     assert_eq!(
-        rejected(&desk(&layer), order(1)).await.kind(),
+        rejected(&service(&layer), order(1)).await.kind(),
         Kind::RateLimited
     );
 }
@@ -273,16 +273,16 @@ fn calls_of_one_key(outer: RateConfig, inner: RateConfig, bulkhead: BulkheadConf
 }
 
 #[tokio::test(start_paused = true)]
-async fn key_of_a_trial_starts_no_limit_in_the_bulkhead() {
+async fn key_of_a_dry_run_starts_no_limit_in_the_bulkhead() {
     let on = RateConfig::default;
     let off = || on().enabled(false);
     let bulkhead = BulkheadConfig::default;
     assert_eq!(calls_of_one_key(on(), off(), bulkhead()), 6);
-    assert_eq!(calls_of_one_key(trial(on()), off(), bulkhead()), 8);
-    assert_eq!(calls_of_one_key(trial(on()), on(), bulkhead()), 6);
-    assert_eq!(calls_of_one_key(on(), trial(on()), bulkhead()), 6);
+    assert_eq!(calls_of_one_key(dry_run(on()), off(), bulkhead()), 8);
+    assert_eq!(calls_of_one_key(dry_run(on()), on(), bulkhead()), 6);
+    assert_eq!(calls_of_one_key(on(), dry_run(on()), bulkhead()), 6);
     assert_eq!(
-        calls_of_one_key(trial(on()), off(), bulkhead().key_concurrency(3)),
+        calls_of_one_key(dry_run(on()), off(), bulkhead().key_concurrency(3)),
         3
     );
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, advance};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 use crate::support::{MS, SECOND, rejection};
-use crate::{desk, layer, order, pass, rejected};
+use crate::{layer, order, pass, rejected, service};
 
 fn one_a_second(max_wait: Duration) -> RateConfig {
     RateConfig::from(Rate::per_second(1)).max_wait(max_wait)
@@ -21,10 +21,10 @@ fn one_a_second(max_wait: Duration) -> RateConfig {
 
 #[tokio::test(start_paused = true)]
 async fn calls_wait_in_order_and_no_longer_than_allowed() {
-    let desk = desk(&layer(one_a_second(3 * SECOND)));
+    let service = service(&layer(one_a_second(3 * SECOND)));
     let began = Instant::now();
     let calls = (0..6).map(|number| {
-        let call = desk.clone().oneshot(order(1));
+        let call = service.clone().oneshot(order(1));
         async move { (number, call.await.is_ok(), began.elapsed()) }
     });
     let ended = join_all(calls).await;
@@ -41,43 +41,46 @@ async fn calls_wait_in_order_and_no_longer_than_allowed() {
 
 #[tokio::test(start_paused = true)]
 async fn call_that_would_wait_past_its_deadline_is_rejected_at_once() {
-    let desk = desk(&layer(one_a_second(Duration::MAX)));
-    desk.clone()
+    let service = service(&layer(one_a_second(Duration::MAX)));
+    service
+        .clone()
         .oneshot(order(1))
         .await
         .expect("the first passes");
     let began = Instant::now();
-    let impatient = Deadline::within(SECOND).scope(desk.clone().oneshot(order(1)));
+    let impatient = Deadline::within(SECOND).scope(service.clone().oneshot(order(1)));
     let limited = rejection(impatient.await);
     assert_eq!(
         (limited.kind(), limited.retry_after()),
         (Kind::RateLimited, Some(SECOND))
     );
     assert_eq!(began.elapsed(), Duration::ZERO);
-    let patient = Deadline::within(SECOND + MS).scope(desk.clone().oneshot(order(1)));
+    let patient = Deadline::within(SECOND + MS).scope(service.clone().oneshot(order(1)));
     patient.await.expect("its turn comes before its deadline");
     assert_eq!(began.elapsed(), SECOND);
 }
 
 #[tokio::test(start_paused = true)]
-async fn caller_that_leaves_gives_its_turn_back() {
-    let desk = desk(&layer(one_a_second(SECOND)));
-    desk.clone()
+async fn caller_that_leaves_releases_its_turn() {
+    let service = service(&layer(one_a_second(SECOND)));
+    service
+        .clone()
         .oneshot(order(1))
         .await
         .expect("the first passes");
     for _ in 0..10 {
-        let mut call = Box::pin(desk.clone().oneshot(order(1)));
+        let mut call = Box::pin(service.clone().oneshot(order(1)));
         assert!((&mut call).now_or_never().is_none());
         assert_eq!(
-            rejected(&desk, order(1)).await.retry_after(),
+            rejected(&service, order(1)).await.retry_after(),
             Some(2 * SECOND)
         );
         drop(call);
     }
     advance(SECOND).await;
     assert_eq!(
-        desk.clone()
+        service
+            .clone()
             .oneshot(order(1))
             .now_or_never()
             .map(|passed| passed.is_ok()),
@@ -138,19 +141,20 @@ async fn waiting_calls_see_their_deadline_in_the_inner_service() -> Result<(), B
 
 #[tokio::test(start_paused = true)]
 async fn waits_keep_the_rate() {
-    let desk = desk(&layer(
+    let service = service(&layer(
         RateConfig::from(Rate::per_second(100).burst(1)).max_wait(SECOND),
     ));
     let began = Instant::now();
     for _ in 0..100 {
-        desk.clone()
+        service
+            .clone()
             .oneshot(order(1))
             .await
             .expect("its turn comes");
     }
     assert_eq!(began.elapsed(), 990 * MS);
     assert_eq!(
-        pass(&desk, order(2)).now_or_never(),
+        pass(&service, order(2)).now_or_never(),
         None,
         "another key passes and then waits"
     );
@@ -158,8 +162,8 @@ async fn waits_keep_the_rate() {
 
 #[tokio::test(start_paused = true)]
 async fn full_queue_rejects_only_calls_that_would_wait() {
-    let desk = desk(&layer(one_a_second(Duration::MAX).queue(3)));
-    let call = |tenant| Box::pin(desk.clone().oneshot(order(tenant)));
+    let service = service(&layer(one_a_second(Duration::MAX).queue(3)));
+    let call = |tenant| Box::pin(service.clone().oneshot(order(tenant)));
     for _ in 0..2 {
         let mut waiting = Vec::new();
         for tenant in 1..=3 {
@@ -170,7 +174,7 @@ async fn full_queue_rejects_only_calls_that_would_wait() {
         }
         call(4).await.expect("it does not wait");
         for _ in 0..2 {
-            let full = rejected(&desk, order(4)).await;
+            let full = rejected(&service, order(4)).await;
             assert_eq!(
                 (full.kind(), full.retry_after()),
                 (Kind::RateLimited, Some(SECOND))

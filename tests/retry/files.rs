@@ -61,7 +61,7 @@ fn durations_are_text_and_renamed_settings_are_read() {
 }
 
 #[test]
-fn defaults_follow_a_long_base_in_a_file_as_in_code() {
+fn defaults_derive_from_a_long_base_in_a_file_as_in_code() {
     let minute = Duration::from_secs(60);
     let read: RetryConfig = serde_json::from_str(r#"{"base_delay": "1m"}"#).unwrap();
     let in_code = RetryConfig::default().base_delay(minute);

@@ -26,12 +26,12 @@ use crate::support::{Events, MS, SECOND};
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
 /// Returns a request whose body has these sizes, each after its pause.
-fn upload(path: &str, pieces: &[(Duration, usize)]) -> Request {
-    let piece = async |(pause, size)| {
+fn upload(path: &str, chunks: &[(Duration, usize)]) -> Request {
+    let chunk = async |(pause, size)| {
         sleep(pause).await;
         Ok::<_, Infallible>(vec![0; size])
     };
-    let body = Body::from_stream(stream::iter(pieces.to_vec()).then(piece));
+    let body = Body::from_stream(stream::iter(chunks.to_vec()).then(chunk));
     let request = http::Request::post(path).header("idempotency-key", "a");
     request.body(body).unwrap()
 }
@@ -116,7 +116,7 @@ async fn stream_in_both_directions_may_be_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_follows_the_timeout_and_the_handle() {
+async fn idle_limit_is_derived_from_the_timeout_or_set_by_handle() {
     let stack = Stack::server("api").request_body(RequestBodyConfig::default(), Body::new);
     let stack = stack.timeout(6 * SECOND).build().unwrap();
     let (handle, app) = (stack.handle().clone(), routes().layer(stack));
@@ -129,7 +129,7 @@ async fn idle_follows_the_timeout_and_the_handle() {
 }
 
 #[tokio::test]
-async fn stalled_upload_over_a_socket_is_answered_and_closed() {
+async fn stalled_upload_over_a_socket_gets_a_response_and_is_closed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(axum::serve(listener, app((20 * MS).into())).into_future());
@@ -143,7 +143,7 @@ async fn stalled_upload_over_a_socket_is_answered_and_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idempotency_is_inside_the_other_layers_and_a_part() {
+async fn idempotency_is_inside_the_other_layers_and_has_a_handle() {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
     let once = IdempotencyLayer::http("api", IdempotencyConfig::at_most_once(), store).unwrap();
     let once = once.scope(|request: &Request| request.extensions().get::<String>().cloned());

@@ -30,7 +30,7 @@ async fn download(_: http::Request<String>) -> Result<Response, Infallible> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forwarded_body_ends_only_at_a_deadline_that_covers_it() {
+async fn forwarded_body_ends_only_at_a_body_deadline() {
     let sent = [("x-request-timeout-ms", "4500")];
     for (headers, own, bytes) in [
         (&[][..], Duration::MAX, 10),
@@ -54,7 +54,7 @@ async fn forwarded_body_ends_only_at_a_deadline_that_covers_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rejection_in_the_extensions_gives_an_own_body() {
+async fn rejection_in_the_extensions_allows_a_custom_body() {
     async fn own_body(response: Response) -> Response {
         let Some(rejection) = response.extensions().get::<Rejection>() else {
             return response;

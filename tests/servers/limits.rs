@@ -97,10 +97,10 @@ async fn third_rate_limit_applies_too() {
 async fn one_key_leaves_a_quarter_to_the_others() {
     let alone = keyed(20.into());
     assert_eq!(hang(&alone, || from(1, "/hang")).await.len(), 20);
-    for (config, places) in [(20.into(), 15), (BulkheadConfig::from(20).queue(4), 18)] {
+    for (config, slots) in [(20.into(), 15), (BulkheadConfig::from(20).queue(4), 18)] {
         let app = keyed(config);
         assert_eq!(status(&app, from(2, "/")).await, 200);
-        assert_eq!(hang(&app, || from(1, "/hang")).await.len(), places);
+        assert_eq!(hang(&app, || from(1, "/hang")).await.len(), slots);
         assert_eq!(status(&app, from(1, "/")).await, 429);
         assert_eq!(status(&app, from(2, "/")).await, 200);
     }
@@ -148,17 +148,14 @@ async fn priorities_without_a_queue_share_the_permits() {
 #[tokio::test(start_paused = true)]
 async fn settings_of_the_queue_bring_a_queue() {
     let four = || BulkheadConfig::from(4);
-    for (config, places) in [
+    for (config, slots) in [
         (four(), 4),
         (four().max_wait(SECOND), 8),
         (four().backlog_wait(5 * MS), 8),
         (four().max_wait(SECOND).queue(1), 5),
         (four().max_wait(SECOND).queue(0), 4),
     ] {
-        assert_eq!(
-            hang(&keyed(config), || from(1, "/hang")).await.len(),
-            places
-        );
+        assert_eq!(hang(&keyed(config), || from(1, "/hang")).await.len(), slots);
     }
 }
 

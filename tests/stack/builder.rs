@@ -78,7 +78,7 @@ async fn server_limits_the_rate_by_the_settings_of_its_stack() -> Result<(), Box
 }
 
 #[test]
-fn wrong_setting_is_named_with_its_part() {
+fn invalid_setting_is_named_with_its_layer() {
     let zero = Stack::client("payments").timeout(Duration::ZERO).build();
     let error = zero.unwrap_err().to_string();
     assert_eq!(error, "timeout.limit is 0ns, but must be above zero");
@@ -107,7 +107,7 @@ fn wrong_setting_is_named_with_its_part() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn part_that_a_file_turns_off_needs_enabled_to_return() -> Result<(), BoxError> {
+async fn layer_that_a_file_turns_off_needs_enabled_to_return() -> Result<(), BoxError> {
     let registry = Registry::new();
     let rate = RateLayer::http("orders", Rate::per_hour(5))?;
     let stack = Stack::server("orders").rate(rate).registry(&registry);

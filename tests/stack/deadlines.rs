@@ -91,7 +91,7 @@ fn build(number: u64, registry: &Registry) -> (Client, StackHandle) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deadline_ends_each_call_with_any_set_of_parts() {
+async fn deadline_ends_each_call_with_any_set_of_layers() {
     for seed in seeds(0..rounds(480)) {
         let (mut rng, registry) = (StdRng::seed_from_u64(seed), Registry::new());
         let (client, stack) = build(seed, &registry);
@@ -152,7 +152,7 @@ async fn preset_in_a_file_brings_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deadline_covers_the_wait_for_the_fetch_of_another_stack() {
+async fn deadline_limits_the_wait_for_the_fetch_of_another_stack() {
     let cache = CacheLayer::new("db", CacheConfig::default().ttl(HOUR), |key: &u8| *key).unwrap();
     let slow = service_fn(async |key: u8| {
         sleep(9 * SECOND).await;
@@ -210,7 +210,7 @@ async fn deadline_ends_the_body_while_its_limits_are_off() {
 }
 
 #[test]
-fn deadline_without_a_part_that_can_end_calls_warns() {
+fn deadline_without_a_layer_that_can_end_calls_warns() {
     let events = Events::capture();
     let client = Stack::client("db").deadline(TOTAL).without_timeout();
     let client = client.without_breaker().without_bulkhead();

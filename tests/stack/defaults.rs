@@ -41,7 +41,7 @@ type Layers =
     mainstay::stack::HttpClient<mainstay::stack::Outer<mainstay::deadline::DeadlineLayer>>;
 
 #[test]
-fn one_time_gives_the_same_in_code_by_handle_and_by_file() {
+fn code_handle_and_file_derive_the_same_defaults() {
     use Preset::{Batch, Interactive, LanguageModel};
     for (preset, part, seconds, expected) in [
         (None, "timeout", 120, ["never", "2m", "2m", "2m", "2m"]),
@@ -113,7 +113,7 @@ fn one_time_gives_the_same_in_code_by_handle_and_by_file() {
 }
 
 #[test]
-fn setting_that_is_set_does_not_follow() {
+fn explicit_setting_is_not_derived() {
     let body = BodyTimeoutConfig::default().idle(30 * SECOND);
     let stack = client(None).body_timeout(body).timeout(60 * SECOND);
     let stack = stack.build().unwrap();
@@ -124,7 +124,7 @@ fn setting_that_is_set_does_not_follow() {
 }
 
 #[test]
-fn timeout_follows_a_shorter_lease() {
+fn timeout_is_derived_from_a_shorter_lease() {
     let lease = BreakerConfig::default().probe_lease(5 * SECOND);
     let stack = client(None).breaker(lease).build().unwrap();
     assert_eq!(
@@ -157,7 +157,7 @@ fn one_setting_of_a_breaker_builds() {
 }
 
 #[test]
-fn only_a_fixed_limit_of_a_client_has_room_for_bursts() {
+fn only_a_fixed_limit_of_a_client_allows_for_bursts() {
     let limit = |stack: &StackHandle| value(stack, "bulkhead.concurrency");
     let client = |config| Stack::plain_client("a").bulkhead(config).build().unwrap();
     let default = BulkheadConfig::default;
@@ -191,7 +191,7 @@ fn setting_on_a_preset_changes_only_itself() {
 }
 
 #[test]
-fn settings_that_were_read_and_written_back_still_follow() {
+fn settings_that_were_read_and_written_back_stay_derived() {
     let stack = client(None).timeout(60 * SECOND).build().unwrap();
     let stack = stack.handle();
     stack.reconfigure([settings(stack, "breaker")]).unwrap();
@@ -202,7 +202,7 @@ fn settings_that_were_read_and_written_back_still_follow() {
 }
 
 #[test]
-fn timeout_follows_over_the_preset_of_a_file() {
+fn defaults_derive_from_a_timeout_over_the_preset_of_a_file() {
     let registry = Registry::new();
     let stack = client(None).registry(&registry).build().unwrap();
     let file = json!({ "a": { "preset": "interactive", "timeout": { "limit": "1m" } } });
@@ -213,7 +213,7 @@ fn timeout_follows_over_the_preset_of_a_file() {
 #[test]
 fn quota_waits_as_long_as_its_stack() {
     let seconds = Duration::from_secs;
-    let followed = |preset, config| {
+    let derived = |preset, config| {
         let quota = QuotaLayer::http("model", config).unwrap();
         let stack = Stack::preset(preset, "model").quota(quota.clone());
         drop(stack.build().unwrap());
@@ -221,12 +221,12 @@ fn quota_waits_as_long_as_its_stack() {
     };
     let waits = |wait| QuotaConfig::default().max_wait(wait);
     let unset = QuotaConfig::default;
-    assert_eq!(followed(Preset::LanguageModel, unset()), waits(seconds(60)));
-    assert_eq!(followed(Preset::Batch, unset()), unset());
+    assert_eq!(derived(Preset::LanguageModel, unset()), waits(seconds(60)));
+    assert_eq!(derived(Preset::Batch, unset()), unset());
     let short = waits(seconds(1));
-    assert_eq!(followed(Preset::LanguageModel, short.clone()), short);
+    assert_eq!(derived(Preset::LanguageModel, short.clone()), short);
     assert_eq!(
-        followed(Preset::Critical, waits(Duration::MAX)),
+        derived(Preset::Critical, waits(Duration::MAX)),
         waits(Duration::MAX).max_report_age(seconds(3600))
     );
 }

@@ -26,9 +26,9 @@ use crate::file_sample::stacks;
 const EFFECTS: &str = r#"
 deadline.enabled                deadline_that_is_off_ends_no_call                           false
 deadline.total                  deadline_ends_the_whole_call                                "5s"
-timeout.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls            false
+timeout.enabled                 layer_that_is_off_neither_ends_nor_retries_calls            false
 timeout.limit                   earlier_of_limit_and_deadline_ends_call                     "5s"
-retry.enabled                   layer_that_is_off_neither_ends_nor_repeats_calls            false
+retry.enabled                   layer_that_is_off_neither_ends_nor_retries_calls            false
 retry.attempts                  waits_double_from_base_up_to_max_delay                      5
 retry.base_delay                waits_follow_both_bases_and_the_factor                      "1s"
 retry.base_overload             waits_follow_both_bases_and_the_factor                      "3s"
@@ -50,7 +50,7 @@ hedge.min_calls                 new_settings_apply_to_the_next_call             
 hedge.window                    share_and_window_set_the_delay_of_a_hedge                   "5s"
 balance.eject_after             ejection_needs_consecutive_failures                         3
 balance.max_ejection            ejection_doubles_up_to_its_maximum                          "5s"
-balance.slow_start              new_endpoint_grows_during_the_slow_start                    "5s"
+balance.slow_start              share_of_a_new_endpoint_grows_during_the_slow_start         "5s"
 balance.weights                 weights_change_with_the_settings_file                       { "a.test" = 5 }
 balance.failover_on             listed_status_moves_a_post_and_ejects_its_endpoint          [402]
 fallback.enabled                fallback_that_is_off_leaves_the_failure                     false
@@ -69,24 +69,24 @@ chaos.seed                      same_seed_gives_the_same_faults                 
 cache.enabled                   cache_that_is_off_shares_nothing_and_forgets                false
 cache.ttl                       result_is_fresh_until_its_ttl                               "5s"
 cache.stale_while_revalidate    stale_result_is_returned_while_one_fetch_refreshes          "5s"
-cache.stale_if_error            stale_result_covers_failures_only_within_its_window         "5s"
+cache.stale_if_error            stale_result_replaces_failures_only_within_its_window       "5s"
 cache.soft_timeout              hung_service_delays_no_call_beyond_the_soft_timeout         "5s"
 cache.early_refresh             early_refresh_hides_the_fetch_for_few_more_fetches          false
-cache.failure_pause             outage_of_a_minute_answers_all_calls_with_few_fetches       "5s"
-cache.entries                   least_recently_used_entry_makes_room                        5
+cache.failure_pause             all_calls_in_a_minute_of_outage_are_served_with_few_fetches "5s"
+cache.entries                   least_recently_used_entry_is_evicted                        5
 cache.capacity                  stored_bytes_stay_within_the_capacity                       5000
 cache.body_max                  body_above_the_limit_is_forwarded_whole_and_not_stored      5000
 cache.stream_after              stream_reaches_its_caller_after_a_short_wait                "5s"
-cache.fetches_max               calls_beyond_the_fetches_go_by_themselves                   5
-cache.waiters_max               calls_beyond_the_waiters_go_by_themselves                   5
+cache.fetches_max               calls_above_the_fetch_limit_call_the_service_directly       5
+cache.waiters_max               calls_above_the_waiter_limit_call_the_service_directly      5
 cache.abandon_after             hung_fetch_is_abandoned_and_blocks_its_key_no_longer        "5s"
 throttle.enabled                throttle_that_is_turned_off_rejects_nothing                 false
-throttle.accept_ratio           probability_follows_the_formula_beyond_bad_luck             "80%"
+throttle.accept_ratio           probability_follows_the_formula_above_chance_failures       "80%"
 throttle.max_rejected           throttle_keeps_to_its_maximum_and_its_window                "50%"
-throttle.padding                probability_follows_the_formula_beyond_bad_luck             1
+throttle.padding                probability_follows_the_formula_above_chance_failures       1
 throttle.window                 throttle_keeps_to_its_maximum_and_its_window                "5s"
-throttle.count_rate_limits      probability_follows_the_formula_beyond_bad_luck             true
-quota.enabled                   layer_that_is_off_neither_ends_nor_repeats_calls            false
+throttle.count_rate_limits      probability_follows_the_formula_above_chance_failures       true
+quota.enabled                   layer_that_is_off_neither_ends_nor_retries_calls            false
 quota.requests                  long_wait_is_rejected_at_once_and_costs_nothing             [{count=5,period="1s"}]
 quota.tokens                    long_prompt_can_use_the_tokens_of_a_whole_minute            [{count=5,period="1s"}]
 quota.input_tokens              dimensions_are_counted_apart                                [{count=5,period="1s"}]
@@ -95,18 +95,18 @@ quota.clients                   clients_of_one_account_use_its_quota_without_a_4
 quota.max_wait                  long_wait_is_rejected_at_once_and_costs_nothing             "5s"
 quota.queue                     long_wait_is_rejected_at_once_and_costs_nothing             5
 quota.max_report_age            report_is_forgotten_at_the_age_that_is_set                  "1m"
-breaker.enabled                 layer_that_is_off_neither_ends_nor_repeats_calls            false
-breaker.trial                   breaker_in_trial_counts_what_its_twin_rejects               true
+breaker.enabled                 layer_that_is_off_neither_ends_nor_retries_calls            false
+breaker.trial                   breaker_dry_run_counts_the_calls_that_enforcing_rejects     true
 breaker.window                  count_window_keeps_only_latest_calls                        {count={calls=5}}
 breaker.min_calls               count_window_keeps_only_latest_calls                        5
 breaker.failure_ratio           set_ratio_opens_in_steady_traffic_of_slow_successes         "50%"
-breaker.rule                    rule_follows_the_ratio_unless_it_is_set                     "ratio"
+breaker.rule                    rule_is_derived_from_the_ratio_unless_it_is_set             "ratio"
 breaker.forget_failures         only_the_default_rule_forgets_unless_it_is_set              false
 breaker.slow_ratio              slow_calls_open_circuit_only_with_slow_ratio                "50%"
 breaker.slow_duration           slow_probe_fails_with_slow_ratio                            "1s"
 breaker.consecutive_failures    consecutive_failures_open_circuit_below_min_calls           5
 breaker.open_base               rejection_carries_remaining_open_duration                   "5s"
-breaker.open_max                requested_time_is_cut_unless_open_max_is_set                "100ms"
+breaker.open_max                pushback_time_is_capped_unless_open_max_is_set              "100ms"
 breaker.jitter                  seeded_jitter_only_shortens_open_duration                   "50%"
 breaker.pushback                pushback_can_extend_or_be_ignored                           "trip"
 breaker.probes                  half_open_circuit_follows_its_settings_of_probes            5
@@ -116,8 +116,8 @@ breaker.ramp                    ramp_admits_growing_share_after_closing         
 breaker.ramp_floor              ramp_starts_at_the_floor_that_is_set                        "50%"
 breaker.cancelled               cancelled_probe_fails_if_cancelled_is_failure               "failure"
 breaker.overdue_factor          overdue_factor_zero_ignores_cancelled_calls                 0
-bulkhead.enabled                layer_that_is_off_neither_ends_nor_repeats_calls            false
-bulkhead.trial                  bulkhead_in_trial_counts_what_its_twin_rejects              true
+bulkhead.enabled                layer_that_is_off_neither_ends_nor_retries_calls            false
+bulkhead.trial                  bulkhead_dry_run_counts_the_calls_that_enforcing_rejects    true
 bulkhead.concurrency            call_above_the_limit_is_rejected_immediately                50
 bulkhead.adaptive               only_overloads_lower_the_limit_and_it_recovers              true
 bulkhead.min_concurrency        new_settings_keep_the_limit_and_the_gauge_follows_it        20
@@ -130,24 +130,24 @@ bulkhead.backlog_wait           call_in_a_backlog_waits_only_briefly            
 bulkhead.backlog_after          backlog_begins_after_the_time_that_is_set                   "10ms"
 bulkhead.max_lag                max_lag_sets_the_limit_of_each_priority                     "400ms"
 bulkhead.key_concurrency        key_concurrency_bounds_each_key                             3
-body_timeout.enabled            layer_that_is_off_neither_ends_nor_repeats_calls            false
+body_timeout.enabled            layer_that_is_off_neither_ends_nor_retries_calls            false
 body_timeout.first              random_bodies_match_the_model                               "5s"
 body_timeout.idle               random_bodies_match_the_model                               "5s"
 body_timeout.total              slow_upload_is_ended_by_total                               "1m"
-deadline_client.enabled         layer_that_is_off_neither_ends_nor_repeats_calls            false
+deadline_client.enabled         layer_that_is_off_neither_ends_nor_retries_calls            false
 deadline_client.margin          i3_call_ends_one_margin_after_the_given_time                "1s"
 deadline_client.max             layer_without_formats_still_limits_the_call                 "5s"
 deadline_client.min             call_without_enough_time_is_rejected_and_not_made           "1s"
 deadline_client.send_priority   priority_travels_through_a_service_in_between               true
 trace.enabled                   trace_layer_that_is_off_sends_no_context                    false
-deadline_server.enabled         layer_that_is_off_neither_ends_nor_repeats_calls            false
+deadline_server.enabled         layer_that_is_off_neither_ends_nor_retries_calls            false
 deadline_server.max             shortest_of_header_maximum_and_existing_deadline_applies    "5s"
 deadline_server.default_time    default_time_ends_a_hanging_handler_but_no_stream           "5s"
 deadline_server.expired         admitted_expired_request_is_treated_as_without_a_time       "observe"
 deadline_server.refusals_max    rejections_stay_within_the_share_of_arrivals                "50%"
 deadline_server.trust_priority  server_reads_the_priority_only_if_it_trusts_callers         true
-rate.enabled                    layer_that_is_off_neither_ends_nor_repeats_calls            false
-rate.trial                      trial_counts_exactly_what_its_twin_rejects                  true
+rate.enabled                    layer_that_is_off_neither_ends_nor_retries_calls            false
+rate.trial                      dry_run_counts_exactly_the_calls_that_enforcing_rejects     true
 rate.limits                     rejected_call_passes_after_exactly_its_wait                 [{count=5,period="1s"}]
 rate.max_wait                   waits_keep_the_rate                                         "5s"
 rate.queue                      full_queue_rejects_only_calls_that_would_wait               5, max_wait = "1s"
@@ -330,7 +330,7 @@ fn base_delay_raises_the_defaults_of_a_preset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn breaker_of_a_preset_or_of_the_sample_forgets() {
+async fn breaker_of_a_preset_or_of_the_sample_forgets_failures() {
     let sample = include_str!("../../docs/stacks.toml");
     for file in [sample, "payments.preset = 'language_model'"] {
         let (folder, registry) = (Folder::new(), Registry::new());

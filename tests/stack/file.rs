@@ -82,7 +82,7 @@ fn settings_that_a_file_leaves_out_are_those_of_the_code() {
 }
 
 #[test]
-fn parts_that_the_file_no_longer_mentions_are_left_alone() {
+fn layers_that_the_file_no_longer_mentions_are_left_alone() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let payments = Stack::client("payments").registry(&registry).build();
     let payments = payments.unwrap();
@@ -99,7 +99,7 @@ fn parts_that_the_file_no_longer_mentions_are_left_alone() {
 }
 
 #[test]
-fn preset_replaces_only_the_parts_that_it_names() {
+fn preset_replaces_only_the_layers_that_it_names() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let stack = Stack::client("payments")
         .deadline(DeadlineConfig::default())
@@ -167,7 +167,7 @@ fn stacks_of_one_name_share_their_settings() {
 }
 
 #[test]
-fn one_wrong_setting_rejects_the_whole_file() {
+fn one_invalid_setting_rejects_the_whole_file() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let payments = Stack::client("payments").registry(&registry).build();
     let orders = Stack::server("orders").registry(&registry).build().unwrap();

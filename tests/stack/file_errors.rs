@@ -73,7 +73,7 @@ fn unknown_names_are_compared_with_known_ones() {
 }
 
 #[test]
-fn wrong_values_are_named_with_the_allowed_ones() {
+fn invalid_values_are_named_with_the_allowed_ones() {
     let duration = "but must be a duration such as \"250ms\", \"1m 30s\" or \"never\"";
     for (text, message) in [
         (
@@ -145,7 +145,7 @@ fn wrong_values_are_named_with_the_allowed_ones() {
 }
 
 #[test]
-fn contradicting_parts_are_found_across_file_and_code() {
+fn contradicting_layers_are_found_across_file_and_code() {
     assert_eq!(
         error("[payments]\ndeadline.total = '1s'"),
         ":1:2: payments.timeout.limit is 30s, but must be at most `deadline.total`, or an attempt \
@@ -225,7 +225,7 @@ fn files_that_cannot_be_read_are_named() {
 }
 
 #[test]
-fn error_has_its_parts_as_values() {
+fn error_has_its_details_as_values() {
     let ((registry, _stacks), folder) = (registry(), Folder::new());
     let path = folder.write("[payments.retry]\nattempts = 0");
     let error = registry.load(&path).unwrap_err();

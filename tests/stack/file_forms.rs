@@ -85,7 +85,7 @@ fn typed_forms_mean_the_same_as_the_full_ones() {
 }
 
 #[test]
-fn other_forms_are_answered_with_a_right_one() {
+fn error_for_an_invalid_form_shows_a_valid_one() {
     for (text, end) in [
         (
             "payments.timeout = 5",
@@ -150,7 +150,7 @@ fn other_forms_are_answered_with_a_right_one() {
 }
 
 #[test]
-fn wrong_rate_is_named_with_its_setting() {
+fn invalid_rate_is_named_with_its_setting() {
     for limits in ["100", "[100]", "'often'", "['0/min']", "'off'"] {
         let error = load(&format!("orders.rate.limits = {limits}")).unwrap_err();
         assert!(error.contains(": orders.rate.limits is "), "{error}");
@@ -162,7 +162,7 @@ fn wrong_rate_is_named_with_its_setting() {
 }
 
 #[test]
-fn missing_part_is_not_taken_for_a_slip_of_another() {
+fn missing_layer_is_not_taken_for_a_typo_of_another() {
     for table in ["trace", "trac"] {
         let error = load(&format!("[orders.{table}]")).unwrap_err();
         assert!(error.contains("no such part; known: bulkhead, "), "{error}");

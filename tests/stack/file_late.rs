@@ -23,7 +23,7 @@ pub(crate) fn warnings(events: &Events) -> Vec<String> {
 }
 
 #[test]
-fn job_starts_with_its_table_and_its_end_blocks_no_change() {
+fn late_stack_gets_its_table_and_its_end_blocks_no_change() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let (orders, events) = (client("orders", &registry), Events::capture());
     let load = |limit| {
@@ -63,7 +63,7 @@ fn gauge_counts_the_tables_that_no_stack_has_used() {
 }
 
 #[test]
-fn slip_is_rejected_unless_the_table_is_optional() {
+fn typo_is_rejected_unless_the_table_is_optional() {
     let registry = Registry::new();
     let _known = [client("orders", &registry), client("shard-1", &registry)];
     let error = registry.apply(json!({ "order": { "retry": 3 } }));

@@ -89,7 +89,7 @@ where
 }
 
 /// Checks that no call has left anything behind.
-fn assert_at_rest(stack: &StackHandle) {
+fn assert_idle(stack: &StackHandle) {
     for part in stack.parts() {
         match part {
             Part::Bulkhead(bulkhead) => {
@@ -161,12 +161,12 @@ fn thousand_random_changes_disturb_no_call() {
     });
 
     assert_eq!((budget.calls(), budget.extras()), (0, 0));
-    assert_at_rest(payments.handle());
+    assert_idle(payments.handle());
     let shared = partners.handle();
     let settings =
         |stack: &StackHandle| -> Vec<_> { stack.parts().iter().map(Part::config).collect() };
     for (key, stack) in shared.keys() {
-        assert_at_rest(&stack);
+        assert_idle(&stack);
         assert_eq!(settings(&stack), settings(&shared), "{key}");
     }
 }

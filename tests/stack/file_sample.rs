@@ -183,7 +183,7 @@ fn schema_has_every_setting_with_its_default() {
 }
 
 #[test]
-fn wrong_limit_in_a_list_is_reported_at_its_line() {
+fn invalid_limit_in_a_list_is_reported_at_its_line() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let _stacks = stacks(&registry);
     let limits = "[\n{ count = 5, period = '1s' },\n{ count = 0, period = '1m' },\n]";

@@ -15,7 +15,7 @@ use crate::support::{Events, Metrics};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Long enough for a look at the file and for a second one at a change.
-const LOOK: Duration = Duration::from_secs(6);
+const CHECK_TIME: Duration = Duration::from_secs(6);
 
 fn limit_is(stack: &StackHandle, seconds: u32) -> bool {
     settings(stack, "timeout") == TimeoutConfig::from(seconds * SECOND).into()
@@ -58,23 +58,23 @@ async fn changes_are_applied_until_the_watch_is_dropped() {
     let path = folder.write(file(2));
     registry.load(&path).unwrap();
     let watch = registry.watch(&path);
-    sleep(10 * LOOK).await;
+    sleep(10 * CHECK_TIME).await;
     assert_eq!(reloads(), [1, 0], "the file did not change");
 
     folder.write(file(3));
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&stack, 3));
     folder.write("[payments]\ntimeout.limit = 3");
-    sleep(10 * LOOK).await;
+    sleep(10 * CHECK_TIME).await;
     assert!(limit_is(&stack, 3));
     assert_eq!(reloads(), [1, 1], "a rejected file is reported once");
     folder.write(file(4));
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&stack, 4));
 
     drop(watch);
     folder.write(file(5));
-    sleep(10 * LOOK).await;
+    sleep(10 * CHECK_TIME).await;
     assert!(limit_is(&stack, 4));
     assert_eq!(reloads(), [1, 0]);
 }
@@ -87,7 +87,7 @@ async fn watch_alone_loads_the_file_and_finds_new_stacks() {
     sleep(SECOND).await;
     assert!(limit_is(&first, 2));
     let second = payments(&registry);
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&second, 2));
 }
 
@@ -111,16 +111,16 @@ async fn exchanged_folder_of_a_mounted_volume_is_noticed() {
     symlink("..data/stacks.toml", &path).unwrap();
     registry.load(&path).unwrap();
     let _watch = registry.watch(&path);
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&stack, 2));
     publish("..2", 3);
     fs::remove_dir_all(folder.path("..1")).unwrap();
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&stack, 3));
 }
 
 /// Changes the file shortly before a look, and finishes the change shortly after it.
-async fn change_during_a_look(begin: impl FnOnce(&Folder)) {
+async fn change_during_a_check(begin: impl FnOnce(&Folder)) {
     let recorder = DebuggingRecorder::new();
     let _current = metrics::set_default_local_recorder(&recorder);
     let (folder, registry) = (Folder::new(), Registry::new());
@@ -135,19 +135,19 @@ async fn change_during_a_look(begin: impl FnOnce(&Folder)) {
         assert!(limit_is(&stack, 2));
     }
     folder.write(file(3));
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     assert!(limit_is(&stack, 3));
     assert_eq!(reloads(&recorder.snapshotter()), [2, 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn emptied_file_is_not_applied_before_it_is_written() {
-    change_during_a_look(|folder| drop(folder.write("# no settings yet\n"))).await;
+    change_during_a_check(|folder| drop(folder.write("# no settings yet\n"))).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn file_that_is_away_for_a_moment_changes_nothing() {
-    change_during_a_look(|folder| fs::remove_file(folder.path("stacks.toml")).unwrap()).await;
+    change_during_a_check(|folder| fs::remove_file(folder.path("stacks.toml")).unwrap()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,12 +157,12 @@ async fn missing_file_keeps_the_settings_and_is_reported_once() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let stack = payments(&registry);
     let _watch = registry.watch(folder.path("stacks.toml"));
-    sleep(10 * LOOK).await;
+    sleep(10 * CHECK_TIME).await;
     assert_eq!(reloads(&recorder.snapshotter()), [0, 1]);
     let path = folder.write(file(2));
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     fs::remove_file(&path).unwrap();
-    sleep(10 * LOOK).await;
+    sleep(10 * CHECK_TIME).await;
     assert!(limit_is(&stack, 2));
     assert_eq!(reloads(&recorder.snapshotter()), [1, 1]);
 }
@@ -180,12 +180,12 @@ async fn file_that_is_cut_within_a_line_changes_nothing() {
         let cuts = (0..next.len()).map(|length| &next[..length]);
         for cut in cuts.filter(|cut| !cut.ends_with('\n')) {
             folder.write(cut);
-            sleep(LOOK).await;
+            sleep(CHECK_TIME).await;
             assert!(limit_is(&stack, 2), "{cut:?}");
             assert_eq!(settings(&stack, "bulkhead"), bulkhead, "{cut:?}");
         }
         folder.write(file(4));
-        sleep(LOOK).await;
+        sleep(CHECK_TIME).await;
         assert!(limit_is(&stack, 4));
     }
 }
@@ -197,13 +197,13 @@ async fn file_that_never_has_a_final_line_break_is_applied() {
     let _watch = registry.watch(folder.write(file(2).trim_end()));
     for seconds in [2, 3] {
         folder.write(file(seconds).trim_end());
-        sleep(LOOK).await;
+        sleep(CHECK_TIME).await;
         assert!(limit_is(&stack, seconds));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn reload_is_logged_and_a_rejection_shows_until_mended() {
+async fn reload_is_logged_and_a_rejection_shows_until_fixed() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let (_stack, path) = (payments(&registry), folder.write(file(2)));
     let metrics = Metrics::of("registry", path.display().to_string().leak());
@@ -213,13 +213,13 @@ async fn reload_is_logged_and_a_rejection_shows_until_mended() {
     assert!(!is_rejected());
 
     folder.write("[payments]\ntimeout.limt = '3s'\n");
-    sleep(100 * LOOK).await;
+    sleep(100 * CHECK_TIME).await;
     let warnings = warnings(&events);
     assert!(matches!(&warnings[..], [only] if only.contains(":2:9: payments.timeout.limt")));
     assert!(is_rejected());
 
     folder.write(file(3) + "retry = 'off'\n");
-    sleep(LOOK).await;
+    sleep(CHECK_TIME).await;
     let logged = events.fields().pop().unwrap();
     let changes =
         "payments.retry.enabled: default -> false; payments.timeout.limit: \"2s\" -> \"3s\"";

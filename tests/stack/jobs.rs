@@ -64,14 +64,17 @@ fn batch() -> StackBuilder<HttpClient<Outer<mainstay::deadline::DeadlineLayer>>>
 async fn failed<B, E>(client: &Client<B, E>, items: usize, workers: usize) -> usize {
     let calls =
         futures::stream::iter(0..items).map(|item| client.clone().oneshot(Request::new(item)));
-    let is_answered =
+    let has_succeeded =
         |result: Result<Response<B>, E>| result.is_ok_and(|each| each.status() == 200);
     let results: Vec<_> = calls
         .buffer_unordered(workers)
-        .map(is_answered)
+        .map(has_succeeded)
         .collect()
         .await;
-    results.iter().filter(|is_answered| !**is_answered).count()
+    results
+        .iter()
+        .filter(|has_succeeded| !**has_succeeded)
+        .count()
 }
 
 fn breaker(stack: &StackHandle) -> BreakerHandle {
@@ -138,7 +141,7 @@ async fn single_call_ends_by_its_own_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn adjacent_bad_items_slow_the_job_but_cost_no_others() {
+async fn adjacent_failing_items_slow_the_batch_but_cost_no_others() {
     let start = Instant::now();
     let (service, _) = service(|_, item| if item < 10 { 500 } else { 200 });
     let client = batch().build().unwrap().boxed(service);
@@ -149,7 +152,7 @@ async fn adjacent_bad_items_slow_the_job_but_cost_no_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_ends_if_the_service_never_returns() {
+async fn batch_ends_if_the_service_never_returns() {
     let start = Instant::now();
     let (service, log) = service(|_, _| 502);
     let client = batch().build().unwrap().boxed(service);
@@ -170,7 +173,7 @@ async fn items_that_always_fail_cost_only_their_attempts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn budget_limits_a_job_only_if_it_was_set() {
+async fn budget_limits_a_batch_only_if_it_was_set() {
     let fails_first = |at: Duration, _| if at.is_zero() { 500 } else { 200 };
     let client = batch().build().unwrap().boxed(service(fails_first).0);
     assert_eq!(failed(&client, 500, 500).await, 0);
@@ -215,7 +218,7 @@ async fn deadline_ends_the_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_deadlines_do_not_end_the_job_in_an_outage() {
+async fn short_deadlines_do_not_end_the_batch_in_an_outage() {
     let stack = batch().deadline(SECOND / 4).build().unwrap();
     let status = |at, _| if at < 10 * SECOND { 500 } else { 200 };
     let client = stack.boxed(service(status).0);
@@ -236,7 +239,7 @@ async fn posts(
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_of_posts_pauses_in_an_outage() {
+async fn batch_of_posts_pauses_in_an_outage() {
     for workers in [1, 50] {
         let (failed, requests) = posts(|at, _| if at < MINUTE { 502 } else { 200 }, workers).await;
         assert!(failed <= workers + 30, "{failed} with {workers} workers");
@@ -245,13 +248,13 @@ async fn job_of_posts_pauses_in_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_of_posts_pauses_for_a_retry_after() {
+async fn batch_of_posts_pauses_for_a_retry_after() {
     let limited = |at, _| if at < 5 * MINUTE { 429 } else { 200 };
     assert_eq!(posts(limited, 5).await, (5, 3000));
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_failed_post_of_a_job_ends_at_once() {
+async fn single_failed_post_of_a_batch_ends_at_once() {
     let client = batch().build().unwrap().boxed(service(|_, _| 500).0);
     let (start, post) = (Instant::now(), Request::post("/").body(0).unwrap());
     let response = client.oneshot(post).await.unwrap();
@@ -311,7 +314,7 @@ async fn retry_after_of_minutes_is_obeyed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_jobs_wait_and_a_file_can_make_one() {
+async fn only_batch_calls_wait_and_a_file_can_enable_batch_mode() {
     let registry = Registry::new();
     let stack = Stack::client("catalog").bulkhead(1).registry(&registry);
     let client = stack.build().unwrap().boxed(service(|_, _| 200).0);

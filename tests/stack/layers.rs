@@ -112,7 +112,7 @@ fn settings_from_a_file_reach_layers_beside_a_stack() {
 }
 
 #[test]
-fn wrong_leader_setting_changes_nothing_and_is_named() {
+fn invalid_leader_setting_changes_nothing_and_is_named() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let (once, leader) = (once(), leader());
     registry.add("orders", [once.handle().into(), leader.handle().into()]);

@@ -28,7 +28,7 @@ fn changes(events: &Events) -> Vec<String> {
 }
 
 #[test]
-fn stacks_of_the_sample_have_every_kind_of_part() {
+fn stacks_of_the_sample_have_every_kind_of_layer() {
     let error = PartConfig::deserialize(json!({ "?": {} })).unwrap_err();
     let error = error.to_string();
     let (_, known) = error.split_once("expected").expect("the known kinds");
@@ -37,7 +37,7 @@ fn stacks_of_the_sample_have_every_kind_of_part() {
 }
 
 #[test]
-fn every_part_logs_a_change_once_under_its_name() {
+fn every_layer_logs_a_change_once_under_its_name() {
     for part in parts() {
         let events = Events::capture();
         part.reconfigure(part.config()).unwrap();

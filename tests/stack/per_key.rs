@@ -55,9 +55,9 @@ async fn open_circuit_of_one_host_leaves_others_alone() -> Result<(), BoxError> 
 
 #[tokio::test(start_paused = true)]
 async fn flood_of_hosts_leaves_known_hosts_alone() -> Result<(), BoxError> {
-    const ROOM: usize = 100;
+    const MAX_KEYS: usize = 100;
     let make = |host| Stack::client(host).without_retry().build();
-    let partners = PerKeyLayer::new("partners", ByHost, ROOM, make)?;
+    let partners = PerKeyLayer::new("partners", ByHost, MAX_KEYS, make)?;
     let client = partners.layer(tower::service_fn(async |_: Request<String>| {
         Ok::<_, Infallible>(Response::new(String::new()))
     }));
@@ -81,14 +81,14 @@ async fn flood_of_hosts_leaves_known_hosts_alone() -> Result<(), BoxError> {
             tokio::time::advance(Duration::from_secs(61)).await;
         }
     }
-    assert!(partners.handle().keys().len() <= ROOM);
+    assert!(partners.handle().keys().len() <= MAX_KEYS);
     let state = circuit().unwrap().state();
     assert_eq!(state, State::ForcedOpen, "an open circuit is never dropped");
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_open_circuit_makes_room_unless_the_handle_set_it() -> Result<(), BoxError> {
+async fn idle_open_circuit_is_evicted_unless_the_handle_set_it() -> Result<(), BoxError> {
     const OPEN: Duration = Duration::from_secs(300);
     const DAY: Duration = Duration::from_secs(86_400);
     let untouched: fn(&BreakerHandle) = |_| {};

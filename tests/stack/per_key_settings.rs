@@ -54,7 +54,7 @@ fn summary(stack: &StackHandle) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_key_has_the_settings_of_make() {
+async fn each_key_has_the_settings_of_its_closure() {
     let (_, stack_of) = partners(&Registry::new());
     let (slow, quick) = (stack_of("slow").await, stack_of("quick").await);
     assert_eq!(summary(&slow), json!(["1m", 3, 7]));
@@ -111,14 +111,14 @@ async fn new_key_equals_an_old_one_after_any_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handle_leaves_the_other_parts_of_a_key_alone() {
+async fn handle_leaves_the_other_layers_of_a_key_alone() {
     let (handle, stack_of) = partners(&Registry::new());
     handle.reconfigure([RetryConfig::from(9).into()]).unwrap();
     assert_eq!(summary(&stack_of("slow").await), json!(["1m", 9, 2]));
 }
 
 #[tokio::test(start_paused = true)]
-async fn file_wins_over_a_part_of_a_key_that_contradicts_it() {
+async fn file_wins_over_a_layer_of_a_key_that_contradicts_it() {
     let registry = Registry::new();
     let (_, stack_of) = partners(&registry);
     let old = stack_of("slow-old").await;

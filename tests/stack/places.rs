@@ -113,7 +113,7 @@ async fn layer_that_hangs_in_an_attempt_is_timed_out() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn added_part_follows_the_settings_file() -> Result<(), BoxError> {
+async fn added_layer_follows_the_settings_file() -> Result<(), BoxError> {
     let registry = Registry::new();
     let rate = RateLayer::http("stock", Rate::per_second(100))?;
     let stack = Stack::client("stock").part(rate.handle()).around_call(rate);
@@ -129,7 +129,7 @@ async fn added_part_follows_the_settings_file() -> Result<(), BoxError> {
 }
 
 #[test]
-fn second_part_of_a_kind_is_an_error_in_any_order() -> Result<(), BoxError> {
+fn second_layer_of_a_kind_is_an_error_in_any_order() -> Result<(), BoxError> {
     let timeout = TimeoutLayer::new("stock", SECOND)?;
     let stack = || Stack::client("stock").part(timeout.handle());
     let wrong = stack().build().unwrap_err();

@@ -28,7 +28,7 @@ fn registry_lists_stacks_and_keeps_none_alive() {
 }
 
 #[test]
-fn rejected_change_leaves_every_part_as_it_was() {
+fn rejected_change_leaves_every_layer_as_it_was() {
     let registry = Registry::new();
     let stack = Stack::client("payments")
         .registry(&registry)

@@ -133,7 +133,7 @@ fn file_still_sets_a_deadline_below_a_replaced_retry() -> Result<(), BoxError> {
 }
 
 #[test]
-fn defaults_follow_a_replaced_layer_or_its_successor() -> Result<(), BoxError> {
+fn defaults_derive_from_a_replaced_layer_or_its_successor() -> Result<(), BoxError> {
     let own = TimeoutLayer::new("a", 60 * SECOND)?;
     let replaced = || {
         let stack = Stack::plain_client("a").timeout(120 * SECOND);
@@ -143,8 +143,8 @@ fn defaults_follow_a_replaced_layer_or_its_successor() -> Result<(), BoxError> {
     assert_eq!(lease(replaced().build()?.handle()), "2m");
     assert_eq!(lease(replaced().part(own.handle()).build()?.handle()), "1m");
 
-    let job = Stack::preset(Preset::Batch, "a").map_retry(|_| Identity::new());
-    assert_eq!(value(job.build()?.handle(), "bulkhead.queue"), 100_000);
+    let batch = Stack::preset(Preset::Batch, "a").map_retry(|_| Identity::new());
+    assert_eq!(value(batch.build()?.handle(), "bulkhead.queue"), 100_000);
     Ok(())
 }
 

@@ -58,7 +58,7 @@ struct Call {
 }
 
 /// A client and its callers. The defaults are a busy client: 25 GETs a second, for a minute.
-struct Situation {
+struct Scenario {
     breaker: BreakerConfig,
     bulkhead: BulkheadConfig,
     method: &'static str,
@@ -70,7 +70,7 @@ struct Situation {
     patience: Duration,
 }
 
-impl Default for Situation {
+impl Default for Scenario {
     fn default() -> Self {
         Self {
             breaker: BreakerConfig::default(),
@@ -84,7 +84,7 @@ impl Default for Situation {
     }
 }
 
-impl Situation {
+impl Scenario {
     fn one_burst(burst: u32, bulkhead: BulkheadConfig) -> Self {
         Self {
             bulkhead,
@@ -197,7 +197,7 @@ fn open_time(calls: &[Call]) -> Range<f64> {
 
 #[tokio::test(start_paused = true)]
 async fn outage_opens_in_10_s_and_recovery_closes_at_once() {
-    let calls = Situation::default().run(fault(20..50, quick(500))).await;
+    let calls = Scenario::default().run(fault(20..50, quick(500))).await;
     let open = open_time(&calls);
     assert!((27.0..30.0).contains(&open.start), "{open:?}");
     assert!((49.9..50.3).contains(&open.end), "{open:?}");
@@ -205,17 +205,17 @@ async fn outage_opens_in_10_s_and_recovery_closes_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_of_5_s_opens_no_circuit() {
-    let calls = Situation::default().run(fault(20..25, quick(500))).await;
+    let calls = Scenario::default().run(fault(20..25, quick(500))).await;
     assert_eq!(count(&calls, OPEN), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn service_that_is_down_at_the_start_needs_20_failures() {
-    let posts = Situation {
+    let posts = Scenario {
         method: "POST",
         gap: 20 * MS,
         lasts: 500 * MS,
-        ..Situation::default()
+        ..Scenario::default()
     };
     let calls = posts.run(|_| quick(500)).await;
     assert_eq!(count(&calls[..20], Seen::Status(500)), 20);
@@ -225,33 +225,33 @@ async fn service_that_is_down_at_the_start_needs_20_failures() {
 #[tokio::test(start_paused = true)]
 async fn partial_failure_opens_only_with_a_lower_ratio() {
     for percent in [50, 80] {
-        let calls = Situation::default().run(failing(percent)).await;
+        let calls = Scenario::default().run(failing(percent)).await;
         assert_eq!(count(&calls, OPEN), 0, "{percent} %");
     }
-    let strict = Situation {
+    let strict = Scenario {
         breaker: BreakerConfig::default().failure_ratio(Ratio::percent(50).unwrap()),
-        ..Situation::default()
+        ..Scenario::default()
     };
     let calls = strict.run(failing(80)).await;
     assert!(count(&calls, OPEN) > calls.len() / 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn service_that_answers_one_call_in_20_keeps_its_calls() {
-    let situation = Situation {
+async fn service_that_serves_one_call_in_20_keeps_its_calls() {
+    let scenario = Scenario {
         gap: 10 * MS,
         lasts: 30 * SECOND,
-        ..Situation::default()
+        ..Scenario::default()
     };
-    let calls = situation.run(failing(95)).await;
+    let calls = scenario.run(failing(95)).await;
     let after_learning = &calls[2000..];
     assert_eq!(count(after_learning, OPEN), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_requests_rate_limits_and_slowness_open_nothing() {
+async fn invalid_requests_rate_limits_and_slowness_open_nothing() {
     for reply in [quick(404), quick(429), slow(20 * SECOND)] {
-        let calls = Situation::default().run(fault(10..60, reply)).await;
+        let calls = Scenario::default().run(fault(10..60, reply)).await;
         assert_eq!(count(&calls, OPEN), 0, "{}", reply.status);
     }
 }
@@ -259,46 +259,46 @@ async fn wrong_requests_rate_limits_and_slowness_open_nothing() {
 #[tokio::test(start_paused = true)]
 async fn hang_opens_at_the_timeout_or_when_callers_give_up() {
     for (patience, opens) in [(HANG, 50.0..51.0), (SECOND, 28.0..31.0)] {
-        let situation = Situation {
+        let scenario = Scenario {
             patience,
-            ..Situation::default()
+            ..Scenario::default()
         };
-        let open = open_time(&situation.run(fault(20..200, slow(HANG))).await);
+        let open = open_time(&scenario.run(fault(20..200, slow(HANG))).await);
         assert!(opens.contains(&open.start), "{patience:?}: {open:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn callers_that_leave_after_8_s_open_nothing() {
-    let situation = Situation {
+    let scenario = Scenario {
         patience: 8 * SECOND,
-        ..Situation::default()
+        ..Scenario::default()
     };
-    let calls = situation.run(fault(20..200, slow(HANG))).await;
+    let calls = scenario.run(fault(20..200, slow(HANG))).await;
     assert_eq!(count(&calls, OPEN), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn quiet_client_gets_every_failure_itself() {
     for (method, gap) in [("GET", 2 * SECOND), ("POST", SECOND)] {
-        let situation = Situation {
+        let scenario = Scenario {
             method,
             gap,
             lasts: 600 * SECOND,
-            ..Situation::default()
+            ..Scenario::default()
         };
-        let calls = situation.run(|_| quick(500)).await;
+        let calls = scenario.run(|_| quick(500)).await;
         assert_eq!(count(&calls, Seen::Status(500)), calls.len(), "{method}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_get_a_second_is_a_probe_whose_retry_is_rejected() {
-    let situation = Situation {
+    let scenario = Scenario {
         gap: SECOND,
-        ..Situation::default()
+        ..Scenario::default()
     };
-    let calls = situation.run(fault(0..40, quick(500))).await;
+    let calls = scenario.run(fault(0..40, quick(500))).await;
     for call in &calls[10..40] {
         assert_eq!(call.seen, OPEN, "{call:?}");
         assert!(call.took >= 10 * MS, "it reached the service: {call:?}");
@@ -308,9 +308,9 @@ async fn one_get_a_second_is_a_probe_whose_retry_is_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn whole_burst_reaches_a_service_that_is_down() {
-    let posts = Situation {
+    let posts = Scenario {
         method: "POST",
-        ..Situation::one_burst(100, BulkheadConfig::default())
+        ..Scenario::one_burst(100, BulkheadConfig::default())
     };
     let calls = posts.run(|_| quick(500)).await;
     assert_eq!(count(&calls, Seen::Status(500)), 100);
@@ -318,15 +318,15 @@ async fn whole_burst_reaches_a_service_that_is_down() {
 
 #[tokio::test(start_paused = true)]
 async fn client_without_a_set_limit_admits_10_000_calls() {
-    let situation = Situation::one_burst(10_001, BulkheadConfig::default());
-    let calls = situation.run(|_| slow(SECOND)).await;
+    let scenario = Scenario::one_burst(10_001, BulkheadConfig::default());
+    let calls = scenario.run(|_| slow(SECOND)).await;
     assert_eq!(count(&calls, OK), 10_000);
     assert_eq!(count(&calls, FULL), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn excess_of_a_burst_fails_at_once_and_is_not_retried() {
-    let calls = Situation::one_burst(100, 10.into())
+    let calls = Scenario::one_burst(100, 10.into())
         .run(|_| quick(200))
         .await;
     assert_eq!(count(&calls, OK), 10);
@@ -340,8 +340,8 @@ async fn excess_of_a_burst_fails_at_once_and_is_not_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn queued_calls_run_or_fail_within_a_second() {
-    let situation = Situation::one_burst(100, BulkheadConfig::from(10).queue(50));
-    let calls = situation.run(|_| slow(300 * MS)).await;
+    let scenario = Scenario::one_burst(100, BulkheadConfig::from(10).queue(50));
+    let calls = scenario.run(|_| slow(300 * MS)).await;
     assert_eq!(count(&calls, OK), 40);
     assert_eq!(count(&calls, Seen::Rejected(Kind::QueueTimeout)), 20);
     assert_eq!(count(&calls, FULL), 40);
@@ -349,12 +349,12 @@ async fn queued_calls_run_or_fail_within_a_second() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_service_gets_the_limit_divided_by_its_duration() {
-    let situation = Situation {
+    let scenario = Scenario {
         bulkhead: 20.into(),
         gap: 10 * MS,
-        ..Situation::default()
+        ..Scenario::default()
     };
-    let calls = situation.run(fault(20..40, slow(SECOND))).await;
+    let calls = scenario.run(fault(20..40, slow(SECOND))).await;
     assert_eq!(count(&calls[..2000], OK), 2000);
     let during = count(&calls[2000..4000], OK);
     assert!((390..=410).contains(&during), "20 a second: {during}");
@@ -364,12 +364,12 @@ async fn slow_service_gets_the_limit_divided_by_its_duration() {
 
 #[tokio::test(start_paused = true)]
 async fn hung_calls_keep_their_permits_until_the_timeout() {
-    let situation = Situation {
+    let scenario = Scenario {
         bulkhead: 10.into(),
         gap: 10 * MS,
-        ..Situation::default()
+        ..Scenario::default()
     };
-    let calls = situation.run(fault(10..15, slow(HANG))).await;
+    let calls = scenario.run(fault(10..15, slow(HANG))).await;
     assert_eq!(count(&calls[1010..4000], FULL), 2990);
     assert_eq!(count(&calls[4100..], OK), 1900);
 }

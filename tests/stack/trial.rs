@@ -43,7 +43,7 @@ fn behind(
 }
 
 #[tokio::test(start_paused = true)]
-async fn reload_turns_a_trial_into_a_protection_and_back() {
+async fn reload_switches_between_dry_run_and_enforcing() {
     let folder = Folder::new();
     let registry = Registry::new();
     let rate = RateLayer::http("orders", Rate::per_hour(2)).unwrap();
@@ -77,7 +77,7 @@ async fn reload_turns_a_trial_into_a_protection_and_back() {
 }
 
 #[test]
-fn settings_that_need_a_wait_contradict_a_trial() {
+fn settings_that_need_a_wait_contradict_a_dry_run() {
     let folder = Folder::new();
     let registry = Registry::new();
     let rate = RateLayer::http("orders", RateConfig::default()).unwrap();
@@ -115,7 +115,7 @@ fn settings_that_need_a_wait_contradict_a_trial() {
 }
 
 #[test]
-fn preset_in_a_file_keeps_the_trial_of_the_code() {
+fn preset_in_a_file_keeps_the_dry_run_of_the_code() {
     let folder = Folder::new();
     let registry = Registry::new();
     let bank = Stack::client("bank")
@@ -123,7 +123,7 @@ fn preset_in_a_file_keeps_the_trial_of_the_code() {
         .registry(&registry)
         .build()
         .unwrap();
-    for (file, is_trial) in [
+    for (file, is_dry_run) in [
         ("bank.preset = 'critical'", true),
         (
             "bank = { preset = 'critical', breaker.trial = false }",
@@ -134,12 +134,12 @@ fn preset_in_a_file_keeps_the_trial_of_the_code() {
         let PartConfig::Breaker(config) = settings(bank.handle(), "breaker") else {
             panic!("a client has a breaker");
         };
-        assert_eq!(config.clone().trial(is_trial), config, "{file}");
+        assert_eq!(config.clone().trial(is_dry_run), config, "{file}");
     }
 }
 
 #[test]
-fn settings_without_a_trial_are_written_as_before() {
+fn settings_without_a_dry_run_are_written_as_before() {
     let all: [PartConfig; 3] = [
         RateConfig::default().into(),
         BulkheadConfig::default().into(),
@@ -150,7 +150,7 @@ fn settings_without_a_trial_are_written_as_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_without_a_permit_releases_none_after_the_trial() {
+async fn call_without_a_permit_releases_none_after_the_dry_run() {
     let config = BulkheadConfig::from(1);
     let layer = BulkheadLayer::new("a", config.clone().trial(true)).unwrap();
     let mut service = layer.layer(service_fn(|()| pending::<Result<(), BoxError>>()));
@@ -165,7 +165,7 @@ async fn call_without_a_permit_releases_none_after_the_trial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_call_keeps_its_place_when_a_trial_begins() {
+async fn waiting_call_stays_queued_when_a_dry_run_begins() {
     let layer = BulkheadLayer::new("a", BulkheadConfig::from(1).queue(1)).unwrap();
     let mut service = layer.layer(service_fn(async |time| {
         sleep(time).await;
@@ -208,7 +208,7 @@ async fn handler_finds_a_permit_also_above_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deadline_ends_a_call_that_passes_only_by_a_trial() {
+async fn deadline_ends_a_call_that_only_a_dry_run_admits() {
     let bulkhead = BulkheadConfig::from(1).trial(true);
     let breaker = brittle().trial(true);
     let stack = Stack::plain_client("a")
@@ -232,7 +232,7 @@ async fn deadline_ends_a_call_that_passes_only_by_a_trial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn circuit_that_would_be_open_opens_when_the_trial_ends() {
+async fn circuit_that_would_be_open_opens_when_the_dry_run_ends() {
     let events = Events::capture();
     let metrics = Metrics::of("breaker", "a");
     let layer = metrics.record(|| BreakerLayer::new("a", brittle().trial(true)).unwrap());
@@ -266,14 +266,14 @@ async fn circuit_that_would_be_open_opens_when_the_trial_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn probe_in_flight_closes_the_circuit_after_a_switch() {
-    for is_trial in [true, false] {
-        let layer = BreakerLayer::new("a", brittle().trial(is_trial)).unwrap();
+    for is_dry_run in [true, false] {
+        let layer = BreakerLayer::new("a", brittle().trial(is_dry_run)).unwrap();
         behind(&layer).oneshot(true).await.unwrap_err();
         sleep(OPEN).await;
         let probe = behind(&layer).ready().await.unwrap().call(false);
         layer
             .handle()
-            .reconfigure(brittle().trial(!is_trial))
+            .reconfigure(brittle().trial(!is_dry_run))
             .unwrap();
         probe.await.unwrap();
         let snapshot = layer.handle().snapshot();
@@ -286,7 +286,7 @@ async fn probe_in_flight_closes_the_circuit_after_a_switch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trial_wakes_a_service_that_waits_for_its_circuit() {
+async fn dry_run_wakes_a_service_that_waits_for_its_circuit() {
     let layer = BreakerLayer::new("a", brittle())
         .unwrap()
         .not_ready_while_open();
@@ -314,7 +314,7 @@ async fn inner_service_that_was_not_polled_is_not_called() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handle_opens_a_circuit_in_a_trial_too() {
+async fn handle_opens_a_circuit_in_a_dry_run_too() {
     let layer = BreakerLayer::new("a", brittle().trial(true)).unwrap();
     let handle = layer.handle();
     let is_rejected = async |fails| {
@@ -338,9 +338,9 @@ async fn handle_opens_a_circuit_in_a_trial_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn circuit_in_trial_keeps_no_other_key_out() {
-    for (is_trial, expected) in [(false, "old"), (true, "new")] {
-        let breaker = brittle().open_base(100 * OPEN).trial(is_trial);
+async fn circuit_in_a_dry_run_keeps_no_other_key_out() {
+    for (is_dry_run, expected) in [(false, "old"), (true, "new")] {
+        let breaker = brittle().open_base(100 * OPEN).trial(is_dry_run);
         let make = move |host| Stack::client(host).breaker(breaker.clone()).build();
         let keys = PerKeyLayer::new("hosts", ByHost, 1, make).unwrap();
         let client = keys.layer(service_fn(async |_: Request<String>| {

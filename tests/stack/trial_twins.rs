@@ -85,19 +85,19 @@ impl Side {
 async fn run(
     rng: &Rng,
     metrics: &Metrics,
-    tried: Backend,
-    twin: Backend,
+    shadow: Backend,
+    enforcing: Backend,
     check: impl Fn(),
 ) -> Vec<&'static str> {
     let below = |end: u32| u32::try_from(rng.bits() % u64::from(end)).unwrap();
-    let mut tried = Side::new(tried);
-    let mut twin = Side::new(twin);
+    let mut shadow = Side::new(shadow);
+    let mut enforcing = Side::new(enforcing);
     let mut kinds = Vec::new();
     for number in 0..600_u32 {
         advance(MS * below(40)).await;
         let leaves = number.wrapping_sub(below(30));
-        tried.settle(leaves);
-        twin.settle(leaves);
+        shadow.settle(leaves);
+        enforcing.settle(leaves);
         let is_outage = number / 100 % 2 == 1;
         let call = Call {
             key: below(10).min(2),
@@ -109,8 +109,8 @@ async fn run(
         } else {
             Priority::Critical
         };
-        assert_eq!(tried.start(number, call, priority), None, "call {number}");
-        let expected = twin.start(number, call, priority);
+        assert_eq!(shadow.start(number, call, priority), None, "call {number}");
+        let expected = enforcing.start(number, call, priority);
         let mut counted = Vec::new();
         for change in metrics.read() {
             match &*change.metric {
@@ -130,34 +130,35 @@ async fn run(
 }
 
 #[tokio::test(start_paused = true)]
-async fn bulkhead_in_trial_counts_what_its_twin_rejects() {
+async fn bulkhead_dry_run_counts_the_calls_that_enforcing_rejects() {
     for seed in seeds(0..rounds(100)) {
         let config = BulkheadConfig::from(6).by_priority(seed % 2 == 0);
         let metrics = Metrics::of("bulkhead", "a");
-        let tried = metrics.record(|| BulkheadLayer::new("a", config.clone().trial(true)).unwrap());
-        let twin = BulkheadLayer::new("a", config).unwrap();
-        let keyed = |bulkhead: &BulkheadLayer, is_trial| {
-            let rate = RateLayer::new("a", RateConfig::default().trial(is_trial))
+        let shadow =
+            metrics.record(|| BulkheadLayer::new("a", config.clone().trial(true)).unwrap());
+        let enforcing = BulkheadLayer::new("a", config).unwrap();
+        let keyed = |bulkhead: &BulkheadLayer, is_dry_run| {
+            let rate = RateLayer::new("a", RateConfig::default().trial(is_dry_run))
                 .unwrap()
                 .key(|call: &Call| Some(RateKey::of(&call.key)));
             Backend::new((rate, bulkhead).layer(backend()))
         };
-        let check = || assert_eq!(tried.handle().in_flight(), twin.handle().in_flight());
+        let check = || assert_eq!(shadow.handle().in_flight(), enforcing.handle().in_flight());
         let kinds = run(
             &Rng::seeded(seed),
             &metrics,
-            keyed(&tried, true),
-            keyed(&twin, false),
+            keyed(&shadow, true),
+            keyed(&enforcing, false),
             check,
         )
         .await;
         assert!(kinds.contains(&"bulkhead_full") && kinds.contains(&"rate_limited"));
-        assert_eq!(tried.handle().in_flight(), 0);
+        assert_eq!(shadow.handle().in_flight(), 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn breaker_in_trial_counts_what_its_twin_rejects() {
+async fn breaker_dry_run_counts_the_calls_that_enforcing_rejects() {
     for seed in seeds(0..rounds(100)) {
         let mut config = BreakerConfig::default().failure_ratio(Ratio::percent(50).unwrap());
         if seed % 2 == 0 {
@@ -169,27 +170,27 @@ async fn breaker_in_trial_counts_what_its_twin_rejects() {
                 .unwrap()
                 .rng(Rng::seeded(seed))
         };
-        let tried = metrics.record(|| make("a", config.clone().trial(true)));
-        let twin = make("twin", config);
+        let shadow = metrics.record(|| make("a", config.clone().trial(true)));
+        let enforcing = make("twin", config);
         let events = Events::capture();
-        let watch = tried.handle().watch();
+        let watch = shadow.handle().watch();
         let check = || {
-            let snapshot = tried.handle().snapshot();
-            let expected = twin.handle().snapshot();
+            let snapshot = shadow.handle().snapshot();
+            let expected = enforcing.handle().snapshot();
             assert_eq!(snapshot.trial_state(), Some(expected.state()));
             assert_eq!(snapshot.epoch(), expected.epoch());
             assert_eq!(snapshot.calls(), expected.calls());
             assert_eq!(snapshot.stale(), expected.stale());
             assert_eq!(snapshot.time_left(), None);
-            let shown = [snapshot.state(), tried.handle().state(), watch.state()];
+            let shown = [snapshot.state(), shadow.handle().state(), watch.state()];
             assert_eq!(shown, [State::Closed; 3]);
         };
         let service = |layer: &BreakerLayer| Backend::new(layer.layer(backend()));
         let kinds = run(
             &Rng::seeded(seed),
             &metrics,
-            service(&tried),
-            service(&twin),
+            service(&shadow),
+            service(&enforcing),
             check,
         )
         .await;

@@ -12,7 +12,7 @@ use mainstay::status::Health;
 use tokio::time::sleep;
 use tower::{BoxError, service_fn};
 
-use crate::reader::{Reader, answer, send};
+use crate::reader::{Reader, respond, send};
 
 async fn next(stream: &mut Response<Body>) -> Bytes {
     let frame = stream.body_mut().frame().await.unwrap();
@@ -67,7 +67,7 @@ async fn stack_counts_nothing_before_a_page_shows_it() -> Result<(), BoxError> {
     let health = Health::new(&registry);
     let _probes: axum::Router = health.probes();
     let stack = Stack::client("payments").registry(&registry).build()?;
-    let client = stack.service(service_fn(answer));
+    let client = stack.service(service_fn(respond));
     send(&client, "/20/200", 10).await;
     assert!(!format!("{stack:?}").contains("Timing"));
     let reader = Reader::of(&health);

@@ -23,7 +23,7 @@ use crate::server::Server;
 const NAME: &str = "<b>orders</b>";
 
 #[tokio::test(start_paused = true)]
-async fn each_layer_has_a_row_that_tells_if_it_is_off() -> Result<(), BoxError> {
+async fn each_layer_has_a_row_that_shows_if_it_is_off() -> Result<(), BoxError> {
     let registry = Registry::new();
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
     let keys = ByMessageId::new(|id: &u32| Some(id.to_be_bytes()));

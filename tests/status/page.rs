@@ -102,7 +102,7 @@ async fn headers_forbid_caching_and_foreign_content() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn foreign_text_stays_text() {
+async fn untrusted_text_is_escaped() {
     let registry = Registry::new();
     let names = [
         "<script>alert(1)</script>",

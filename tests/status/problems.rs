@@ -10,7 +10,7 @@ use mainstay::status::Health;
 use tokio::time::sleep;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::reader::{Reader, answer, send};
+use crate::reader::{Reader, respond, send};
 
 const LIMIT: Duration = Duration::from_millis(800);
 
@@ -27,7 +27,7 @@ async fn open_circuit_is_shown_with_the_failure_behind_it() -> Result<(), BoxErr
     let reader = Reader::new(&registry);
     let _mail = Stack::client("mail").registry(&registry).build()?;
     let stack = Stack::client("payments").registry(&registry).build()?;
-    let client = stack.service(service_fn(answer));
+    let client = stack.service(service_fn(respond));
     send(&client, "/20/200", 30).await;
     assert_eq!(reader.problems().await, "");
     send(&client, "/20/503", 150).await;
@@ -54,7 +54,7 @@ async fn slow_dependency_is_shown_before_and_after_its_timeout() -> Result<(), B
     let client = stack
         .registry(&registry)
         .build()?
-        .service(service_fn(answer));
+        .service(service_fn(respond));
     send(&client, "/20/200", 30).await;
     let card = async || reader.words("<h3>", "<details").await;
     assert_has(&card().await, &["limit 800ms; attempts: p99 19 ms"]);
@@ -78,7 +78,7 @@ async fn rate_limit_that_rejects_most_calls_is_shown() -> Result<(), BoxError> {
     let server = stack
         .registry(&registry)
         .build()?
-        .service(service_fn(answer));
+        .service(service_fn(respond));
     sleep(Duration::from_secs(100)).await;
     send(&server, "/20/200", 45).await;
     let problem = "Failing for 45 s. Last minute: 90 % rate limited.";
@@ -93,7 +93,7 @@ async fn handler_that_returns_500_is_shown_until_it_recovers() -> Result<(), Box
     let registry = Registry::new();
     let reader = Reader::new(&registry);
     let stack = Stack::server("orders").registry(&registry).build()?;
-    let server = stack.service(service_fn(answer));
+    let server = stack.service(service_fn(respond));
     send(&server, "/20/404", 30).await;
     assert_eq!(reader.problems().await, "");
     send(&server, "/20/500", 30).await;
@@ -144,7 +144,7 @@ async fn refused_connection_is_shown() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rejected_settings_file_is_shown_until_it_is_mended() -> Result<(), BoxError> {
+async fn rejected_settings_file_is_shown_until_it_is_fixed() -> Result<(), BoxError> {
     let name = format!("status-{}.toml", std::process::id());
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(&name);
     let registry = Registry::new();
@@ -178,7 +178,7 @@ async fn failing_key_is_shown_among_busy_healthy_ones() -> Result<(), BoxError> 
     let reader = Reader::new(&registry);
     let make = |host| Stack::client(host).retry(1).without_breaker().build();
     let partners = PerKeyLayer::per_host("partners", make)?.registry(&registry);
-    let client = partners.layer(service_fn(answer));
+    let client = partners.layer(service_fn(respond));
     send(&client, "http://a/20/200", 40).await;
     send(&client, "http://b/20/502", 1).await;
     let problem =
@@ -195,7 +195,7 @@ async fn share_that_is_degraded_can_be_set() -> Result<(), BoxError> {
     let strict = Health::new(&registry).degraded_at(Ratio::percent(2)?);
     let readers = [Reader::new(&registry), Reader::of(&strict)];
     let stack = Stack::server("orders").registry(&registry).build()?;
-    let server = stack.service(service_fn(answer));
+    let server = stack.service(service_fn(respond));
     send(&server, "/20/200", 19).await;
     send(&server, "/20/500", 1).await;
     assert_eq!(readers[0].problems().await, "");

@@ -48,8 +48,9 @@ impl Reader {
         let part = page.split_once(from).map_or("", |(_, part)| part);
         let part = part.split(to).next().unwrap();
         let without = |text: &str, start: &str, end: &str| -> String {
-            let pieces = text.split(start);
-            let rest = pieces.map(|piece| piece.split_once(end).map_or(piece, |(_, rest)| rest));
+            let sections = text.split(start);
+            let rest =
+                sections.map(|section| section.split_once(end).map_or(section, |(_, rest)| rest));
             rest.collect()
         };
         without(&without(part, "<", ">"), " (since ", " UTC)")
@@ -63,7 +64,7 @@ impl Reader {
 }
 
 /// Responds after the milliseconds and with the status that the path names: `/20/500`.
-pub(crate) async fn answer<B>(request: Request<B>) -> Result<Response<Body>, Infallible> {
+pub(crate) async fn respond<B>(request: Request<B>) -> Result<Response<Body>, Infallible> {
     let (millis, status) = request.uri().path()[1..].split_once('/').unwrap();
     let (millis, status) = (millis.parse().unwrap(), status.parse().unwrap());
     drop(request);

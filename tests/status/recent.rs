@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Service, ServiceExt, service_fn};
 
-use crate::reader::{Reader, answer, send};
+use crate::reader::{Reader, respond, send};
 use crate::server::Server;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,10 +28,10 @@ fn assert_near(found: &Value, expected: f64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn figures_are_those_of_the_last_minute() -> Result<(), BoxError> {
+async fn stats_are_those_of_the_last_minute() -> Result<(), BoxError> {
     let registry = Registry::new();
     let stack = Stack::client("payments").registry(&registry).build()?;
-    let (reader, client) = (Reader::new(&registry), stack.service(service_fn(answer)));
+    let (reader, client) = (Reader::new(&registry), stack.service(service_fn(respond)));
     send(&client, "/900/200", 30).await;
     send(&client, "/20/200", 90).await;
     send(&client, "/90/200", 2).await;
@@ -109,11 +109,11 @@ async fn assert_counts<S: Service<Request<String>> + Clone>(registry: &Registry,
 }
 
 #[tokio::test(start_paused = true)]
-async fn stacks_without_their_outer_parts_count_the_same() -> Result<(), BoxError> {
+async fn stacks_without_their_outer_layers_count_the_same() -> Result<(), BoxError> {
     let registry = Registry::new();
     let client = || Stack::client("a").timeout(2 * SECOND).registry(&registry);
     let server = || Stack::server("a").timeout(2 * SECOND).registry(&registry);
-    let inner = service_fn(answer);
+    let inner = service_fn(respond);
     assert_counts(&registry, client().build()?.service(inner)).await;
     assert_counts(&registry, client().without_retry().build()?.service(inner)).await;
     assert_counts(&registry, server().build()?.service(inner)).await;
@@ -172,8 +172,8 @@ async fn callers_that_give_up_on_a_hung_service_are_a_problem() -> Result<(), Bo
 async fn default_stacks_fill_the_histogram_of_durations() -> Result<(), BoxError> {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _current = metrics::set_default_local_recorder(&recorder);
-    let client = Stack::client("a").build()?.service(service_fn(answer));
-    let server = Stack::server("b").build()?.service(service_fn(answer));
+    let client = Stack::client("a").build()?.service(service_fn(respond));
+    let server = Stack::server("b").build()?.service(service_fn(respond));
     send(&client, "/20/200", 3).await;
     send(&server, "/20/200", 3).await;
     let text = recorder.handle().render();

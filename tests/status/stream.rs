@@ -40,7 +40,7 @@ async fn event_has_the_new_state_on_one_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_are_limited_and_closed_ones_make_room() {
+async fn streams_are_limited_and_closed_ones_free_their_slots() {
     let server = Server::nested(&Health::new(&Registry::new())).await;
     for _ in 0..3 {
         let mut streams = Vec::new();
@@ -67,7 +67,7 @@ async fn streams_are_limited_and_closed_ones_make_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_that_vanished_make_room() {
+async fn readers_that_vanished_free_their_slots() {
     let server = Server::nested(&Health::new(&Registry::new())).await;
     let mut unread = Vec::new();
     for _ in 0..32 {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::reader::{Reader, answer, send};
+use crate::reader::{Reader, respond, send};
 
 const BOX: &str = r#"<p class="trial">"#;
 
@@ -30,7 +30,7 @@ async fn part(reader: &Reader, kind: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_has_the_share_that_a_trial_would_reject() -> Result<(), BoxError> {
+async fn page_has_the_share_that_a_dry_run_would_reject() -> Result<(), BoxError> {
     let registry = Registry::new();
     let reader = Reader::new(&registry);
     let config = RateConfig::from(Rate::per_day(97));
@@ -67,7 +67,7 @@ async fn page_has_the_share_that_a_trial_would_reject() -> Result<(), BoxError> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn circuit_in_trial_leaves_the_instance_ready() -> Result<(), BoxError> {
+async fn circuit_in_a_dry_run_leaves_the_instance_ready() -> Result<(), BoxError> {
     let registry = Registry::new();
     let breaker = BreakerConfig::default()
         .open_base(Duration::from_secs(600))
@@ -78,7 +78,7 @@ async fn circuit_in_trial_leaves_the_instance_ready() -> Result<(), BoxError> {
         .build()?;
     let health = Health::new(&registry).essential_circuit("payments");
     let reader = Reader::of(&health);
-    send(&stack.service(service_fn(answer)), "/20/503", 90).await;
+    send(&stack.service(service_fn(respond)), "/20/503", 90).await;
     assert_eq!(reader.get("/health/ready").await.status(), 200);
     let line = reader.words(BOX, "</p>").await;
     assert!(line.contains("would have rejected 100 %"), "{line}");
@@ -103,7 +103,7 @@ async fn circuit_in_trial_leaves_the_instance_ready() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trials_of_all_keys_add_up() -> Result<(), BoxError> {
+async fn dry_run_rejections_of_all_keys_add_up() -> Result<(), BoxError> {
     let registry = Registry::new();
     let reader = Reader::new(&registry);
     let keys = PerKeyLayer::per_host("hosts", |host| {
@@ -112,7 +112,7 @@ async fn trials_of_all_keys_add_up() -> Result<(), BoxError> {
             .build()
     })?
     .registry(&registry);
-    let client = keys.layer(service_fn(answer));
+    let client = keys.layer(service_fn(respond));
     let mut calls = Vec::new();
     for host in ["a", "a", "a", "b", "b"] {
         let request = Request::get(format!("http://{host}/1000/200")).body(String::new())?;

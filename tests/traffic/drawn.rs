@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
-use crate::generated::{Compared, FIRST_SEED, LOSS, compare, draw, run};
+use crate::generated::{Compared, FIRST_SEED, LOSS, compare, generate, run};
 use crate::is_thorough;
 
 /// A loss above this many percentage points needs a server that finishes abandoned work.
@@ -55,7 +55,7 @@ fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
 }
 
 #[test]
-fn recommended_client_rarely_loses_answers() {
+fn recommended_client_rarely_lowers_the_success_rate() {
     let compared = compare(&seeds(1), BARE, &[RECOMMENDED]);
     let report = assert_rarely_loses(&compared, 2);
     for each in compared {
@@ -75,29 +75,29 @@ fn with_part(part: Client) -> Vec<Compared> {
 }
 
 #[test]
-fn hedge_rarely_loses_answers() {
+fn hedge_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(HEDGE), 2);
 }
 
 /// It loses if the service rejects most calls at any load.
 #[test]
-fn throttle_rarely_loses_answers() {
+fn throttle_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(THROTTLE), 6);
 }
 
 #[test]
-fn quota_rarely_loses_answers() {
+fn quota_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(QUOTA), 2);
 }
 
 /// It loses for the same reason, and while its limit grows back after an incident.
 #[test]
-fn adaptive_limit_rarely_loses_answers() {
+fn adaptive_limit_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(ADAPTIVE), 12);
 }
 
 #[test]
 fn same_seed_gives_the_same_result() {
-    let traffic = draw(FIRST_SEED);
+    let traffic = generate(FIRST_SEED);
     assert_eq!(run(&traffic, 1, RECOMMENDED), run(&traffic, 1, RECOMMENDED));
 }

@@ -16,7 +16,7 @@ use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::lab::stacks::{LIMIT, RECOMMENDED, Stack};
 use crate::lab::{self, Remote, Request, Response};
-use crate::{FEWER_ANSWERS, named, one_in, table};
+use crate::{FEWER_SUCCESSES, named, one_in, table};
 
 /// Starts a stack with the settings and the random numbers of the lab's recommended client.
 macro_rules! seeded {
@@ -74,7 +74,7 @@ impl Middleware for Network {
             Ok(response) => Ok(response.into()),
             Err(error) => {
                 assert!(error.is::<io::Error>(), "{error}");
-                Err(CLOSED.refusal().into())
+                Err(CLOSED.connect_error().into())
             }
         }
     }
@@ -101,7 +101,7 @@ static CLOSED: LazyLock<ClosedPort> = LazyLock::new(|| {
 
 impl ClosedPort {
     /// Blocks, so that no virtual time passes.
-    fn refusal(&'static self) -> reqwest::Error {
+    fn connect_error(&'static self) -> reqwest::Error {
         let (done, result) = std::sync::mpsc::channel();
         let call = async move { done.send(self.client.get(&self.url).send().await) };
         self.runtime.spawn(call);
@@ -119,7 +119,7 @@ enum Failed {
 impl Failed {
     fn is_transient(&self) -> bool {
         match self {
-            Self::Status(response) => !lab::is_answer(response.status()),
+            Self::Status(response) => !lab::counts_as_success(response.status()),
             Self::Other(_) => true,
         }
     }
@@ -167,7 +167,7 @@ fn through_plain_service(remote: Remote, rng: Rng) -> Remote {
     let (remote, stack) = plain(remote, rng);
     let service = service_fn(move |request| function(remote.clone(), request));
     let service = service.map_result(|result| match result {
-        Err(Failed::Status(response)) if lab::is_answer(response.status()) => Ok(*response),
+        Err(Failed::Status(response)) if lab::counts_as_success(response.status()) => Ok(*response),
         other => other,
     });
     let service = stack.service(service);
@@ -180,29 +180,29 @@ fn through_plain_service(remote: Remote, rng: Rng) -> Remote {
 
 type Client = fn(Remote, Rng) -> Remote;
 
-fn assert_same_answers(service: Client, other: Client, picks: impl Fn(usize) -> bool) {
-    let situations = named(picks);
+fn assert_same_success_rate(service: Client, other: Client, picks: impl Fn(usize) -> bool) {
+    let scenarios = named(picks);
     let stacks = [service, other].map(|client| Stack {
         client,
         ..RECOMMENDED
     });
-    let runs = lab::run_all(&situations, &stacks);
+    let runs = lab::run_all(&scenarios, &stacks);
     let mut faults = String::new();
-    for (situation, reports) in situations.iter().zip(&runs) {
-        if (reports[0].answered() - reports[1].answered()).abs() > FEWER_ANSWERS {
-            writeln!(faults, "{}: other answers", situation.name).unwrap();
+    for (scenario, reports) in scenarios.iter().zip(&runs) {
+        if (reports[0].answered() - reports[1].answered()).abs() > FEWER_SUCCESSES {
+            writeln!(faults, "{}: other answers", scenario.name).unwrap();
         }
     }
-    println!("{}", table(&situations, &runs));
+    println!("{}", table(&scenarios, &runs));
     assert_eq!(faults, "");
 }
 
 #[test]
-fn middleware_answers_as_the_tower_service() {
-    assert_same_answers(RECOMMENDED.client, through_middleware, one_in(1, 19, 24));
+fn middleware_succeeds_as_often_as_the_tower_service() {
+    assert_same_success_rate(RECOMMENDED.client, through_middleware, one_in(1, 19, 24));
 }
 
 #[test]
-fn run_if_answers_as_the_tower_service() {
-    assert_same_answers(through_plain_service, through_run_if, one_in(1, 21, 24));
+fn run_if_succeeds_as_often_as_the_tower_service() {
+    assert_same_success_rate(through_plain_service, through_run_if, one_in(1, 21, 24));
 }

@@ -2,13 +2,13 @@
 
 use crate::drawn::seeds;
 use crate::generated::clients::{FALLBACK, RECOMMENDED};
-use crate::generated::{draw, run};
+use crate::generated::{generate, run};
 use crate::lab::in_parallel;
 
 #[test]
-fn fallback_answers_each_get_and_changes_no_request() {
+fn fallback_responds_to_each_get_and_changes_no_request() {
     let runs = in_parallel(&seeds(2), |&seed| {
-        let traffic = draw(seed);
+        let traffic = generate(seed);
         let [without, with] = [RECOMMENDED, FALLBACK].map(|client| run(&traffic, seed, client));
         assert_eq!(with.failed_gets, 0, "MAINSTAY_SEED={seed}");
         assert_eq!(with.requests, without.requests, "MAINSTAY_SEED={seed}");

@@ -5,14 +5,14 @@ use crate::generated::traffic::{Arrivals, Failure, Incident, Patience, Trouble};
 use crate::generated::{LOSS, Traffic, losses};
 
 #[track_caller]
-fn assert_keeps_answers_against(base: Client, client: Client, traffic: Traffic) {
+fn assert_keeps_success_rate_against(base: Client, client: Client, traffic: Traffic) {
     let loss = losses(&traffic, 0, base, &[client])[0];
     assert!(loss <= LOSS, "{loss:.1} points in {traffic:?}");
 }
 
 #[track_caller]
-fn assert_keeps_answers(traffic: Traffic) {
-    assert_keeps_answers_against(BARE, RECOMMENDED, traffic);
+fn assert_keeps_success_rate(traffic: Traffic) {
+    assert_keeps_success_rate_against(BARE, RECOMMENDED, traffic);
 }
 
 /// Calls take 30 s, and one in ten fails at once.
@@ -33,7 +33,7 @@ const fn outage(from: f64, lasts: f64) -> Incident {
 
 #[test]
 fn quick_failures_come_before_slow_successes() {
-    assert_keeps_answers(LANGUAGE_MODEL);
+    assert_keeps_success_rate(LANGUAGE_MODEL);
 }
 
 #[test]
@@ -42,22 +42,22 @@ fn quick_overloads_come_before_slow_successes() {
         failure: OVERLOAD,
         ..LANGUAGE_MODEL
     };
-    assert_keeps_answers_against(RECOMMENDED, THROTTLE, traffic);
+    assert_keeps_success_rate_against(RECOMMENDED, THROTTLE, traffic);
 }
 
 #[test]
-fn rare_calls_meet_overloads_by_bad_luck() {
+fn rare_calls_meet_overloads_by_chance() {
     let traffic = Traffic {
         failure: OVERLOAD,
         random_failures: 0.4,
         ..Traffic::steady(0.2, 0.02, 2500.0)
     };
-    assert_keeps_answers_against(RECOMMENDED, THROTTLE, traffic);
+    assert_keeps_success_rate_against(RECOMMENDED, THROTTLE, traffic);
 }
 
 #[test]
 fn slow_service_returns_after_an_outage() {
-    assert_keeps_answers(Traffic {
+    assert_keeps_success_rate(Traffic {
         arrivals: Arrivals::Steady(10.0),
         seconds: 150.0,
         incident: Some(outage(0.0, 50.0)),
@@ -66,9 +66,9 @@ fn slow_service_returns_after_an_outage() {
 }
 
 #[test]
-fn most_calls_fail_and_the_rest_is_answered() {
+fn most_calls_fail_and_the_rest_succeeds() {
     for random_failures in [0.83, 0.95] {
-        assert_keeps_answers(Traffic {
+        assert_keeps_success_rate(Traffic {
             random_failures,
             ..Traffic::steady(50.0, 0.02, 30.0)
         });
@@ -77,7 +77,7 @@ fn most_calls_fail_and_the_rest_is_answered() {
 
 #[test]
 fn burst_arrives_long_after_an_outage() {
-    assert_keeps_answers(Traffic {
+    assert_keeps_success_rate(Traffic {
         arrivals: Arrivals::Bursts {
             calls: 100,
             every: 15.0,
@@ -97,13 +97,13 @@ fn burst_of_slow_calls_arrives_long_after_quick_failures() {
             ..Traffic::steady(0.0, 3.0, 2.0 * every)
         };
         traffic.failure.takes = 0.0;
-        assert_keeps_answers(traffic);
+        assert_keeps_success_rate(traffic);
     }
 }
 
 #[test]
 fn retry_after_outlasts_the_outage() {
-    assert_keeps_answers(Traffic {
+    assert_keeps_success_rate(Traffic {
         failure: Failure {
             retry_after: Some(30),
             ..OVERLOAD
@@ -115,7 +115,7 @@ fn retry_after_outlasts_the_outage() {
 
 #[test]
 fn most_callers_leave_a_slow_service_from_the_start() {
-    assert_keeps_answers(Traffic {
+    assert_keeps_success_rate(Traffic {
         patience: Patience::Leave {
             share: 0.9,
             after: 1.0,
@@ -125,9 +125,9 @@ fn most_callers_leave_a_slow_service_from_the_start() {
 }
 
 #[test]
-fn job_meets_a_restart() {
-    assert_keeps_answers(Traffic {
-        arrivals: Arrivals::Job {
+fn batch_meets_a_restart() {
+    assert_keeps_success_rate(Traffic {
+        arrivals: Arrivals::Batch {
             workers: 16,
             items: 1000,
         },
@@ -143,7 +143,7 @@ fn job_meets_a_restart() {
 
 #[test]
 fn burst_of_thousands_meets_a_healthy_service() {
-    assert_keeps_answers(Traffic {
+    assert_keeps_success_rate(Traffic {
         arrivals: Arrivals::Bursts {
             calls: 2000,
             every: 10.0,

@@ -22,11 +22,11 @@ mod outages;
 use std::fmt::Write as _;
 
 use lab::stacks::{self, Stack};
-use lab::{Report, Situation};
+use lab::{Report, Scenario};
 
 /// Limits for the recommended stack, compared with the timeout: percentage points of answered
 /// calls, a factor of load, and seconds until recovery.
-const FEWER_ANSWERS: f64 = 1.0;
+const FEWER_SUCCESSES: f64 = 1.0;
 const MORE_LOAD: f64 = 1.2;
 const LATER_RECOVERY: u32 = 3;
 
@@ -36,18 +36,18 @@ fn is_thorough() -> bool {
 
 /// Returns the retries that the clients' budgets allow if there are few calls: two a second, and a
 /// reserve of a hundred.
-fn budget_floor(situation: &Situation) -> f64 {
-    let callers = situation.callers;
+fn budget_floor(scenario: &Scenario) -> f64 {
+    let callers = scenario.callers;
     f64::from(callers.clients) * (2.0 * f64::from(callers.seconds) + 100.0)
 }
 
 /// Returns the rules that the recommended stack breaks in one situation.
-fn broken_rules(situation: &Situation, bare: &Report, ours: &Report) -> Vec<&'static str> {
+fn broken_rules(scenario: &Scenario, bare: &Report, ours: &Report) -> Vec<&'static str> {
     let mut broken = Vec::new();
-    if ours.answered() < bare.answered() - FEWER_ANSWERS {
+    if ours.answered() < bare.answered() - FEWER_SUCCESSES {
         broken.push("fewer answers");
     }
-    if f64::from(ours.requests) > MORE_LOAD * f64::from(bare.requests) + budget_floor(situation) {
+    if f64::from(ours.requests) > MORE_LOAD * f64::from(bare.requests) + budget_floor(scenario) {
         broken.push("more load");
     }
     if ours.recovery() > bare.recovery().map(|seconds| seconds + LATER_RECOVERY) {
@@ -57,12 +57,12 @@ fn broken_rules(situation: &Situation, bare: &Report, ours: &Report) -> Vec<&'st
 }
 
 /// Formats the reports: one line for each situation, and a value of each stack for each measure.
-fn table(situations: &[Situation], runs: &[Vec<Report>]) -> String {
+fn table(scenarios: &[Scenario], runs: &[Vec<Report>]) -> String {
     let mut table = format!(
         "{:62}| answered, % | p50, ms | p99, ms | load | recovery, s\n",
         "situation"
     );
-    for (situation, reports) in situations.iter().zip(runs) {
+    for (scenario, reports) in scenarios.iter().zip(runs) {
         let cells = |cell: &dyn Fn(&Report) -> String| {
             let cells: Vec<_> = reports.iter().map(cell).collect();
             cells.join(" ")
@@ -73,7 +73,7 @@ fn table(situations: &[Situation], runs: &[Vec<Report>]) -> String {
         let _ = writeln!(
             table,
             "{:62}| {} | {} | {} | {} | {}",
-            situation.name,
+            scenario.name,
             cells(&|report| format!("{:5.1}", report.answered())),
             latency(50),
             latency(99),
@@ -97,7 +97,7 @@ fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
 }
 
 /// Returns the situations that `picks` selects by their number, unless the environment names some.
-fn named(picks: impl Fn(usize) -> bool) -> Vec<Situation> {
+fn named(picks: impl Fn(usize) -> bool) -> Vec<Scenario> {
     let only = std::env::var("MAINSTAY_TRAFFIC").ok();
     lab::all()
         .into_iter()
@@ -106,23 +106,23 @@ fn named(picks: impl Fn(usize) -> bool) -> Vec<Situation> {
             Some(only) => each.name.contains(only),
             None => picks(*number),
         })
-        .map(|(_, situation)| situation)
+        .map(|(_, scenario)| scenario)
         .collect()
 }
 
 fn compare_by(stacks: &[Stack], picks: impl Fn(usize) -> bool, applies: fn(&&str) -> bool) {
-    let situations = named(picks);
-    let runs = lab::run_all(&situations, stacks);
-    let mut table = table(&situations, &runs);
+    let scenarios = named(picks);
+    let runs = lab::run_all(&scenarios, stacks);
+    let mut table = table(&scenarios, &runs);
     let mut faults = 0;
-    for (situation, reports) in situations.iter().zip(&runs) {
+    for (scenario, reports) in scenarios.iter().zip(&runs) {
         for (stack, ours) in reports.iter().enumerate().skip(1) {
-            for rule in broken_rules(situation, &reports[0], ours)
+            for rule in broken_rules(scenario, &reports[0], ours)
                 .into_iter()
                 .filter(applies)
             {
                 faults += 1;
-                writeln!(table, "{}, stack {stack}: {rule}", situation.name).unwrap();
+                writeln!(table, "{}, stack {stack}: {rule}", scenario.name).unwrap();
             }
         }
     }
@@ -148,25 +148,25 @@ fn critical_preset_is_never_worse_than_a_timeout() {
 
 /// This preset spends load and time to get its answers.
 #[test]
-fn batch_preset_never_answers_less_than_a_timeout() {
+fn batch_preset_never_has_fewer_successes_than_a_timeout() {
     compare_by(&stacks::BATCH, one_in(3, 23, 9), |rule| {
         *rule == "fewer answers"
     });
 }
 
 #[test]
-fn shedding_answers_critical_calls_at_twice_the_capacity() {
+fn shedding_serves_critical_calls_at_twice_the_capacity() {
     let seconds = if is_thorough() { 60 } else { 10 };
-    let situations = lab::at_a_limit().map(|each| each.seconds(seconds));
-    let runs = lab::run_all(&situations, &stacks::SHEDDING);
-    let table = table(&situations, &runs);
+    let scenarios = lab::at_a_limit().map(|each| each.seconds(seconds));
+    let runs = lab::run_all(&scenarios, &stacks::SHEDDING);
+    let table = table(&scenarios, &runs);
     println!("{table}");
     let [[_, overloaded], [without, healthy]] = [&runs[0][..], &runs[1][..]] else {
         unreachable!("two stacks ran")
     };
     assert!(overloaded.answered() >= 99.0, "\n{table}");
     assert!(
-        healthy.answered() >= without.answered() - FEWER_ANSWERS,
+        healthy.answered() >= without.answered() - FEWER_SUCCESSES,
         "\n{table}"
     );
 }
@@ -181,11 +181,11 @@ fn rate_limited_service_is_never_worse_than_without_the_limit() {
 
 #[test]
 fn same_traffic_gives_the_same_report() {
-    let situations = lab::all();
-    let situation = situations
+    let scenarios = lab::all();
+    let scenario = scenarios
         .iter()
         .find(|each| each.name.starts_with("sheds 20 %"))
         .unwrap();
-    let run = || lab::run(situation, stacks::RECOMMENDED);
+    let run = || lab::run(scenario, stacks::RECOMMENDED);
     assert_eq!(run(), run());
 }

@@ -12,8 +12,8 @@ use mainstay::throttle::ThrottleConfig;
 use tower::{Layer, ServiceExt};
 
 use crate::lab::stacks::{RECOMMENDED, Stack};
-use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Situation, ms};
-use crate::{FEWER_ANSWERS, LATER_RECOVERY, compare, one_in, table};
+use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Scenario, ms};
+use crate::{FEWER_SUCCESSES, LATER_RECOVERY, compare, one_in, table};
 
 macro_rules! with {
     ($part:expr) => {
@@ -56,14 +56,14 @@ fn client(remote: Remote, rng: Rng, part: PartConfig) -> Remote {
 }
 
 /// Prints and returns the reports of a situation, without and with a part.
-fn without_and_with(situation: Situation, stack: Stack) -> [Report; 2] {
-    let reports = [RECOMMENDED, stack].map(|stack| lab::run(&situation, stack));
-    println!("{}", table(&[situation], &[reports.to_vec()]));
+fn without_and_with(scenario: Scenario, stack: Stack) -> [Report; 2] {
+    let reports = [RECOMMENDED, stack].map(|stack| lab::run(&scenario, stack));
+    println!("{}", table(&[scenario], &[reports.to_vec()]));
     reports
 }
 
 #[test]
-fn optional_parts_are_never_worse_than_without_them() {
+fn optional_layers_are_never_worse_than_without_them() {
     compare(
         &[RECOMMENDED, HEDGE, THROTTLE, QUOTA, ADAPTIVE],
         one_in(1, 22, 51),
@@ -72,7 +72,7 @@ fn optional_parts_are_never_worse_than_without_them() {
 
 #[test]
 fn hedge_halves_p99_for_at_most_five_percent_more_load() {
-    let tail = Situation::new("5 % of requests are slow", 1, 200.0)
+    let tail = Scenario::new("5 % of requests are slow", 1, 200.0)
         .service(|request| Reply::ok().takes(ms(if request.sample < 0.05 { 200 } else { 10 })));
     let [without, with] = without_and_with(tail, HEDGE);
     assert!(2 * with.latency(99) <= without.latency(99));
@@ -92,8 +92,8 @@ fn hedge_and_quota_keep_p99_near_a_rate_limit() {
 
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
-fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
-    let flood = Situation::new("sheds what is above 40 a second, offered 200", 4, 200.0);
+fn throttle_sends_twice_the_capacity_and_loses_no_successes() {
+    let flood = Scenario::new("sheds what is above 40 a second, offered 200", 4, 200.0);
     let flood = flood.service(|request| match request.in_second {
         ..40 => Reply::ok(),
         _ => Reply::status(503).takes(ms(1)),
@@ -105,7 +105,7 @@ fn throttle_sends_twice_the_capacity_and_loses_no_answers() {
 
 #[test]
 fn throttle_ends_soon_after_a_long_overload() {
-    let long = Situation::new("sheds 85 % for a minute", 4, 80.0).seconds(90);
+    let long = Scenario::new("sheds 85 % for a minute", 4, 80.0).seconds(90);
     let long = long
         .outage_ends(60)
         .service(|request| match (request.at, request.sample) {
@@ -118,7 +118,7 @@ fn throttle_ends_soon_after_a_long_overload() {
 
 #[test]
 fn quota_uses_a_known_limit_without_excess_requests() {
-    let limited = Situation::new("known limit of 100 a second, offered 150", 1, 150.0);
+    let limited = Scenario::new("known limit of 100 a second, offered 150", 1, 150.0);
     let limited = limited.service(|request| match request.in_second {
         ..100 => Reply::ok(),
         _ => Reply::status(429).retry_after(1).takes(ms(1)),
@@ -144,42 +144,42 @@ const fn reported_bucket(request: &ReceivedRequest<'_>, takes: u64) -> Reply {
 }
 
 #[track_caller]
-fn assert_keeps_answers(situation: Situation, stack: Stack) {
-    let [without, with] = without_and_with(situation, stack);
-    assert!(with.answered() >= without.answered() - FEWER_ANSWERS);
+fn assert_keeps_success_rate(scenario: Scenario, stack: Stack) {
+    let [without, with] = without_and_with(scenario, stack);
+    assert!(with.answered() >= without.answered() - FEWER_SUCCESSES);
 }
 
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_leaves_calls_time_to_run_after_a_backlog() {
-    let slow = Situation::new("known limit, offered 150, calls of 200 ms", 1, 150.0);
+    let slow = Scenario::new("known limit, offered 150, calls of 200 ms", 1, 150.0);
     let slow = slow.service(|request| bucket(request, 100, 200));
-    assert_keeps_answers(slow, with!(QuotaConfig::from(Rate::per_second(100))));
+    assert_keeps_success_rate(slow, with!(QuotaConfig::from(Rate::per_second(100))));
 }
 
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
-fn quota_keeps_the_answers_of_a_small_bucket() {
+fn quota_keeps_the_success_rate_with_a_small_bucket() {
     for small in [
-        Situation::new("bucket of 10, offered 90", 1, 90.0),
-        Situation::new("bucket of 10, offered 90 by four clients", 4, 90.0),
-        Situation::new("bucket of 10, offered 150", 1, 150.0),
+        Scenario::new("bucket of 10, offered 90", 1, 90.0),
+        Scenario::new("bucket of 10, offered 90 by four clients", 4, 90.0),
+        Scenario::new("bucket of 10, offered 150", 1, 150.0),
     ] {
-        assert_keeps_answers(small.service(|request| bucket(request, 10, 20)), QUOTA);
-        assert_keeps_answers(small.service(|request| reported_bucket(request, 20)), QUOTA);
+        assert_keeps_success_rate(small.service(|request| bucket(request, 10, 20)), QUOTA);
+        assert_keeps_success_rate(small.service(|request| reported_bucket(request, 20)), QUOTA);
     }
 }
 
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_soon_learns_that_waits_are_too_long() {
-    for situation in [
-        Situation::new("bucket of 10, always asks for 2 s", 1, 90.0)
+    for scenario in [
+        Scenario::new("bucket of 10, always asks for 2 s", 1, 90.0)
             .service(|request| bucket(request, 10, 20).retry_after(2)),
-        Situation::new("reported bucket of 10, calls of 200 ms", 1, 90.0)
+        Scenario::new("reported bucket of 10, calls of 200 ms", 1, 90.0)
             .service(|request| reported_bucket(request, 200)),
     ] {
-        let [_, with] = without_and_with(situation.outage_ends(0), QUOTA);
+        let [_, with] = without_and_with(scenario.outage_ends(0), QUOTA);
         assert!(with.recovery() <= Some(15));
     }
 }
@@ -187,7 +187,7 @@ fn quota_soon_learns_that_waits_are_too_long() {
 #[test]
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn quota_rarely_tests_a_fixed_window_of_one_second() {
-    let fixed = Situation::new("reported window of 10 a second, offered 15", 1, 15.0);
+    let fixed = Scenario::new("reported window of 10 a second, offered 15", 1, 15.0);
     let fixed = fixed
         .seconds(1200)
         .service(|request| match request.in_second {
@@ -204,7 +204,7 @@ fn quota_rarely_tests_a_fixed_window_of_one_second() {
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn adaptive_limits_of_four_clients_keep_p99_low() {
     let server = |name, rate| {
-        Situation::new(name, 4, rate)
+        Scenario::new(name, 4, rate)
             .seconds(180)
             .workers(10)
             .service(|_| Reply::ok().takes(ms(50)))
@@ -215,7 +215,7 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
     // The result depends much on the seed, so one run would pass or fail by chance.
     let mut p99s = Vec::new();
     for seed in 0..12 {
-        let with = lab::run(&Situation { seed, ..overload() }, ADAPTIVE);
+        let with = lab::run(&Scenario { seed, ..overload() }, ADAPTIVE);
         assert!(with.answered() >= 0.9 * 50.0, "seed {seed}");
         p99s.push(with.latency(99));
     }
@@ -233,7 +233,7 @@ fn adaptive_limits_of_four_clients_keep_p99_low() {
 #[ignore = "slow: `.ci/run simulations` runs it"]
 fn adaptive_limit_keeps_p99_low_at_twice_the_capacity() {
     let server = |name, rate| {
-        Situation::new(name, 1, rate)
+        Scenario::new(name, 1, rate)
             .workers(10)
             .service(|_| Reply::ok().takes(ms(50)))
     };

@@ -27,10 +27,10 @@ const LEAVE: Patience = Patience::Leave {
 
 #[track_caller]
 fn assert_spares(traffic: Traffic, requests_max: u32) {
-    let tally = run(&traffic, 0, RECOMMENDED);
-    println!("{tally:?}");
-    assert!(tally.requests_in_trouble <= requests_max, "{tally:?}");
-    assert!(tally.last_unanswered <= ENDS + 0.6, "{tally:?}");
+    let counts = run(&traffic, 0, RECOMMENDED);
+    println!("{counts:?}");
+    assert!(counts.requests_in_trouble <= requests_max, "{counts:?}");
+    assert!(counts.last_unanswered <= ENDS + 0.6, "{counts:?}");
 }
 
 #[test]

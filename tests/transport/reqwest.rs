@@ -155,7 +155,7 @@ async fn recorded_upload_is_sent_again() {
 }
 
 #[tokio::test]
-async fn response_keeps_the_url_that_answered() {
+async fn response_keeps_the_url_that_responded() {
     let app = Router::new().route("/old", post_to(async || Redirect::to("/new")));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

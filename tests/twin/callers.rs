@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::Client;
-use crate::dice::Dice;
+use crate::dice::SplitMix;
 use crate::service::{Request, WATCH_PATH};
 use crate::{seconds, wait};
 
@@ -16,7 +16,7 @@ const REOPEN: f64 = 15.0;
 
 /// The calls that one caller makes together.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Page {
+pub(crate) struct Burst {
     pub(crate) calls: u32,
     /// The time between the starts of two calls.
     pub(crate) gap: f64,
@@ -26,11 +26,11 @@ pub(crate) struct Page {
 
 /// The usual calls of a client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Habit {
+pub(crate) struct CallPattern {
     /// The mean time between two single calls.
     pub(crate) gap: f64,
     /// A page, and the time between two of them.
-    pub(crate) pages: Option<(Page, f64)>,
+    pub(crate) bursts: Option<(Burst, f64)>,
 }
 
 /// Makes the calls of one client. Dropping it drops the calls that still run.
@@ -38,26 +38,26 @@ pub(crate) struct Callers {
     client: Client,
     /// The share of the calls that are not safe to send twice.
     posts: f64,
-    dice: Dice,
+    rng: SplitMix,
     /// The chances to open a watch again are counted from here.
     origin: Arc<Mutex<Instant>>,
     running: JoinSet<()>,
 }
 
 impl Callers {
-    pub(crate) fn new(client: Client, posts: f64, luck: u64) -> Self {
+    pub(crate) fn new(client: Client, posts: f64, run_seed: u64) -> Self {
         Self {
             client,
             posts,
-            dice: Dice::of([luck, 1, 1]),
+            rng: SplitMix::of([run_seed, 1, 1]),
             origin: Arc::new(Mutex::new(Instant::now())),
             running: JoinSet::new(),
         }
     }
 
     /// Starts the draws and the pace of watches again, so that two clients get the same calls.
-    pub(crate) fn set_luck(&mut self, luck: u64) {
-        self.dice = Dice::of([luck, 1, 2]);
+    pub(crate) fn reseed(&mut self, run_seed: u64) {
+        self.rng = SplitMix::of([run_seed, 1, 2]);
         *self.origin.lock().unwrap() = Instant::now();
     }
 
@@ -77,43 +77,43 @@ impl Callers {
     }
 
     /// Returns the calls of a page as one future. Its result is the percentage of answers.
-    pub(crate) fn page(&mut self, page: Page) -> impl Future<Output = f64> + use<> {
-        let calls: Vec<_> = (0..page.calls)
+    pub(crate) fn burst(&mut self, burst: Burst) -> impl Future<Output = f64> + use<> {
+        let calls: Vec<_> = (0..burst.calls)
             .map(|number| {
                 let (client, request) = (Arc::clone(&self.client), self.request());
                 async move {
-                    wait(page.gap * f64::from(number)).await;
+                    wait(burst.gap * f64::from(number)).await;
                     u32::from(client(request).await)
                 }
             })
             .collect();
         async move {
-            let patience = seconds(page.leaves_after.unwrap_or(1e6));
-            let answers = timeout(patience, join_all(calls)).await.unwrap_or_default();
-            100.0 * f64::from(answers.iter().sum::<u32>()) / f64::from(page.calls)
+            let patience = seconds(burst.leaves_after.unwrap_or(1e6));
+            let successes = timeout(patience, join_all(calls)).await.unwrap_or_default();
+            100.0 * f64::from(successes.iter().sum::<u32>()) / f64::from(burst.calls)
         }
     }
 
     /// Starts a page, and does not wait for it.
-    pub(crate) fn start(&mut self, page: Page) {
-        let page = self.page(page);
+    pub(crate) fn start(&mut self, burst: Burst) {
+        let burst = self.burst(burst);
         self.running.spawn(async move {
-            page.await;
+            burst.await;
         });
     }
 
     /// Makes the usual calls for this time. Some may still run afterwards.
-    pub(crate) async fn follow(&mut self, habit: Habit, time: f64) {
+    pub(crate) async fn make_usual_calls(&mut self, pattern: CallPattern, time: f64) {
         let began = Instant::now();
-        let mut next_call = self.dice.exponential(habit.gap);
-        let mut next_page = match habit.pages {
-            Some((_, every)) => self.dice.uniform(0.0, every),
+        let mut next_call = self.rng.exponential(pattern.gap);
+        let mut next_page = match pattern.bursts {
+            Some((_, every)) => self.rng.uniform(0.0, every),
             None => f64::MAX,
         };
         while next_call.min(next_page) < time {
             sleep_until(began + seconds(next_call.min(next_page))).await;
-            if let Some((page, every)) = habit.pages.filter(|_| next_page < next_call) {
-                self.start(page);
+            if let Some((burst, every)) = pattern.bursts.filter(|_| next_page < next_call) {
+                self.start(burst);
                 next_page += every;
             } else {
                 let request = self.request();
@@ -121,7 +121,7 @@ impl Callers {
                 self.running.spawn(async move {
                     call.await;
                 });
-                next_call += self.dice.exponential(habit.gap);
+                next_call += self.rng.exponential(pattern.gap);
             }
         }
         sleep_until(began + seconds(time)).await;
@@ -131,12 +131,12 @@ impl Callers {
     }
 
     fn request(&mut self) -> Request {
-        let method = if self.dice.chance(self.posts) {
+        let method = if self.rng.chance(self.posts) {
             "POST"
         } else {
             "GET"
         };
-        let url = format!("http://peer/{}", self.dice.bits() % 200);
+        let url = format!("http://peer/{}", self.rng.bits() % 200);
         let request = http::Request::builder().method(method).uri(url);
         request.body(String::new()).unwrap()
     }

@@ -4,9 +4,9 @@
 
 use mainstay::balance::Endpoint;
 
-use crate::callers::{Callers, Page};
+use crate::callers::{Burst, Callers};
 use crate::client::{Circuit, Retries, Settings, balancer};
-use crate::dice::{Dice, count};
+use crate::dice::{SplitMix, count};
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, seeds, wait};
 
@@ -14,7 +14,7 @@ use crate::{Compared, assert_never_loses, seeds, wait};
 const CALLS: u32 = 500;
 
 #[derive(Debug)]
-struct Story {
+struct Scenario {
     replicas: u32,
     shape: Shape,
     posts: f64,
@@ -27,37 +27,37 @@ struct Story {
     replaces_every: Option<f64>,
     /// The time without calls before the page.
     idle: f64,
-    page: Page,
+    burst: Burst,
 }
 
-fn draw(seed: u64) -> Story {
-    let dice = &mut Dice::of([seed, 0, 3]);
-    let replicas = dice.pick([2, 3, 5, 10]);
+fn generate(seed: u64) -> Scenario {
+    let rng = &mut SplitMix::of([seed, 0, 3]);
+    let replicas = rng.pick([2, 3, 5, 10]);
     let shape = Shape {
-        takes: dice.magnitude(0.1, 1.0),
-        workers: dice.pick([4, 8]),
-        has_queue: dice.chance(0.5),
+        takes: rng.magnitude(0.1, 1.0),
+        workers: rng.pick([4, 8]),
+        has_queue: rng.chance(0.5),
     };
-    let in_flight = f64::from(replicas * shape.workers) * dice.uniform(0.2, 0.8);
-    let (calls, gap) = if dice.chance(0.25) {
+    let in_flight = f64::from(replicas * shape.workers) * rng.uniform(0.2, 0.8);
+    let (calls, gap) = if rng.chance(0.25) {
         (count(in_flight), 0.0)
     } else {
         (CALLS, shape.takes / in_flight)
     };
-    let idle = dice.pick([0.0, 8.0]);
+    let idle = rng.pick([0.0, 8.0]);
     let length = idle + f64::from(calls) * gap;
-    let portion = dice.uniform(0.1, 1.1);
-    let wrong = (0..u64::BITS).map(|bit| u64::from(dice.chance(portion)) << bit);
-    Story {
+    let portion = rng.uniform(0.1, 1.1);
+    let wrong = (0..u64::BITS).map(|bit| u64::from(rng.chance(portion)) << bit);
+    Scenario {
         replicas,
         shape,
         wrong: wrong.sum(),
-        wrong_from: dice.pick([0.0, 0.2]) * length,
-        posts: dice.pick([0.0, 1.0]),
-        status: dice.pick([Some(500), Some(404), None]),
-        replaces_every: dice.chance(0.4).then(|| dice.magnitude(1.5, 10.0)),
+        wrong_from: rng.pick([0.0, 0.2]) * length,
+        posts: rng.pick([0.0, 1.0]),
+        status: rng.pick([Some(500), Some(404), None]),
+        replaces_every: rng.chance(0.4).then(|| rng.magnitude(1.5, 10.0)),
         idle,
-        page: Page {
+        burst: Burst {
             calls,
             gap,
             leaves_after: None,
@@ -65,13 +65,13 @@ fn draw(seed: u64) -> Story {
     }
 }
 
-impl Compared for Story {
-    async fn answers(&self, is_twin: bool, luck: u64) -> f64 {
-        let service = Service::new(self.shape, luck);
+impl Compared for Scenario {
+    async fn success_rate(&self, is_baseline: bool, run_seed: u64) -> f64 {
+        let service = Service::new(self.shape, run_seed);
         let endpoint = |number: u32| Endpoint::new(number.to_string(), service.replica(number));
         let all: Vec<_> = (0..u64::BITS).map(endpoint).collect();
         let size = self.replicas as usize;
-        let pool = balancer(all[..size].to_vec(), !is_twin, luck);
+        let pool = balancer(all[..size].to_vec(), !is_baseline, run_seed);
         let settings = Settings {
             timeout: 10.0 * self.shape.takes,
             deadline: 30.0 * self.shape.takes,
@@ -79,7 +79,7 @@ impl Compared for Story {
             retries: Retries::Windowed,
             parts: [None; 2],
         };
-        let client = settings.client(Replica::new(pool.clone()), luck);
+        let client = settings.client(Replica::new(pool.clone()), run_seed);
         let fault = Fault {
             trouble: Trouble::WrongCheck(self.status),
             replicas: self.wrong,
@@ -98,12 +98,12 @@ impl Compared for Story {
             }
         });
         wait(self.idle).await;
-        let mut callers = Callers::new(client, self.posts, luck);
-        callers.page(self.page).await
+        let mut callers = Callers::new(client, self.posts, run_seed);
+        callers.burst(self.burst).await
     }
 }
 
 #[test]
 fn wrong_checks_lose_no_calls() {
-    assert_never_loses(seeds(6), &[], draw);
+    assert_never_loses(seeds(6), &[], generate);
 }

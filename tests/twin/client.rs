@@ -53,7 +53,7 @@ pub(crate) enum Circuit {
 pub(crate) enum Retries {
     Windowed,
     Concurrent,
-    Job,
+    Batch,
 }
 
 /// An optional layer.
@@ -79,7 +79,7 @@ impl Circuit {
     ];
 
     /// Returns the seconds that these settings add to the healthy minute.
-    pub(crate) const fn asks_for(self) -> f64 {
+    pub(crate) const fn extra_recovery_time(self) -> f64 {
         match self {
             Self::SeveralProbes => 8.0,
             Self::Ramp => 10.0,
@@ -91,7 +91,7 @@ impl Circuit {
     fn config(self) -> BreakerConfig {
         let default = BreakerConfig::default();
         let half = Ratio::percent(50).unwrap();
-        let asked = seconds(self.asks_for());
+        let asked = seconds(self.extra_recovery_time());
         let custom = match self {
             Self::Default => return default,
             Self::Ratio => default.failure_ratio(half),
@@ -115,13 +115,13 @@ impl Settings {
     }
 
     /// Builds the stack. It has every layer, and those that the settings lack are off.
-    pub(crate) fn client(&self, transport: Replica, luck: u64) -> Client {
-        let stack = if self.retries == Retries::Job {
+    pub(crate) fn client(&self, transport: Replica, run_seed: u64) -> Client {
+        let stack = if self.retries == Retries::Batch {
             Stack::preset(Preset::Batch, "peer")
         } else {
             Stack::client("peer").deadline(seconds(self.deadline))
         };
-        let rng = Rng::seeded(luck);
+        let rng = Rng::seeded(run_seed);
         let quota = QuotaConfig::from(Rate::per_second(20)).enabled(self.has(Part::Quota));
         let cache = CacheConfig::default()
             .ttl(seconds(1.0))
@@ -138,7 +138,7 @@ impl Settings {
             .map_breaker(|breaker| breaker.rng(rng.clone()))
             .map_retry(|retry| retry.rng(rng.clone()))
             .map_retry(|retry| match self.retries {
-                Retries::Windowed | Retries::Job => retry,
+                Retries::Windowed | Retries::Batch => retry,
                 Retries::Concurrent => retry.budget(ConcurrencyBudget::default()),
             });
         let service = stack.build().unwrap().service(transport);
@@ -160,10 +160,10 @@ impl Settings {
 pub(crate) fn balancer(
     endpoints: Vec<Endpoint<Replica>>,
     has_checks: bool,
-    luck: u64,
+    run_seed: u64,
 ) -> Balance<Replica, ByStatus> {
     let pool = Balance::http("peer", endpoints, BalanceConfig::default()).unwrap();
-    let pool = pool.rng(Rng::seeded(luck));
+    let pool = pool.rng(Rng::seeded(run_seed));
     if !has_checks {
         return pool;
     }

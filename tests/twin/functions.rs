@@ -45,7 +45,7 @@ async fn retry_gets_the_connection_that_the_last_error_held() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_starts_at_full_speed_a_minute_after_an_outage() {
+async fn batch_starts_at_full_speed_a_minute_after_an_outage() {
     let config = RetryConfig::from(3).max_waiting(100).jitter(Jitter::None);
     let stack = Stack::plain_client("db").retry(config).without_breaker();
     let stack: FunctionStack = stack.build().unwrap().into();

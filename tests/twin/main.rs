@@ -54,39 +54,40 @@ trait Compared: Debug {
     /// A client loses if it answers this many percentage points fewer calls than its twin.
     const LOSS: f64 = 2.0;
 
-    /// Returns the percentage of answers. `luck` decides when calls arrive, and which fail.
-    async fn answers(&self, is_twin: bool, luck: u64) -> f64;
+    /// Returns the percentage of answers. `run_seed` decides when calls arrive, and which fail.
+    async fn success_rate(&self, is_baseline: bool, run_seed: u64) -> f64;
 
     /// Returns the percentage points that the client answers less than its twin.
-    fn loss(&self, luck: u64) -> f64 {
-        in_virtual_time(self.answers(true, luck)) - in_virtual_time(self.answers(false, luck))
+    fn loss(&self, run_seed: u64) -> f64 {
+        in_virtual_time(self.success_rate(true, run_seed))
+            - in_virtual_time(self.success_rate(false, run_seed))
     }
 
     /// Returns the loss, if it is too high and no bad luck.
     fn confirmed_loss(&self, seed: u64) -> Option<f64> {
-        let luck = |run: u32| seed << 8 | u64::from(run);
-        let own = in_virtual_time(self.answers(false, luck(0)));
+        let run_seed = |run: u32| seed << 8 | u64::from(run);
+        let own = in_virtual_time(self.success_rate(false, run_seed(0)));
         if own >= 100.0 - Self::LOSS
-            || in_virtual_time(self.answers(true, luck(0))) - own <= Self::LOSS
+            || in_virtual_time(self.success_rate(true, run_seed(0))) - own <= Self::LOSS
         {
             return None;
         }
-        let sum: f64 = (1..=FURTHER_RUNS).map(|run| self.loss(luck(run))).sum();
+        let sum: f64 = (1..=FURTHER_RUNS).map(|run| self.loss(run_seed(run))).sum();
         Some(sum / f64::from(FURTHER_RUNS)).filter(|mean| *mean > Self::LOSS)
     }
 }
 
 /// Fails unless the stories with a loss are exactly the `known` ones among these seeds.
-fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], draw: fn(u64) -> S) {
+fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], generate: fn(u64) -> S) {
     let mut report = String::new();
     let mut losses = Vec::new();
     for seed in seeds.clone() {
-        let story = draw(seed);
-        if let Some(loss) = story.confirmed_loss(seed) {
+        let scenario = generate(seed);
+        if let Some(loss) = scenario.confirmed_loss(seed) {
             losses.push(seed);
             writeln!(
                 report,
-                "MAINSTAY_SEED={seed}: {loss:.1} points in {story:.3?}"
+                "MAINSTAY_SEED={seed}: {loss:.1} points in {scenario:.3?}"
             )
             .unwrap();
         }
@@ -97,12 +98,12 @@ fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], draw: fn(u6
     assert_eq!(losses, known, "a loss is new or mended\n{report}");
 }
 
-fn in_virtual_time<T>(story: impl Future<Output = T>) -> T {
+fn in_virtual_time<T>(scenario: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build();
-    runtime.unwrap().block_on(story)
+    runtime.unwrap().block_on(scenario)
 }
 
 fn seconds(time: f64) -> Duration {

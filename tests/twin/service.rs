@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 
-use crate::dice::Dice;
+use crate::dice::SplitMix;
 use crate::wait;
 
 pub(crate) type Request = http::Request<String>;
@@ -77,22 +77,22 @@ pub(crate) struct Service {
 
 struct State {
     fault: Option<Fault>,
-    dice: Dice,
+    rng: SplitMix,
 }
 
 impl Service {
-    pub(crate) fn new(shape: Shape, luck: u64) -> Self {
+    pub(crate) fn new(shape: Shape, run_seed: u64) -> Self {
         let state = State {
             fault: None,
-            dice: Dice::of([luck, 0, 1]),
+            rng: SplitMix::of([run_seed, 0, 1]),
         };
         let state = Arc::new(Mutex::new(state));
         Self { shape, state }
     }
 
     /// Starts the random draws again, so that two services have the same luck from now on.
-    pub(crate) fn set_luck(&self, luck: u64) {
-        self.state.lock().unwrap().dice = Dice::of([luck, 0, 2]);
+    pub(crate) fn reseed(&self, run_seed: u64) {
+        self.state.lock().unwrap().rng = SplitMix::of([run_seed, 0, 2]);
     }
 
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
@@ -120,11 +120,11 @@ impl Service {
     }
 
     /// Returns the trouble of one call, and its duration if it has none.
-    fn draw(&self, replica: u32) -> (Option<Trouble>, f64) {
+    fn sample_call(&self, replica: u32) -> (Option<Trouble>, f64) {
         let trouble = self.trouble(replica);
         let state = &mut *self.state.lock().unwrap();
-        let takes = self.shape.takes * state.dice.uniform(0.5, 1.5);
-        let roll = state.dice.uniform(0.0, 1.0);
+        let takes = self.shape.takes * state.rng.uniform(0.5, 1.5);
+        let roll = state.rng.uniform(0.0, 1.0);
         let fails = Some(Trouble::Responds(500, None));
         let trouble = match (trouble, &mut state.fault) {
             (Some(Trouble::Flaky(share)), _) if roll < share => fails,
@@ -139,7 +139,7 @@ impl Service {
     }
 
     async fn call(&self, replica: u32, workers: &Semaphore) -> io::Result<Response> {
-        let (trouble, mut takes) = self.draw(replica);
+        let (trouble, mut takes) = self.sample_call(replica);
         match trouble {
             Some(Trouble::Refuses) => return refuse().await,
             Some(Trouble::Hangs) => return std::future::pending().await,

@@ -213,7 +213,7 @@ async fn killed_consumer_books_each_payment_once() {
 }
 
 #[tokio::test]
-async fn wrong_messages_are_set_aside_and_open_no_circuit() {
+async fn invalid_messages_are_set_aside_and_open_no_circuit() {
     let Some(world) = World::start().await else {
         return;
     };

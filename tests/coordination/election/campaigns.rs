@@ -47,18 +47,18 @@ async fn elected_node_leads_until_guard_is_dropped() {
 #[tokio::test(start_paused = true)]
 async fn campaigns_run_in_order_with_separate_terms() {
     let (election, server) = election();
-    let campaigns = (0..40).map(|place| {
+    let campaigns = (0..40).map(|position| {
         let election = election.clone();
         async move {
             let guard = election.campaign().await.unwrap();
             sleep(10 * MS).await;
             assert!(guard.is_valid());
-            (place, guard.token().number())
+            (position, guard.token().number())
         }
     });
     let mut terms = join_all(campaigns).await;
     terms.sort_by_key(|(_, token)| *token);
-    let expected: Vec<_> = (0..40).map(|place| (place, place + 1)).collect();
+    let expected: Vec<_> = (0..40).map(|position| (position, position + 1)).collect();
     assert_eq!(terms, expected);
     settle().await;
     assert_eq!(server.released().len(), 40);

@@ -22,11 +22,11 @@ fn missing_runtime_is_error_and_drops_store() {
 async fn election_ends_with_last_handle_despite_watch() {
     let (election, server) = election();
     let mut watch = election.watch();
-    let twin = election.clone();
+    let clone = election.clone();
     drop(election);
     settle().await;
     assert_eq!(server.state().stores, 1);
-    drop(twin);
+    drop(clone);
     settle().await;
     assert_eq!(server.state().stores, 0);
     assert!(watch.changed().await.is_none());

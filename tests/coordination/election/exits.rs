@@ -58,7 +58,7 @@ where
 }
 
 #[test]
-fn lead_releases_the_lease_before_it_passes_on_a_panic() {
+fn lead_releases_the_lease_before_it_propagates_a_panic() {
     assert!(releases(async |election| {
         election.lead(|_| panic_after(5 * SECOND)).await.unwrap();
     }));

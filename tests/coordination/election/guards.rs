@@ -73,7 +73,7 @@ async fn resign_without_work_releases_lease_without_polling() {
 
 #[tokio::test(start_paused = true)]
 async fn work_started_after_resign_is_never_polled() {
-    let (election, _desk) = election();
+    let (election, _server) = election();
     let guard = election.campaign().await.unwrap();
     let term = guard.term().clone();
     let polled = Cell::new(false);

@@ -29,7 +29,7 @@ fn nodes(count: u32) -> (Vec<LeaderElection>, LeaseServer) {
 
 #[tokio::test(start_paused = true)]
 async fn short_job_runs_once_per_schedule() {
-    let (nodes, _desk) = nodes(3);
+    let (nodes, _server) = nodes(3);
     let runs = AtomicU32::new(0);
     let job = || async {
         sleep(10 * MS).await;
@@ -72,7 +72,7 @@ async fn second_call_in_one_process_returns_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_short_job_does_not_release_lease_early() {
-    let (nodes, _desk) = nodes(2);
+    let (nodes, _server) = nodes(2);
     let first = nodes[0].clone();
     let job = async move {
         first
@@ -152,7 +152,7 @@ async fn job_restarts_after_lost_term() {
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_job_lets_next_candidate_lead() {
-    let (nodes, _desk) = nodes(2);
+    let (nodes, _server) = nodes(2);
     let (first, second) = (nodes[0].clone(), nodes[1].clone());
     let first = tokio::spawn(async move {
         let job = |_| async {
@@ -170,7 +170,7 @@ async fn panic_in_job_lets_next_candidate_lead() {
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_releases_lease_and_ends_every_campaign() {
-    let (nodes, _desk) = nodes(2);
+    let (nodes, _server) = nodes(2);
     let (one, line) = (nodes[0].clone(), nodes[0].clone());
     let leading = tokio::spawn(async move { one.lead(|_| pending::<()>()).await });
     settle().await;

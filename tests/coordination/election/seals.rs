@@ -188,7 +188,7 @@ async fn campaign_cancelled_during_seal_releases_lease() {
 #[tokio::test(start_paused = true)]
 async fn new_term_begins_after_older_permits_are_released() {
     let gate = FencingGate::in_memory(None);
-    let (election, _desk) = sealed_by(gate.clone());
+    let (election, _server) = sealed_by(gate.clone());
     let first = election.campaign().await.unwrap();
     let permit = gate.enter(first.token()).await.unwrap();
     drop(first);
@@ -204,7 +204,7 @@ async fn new_term_begins_after_older_permits_are_released() {
 
 #[tokio::test(start_paused = true)]
 async fn closure_can_seal() {
-    let (election, _desk) = sealed_by(|token: FencingToken| async move {
+    let (election, _server) = sealed_by(|token: FencingToken| async move {
         sleep(MS * u32::try_from(token.number()).unwrap()).await;
         Ok(())
     });

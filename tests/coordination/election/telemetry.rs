@@ -96,7 +96,7 @@ async fn each_term_is_counted_by_its_end_and_gauge_returns_to_zero() {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_election_resets_gauge() {
-    let (election, _desk, recorded) = recorded();
+    let (election, _server, recorded) = recorded();
     let guard = election.campaign().await.unwrap();
     drop((election, guard));
     settle().await;

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_operation_may_happen_only_after_its_call() {
+    fn operation_without_response_may_happen_only_after_its_call() {
         let pending = (Action::Add, 5, None);
         assert!(holds(&[pending, (Action::Read, 6, Some((7, 0)))]));
         assert!(holds(&[pending, (Action::Read, 6, Some((7, 1)))]));

@@ -13,7 +13,7 @@ use super::world::{ACCEPTORS, Node, Packet, REGISTER, TTL};
 pub(super) enum Report {
     /// The write was sent, so the addition may become visible.
     Called,
-    Answered(u64),
+    Completed(u64),
 }
 
 /// An addition in progress.
@@ -126,7 +126,7 @@ impl Client {
                     value: Some(value), ..
                 }) = self.adding.filter(matches_addition)
                 {
-                    self.reports.push(Report::Answered(value));
+                    self.reports.push(Report::Completed(value));
                     self.adding = None;
                     let wait = Duration::from_nanos(cx.random() % 100_000_000);
                     self.adds_at = Some(now.after(wait));

@@ -204,7 +204,7 @@ impl Cluster for World {
                         action: Action::Add,
                     });
                 }
-                Report::Answered(value) => {
+                Report::Completed(value) => {
                     let at = self.under_way[of - ACCEPTORS].take().unwrap();
                     self.history[at].answered = Some((now, value));
                 }

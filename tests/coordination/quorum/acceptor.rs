@@ -49,8 +49,8 @@ async fn new_acceptor_is_silent_during_quarantine() {
     tokio::time::advance(timing().quarantine().saturating_sub(nanosecond)).await;
     assert_eq!(ask().await.unwrap(), LeaseResponse::Silence);
     tokio::time::advance(nanosecond).await;
-    let answer = ask().await.unwrap();
-    assert!(matches!(answer, LeaseResponse::Reply(Reply::Promise(_))));
+    let response = ask().await.unwrap();
+    assert!(matches!(response, LeaseResponse::Reply(Reply::Promise(_))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,9 +58,9 @@ async fn stored_token_is_not_granted_again_after_restart() {
     let disk = FaultyStore::new(Disk::Keeps);
     granted(&acceptor_with(1, disk.clone()), 7, 5).await;
     let next = acceptor_with(1, disk);
-    let answer = next.oneshot(accept(ballot(9, 8), 5)).await.unwrap();
-    let LeaseResponse::Reply(Reply::Nack(nack)) = answer else {
-        panic!("the token was granted again: {answer:?}");
+    let response = next.oneshot(accept(ballot(9, 8), 5)).await.unwrap();
+    let LeaseResponse::Reply(Reply::Nack(nack)) = response else {
+        panic!("the token was granted again: {response:?}");
     };
     assert_eq!(nack.high, Some(token(5)));
 }
@@ -71,8 +71,8 @@ async fn response_without_write_is_ready_at_first_poll() {
     let held = granted(&acceptor, 7, 1).await;
     let again = accept(held, 1);
     for request in [prepare(held), again, accept(ballot(9, 8), 9), release(held)] {
-        let answer = Stepper::new(acceptor.clone().oneshot(request)).step();
-        assert!(answer.is_ready());
+        let response = Stepper::new(acceptor.clone().oneshot(request)).step();
+        assert!(response.is_ready());
     }
 }
 
@@ -108,9 +108,9 @@ async fn started_write_completes_after_its_caller_has_gone() {
     assert!(queued.step().is_pending());
     drop(queued);
     disk.set(Disk::Keeps);
-    let answer = acceptor.oneshot(prepare(ballot(4, 8))).await.unwrap();
-    let LeaseResponse::Reply(Reply::Promise(promise)) = answer else {
-        panic!("{answer:?}");
+    let response = acceptor.oneshot(prepare(ballot(4, 8))).await.unwrap();
+    let LeaseResponse::Reply(Reply::Promise(promise)) = response else {
+        panic!("{response:?}");
     };
     assert_eq!(
         promise.live.unwrap().ballot,
@@ -122,15 +122,15 @@ async fn started_write_completes_after_its_caller_has_gone() {
 
 #[tokio::test(start_paused = true)]
 async fn acceptor_stays_failed_after_store_failure_or_panic() {
-    for (disk, says) in [(Disk::Fails, true), (Disk::Panics, false)] {
+    for (disk, has_cause) in [(Disk::Fails, true), (Disk::Panics, false)] {
         let disk = FaultyStore::new(disk);
         let acceptor = acceptor_with(1, disk.clone());
         let failed = |error: AcceptorError| {
             assert!(
-                matches!(&error, AcceptorError::Failed { source } if source.is_some() == says),
+                matches!(&error, AcceptorError::Failed { source } if source.is_some() == has_cause),
                 "{error:?}"
             );
-            assert_eq!(std::error::Error::source(&error).is_some(), says);
+            assert_eq!(std::error::Error::source(&error).is_some(), has_cause);
         };
         failed(
             acceptor
@@ -173,17 +173,20 @@ fn write_that_the_runtime_never_ran_changes_nothing() {
     let disk = FaultyStore::new(Disk::Keeps);
     let acceptor = acceptor_with(1, disk.clone());
     let entered = handle.enter();
-    let answer = executor::block_on(acceptor.clone().oneshot(accept(ballot(1, 7), 1)));
-    assert!(matches!(answer, Err(AcceptorError::Stopped)), "{answer:?}");
+    let response = executor::block_on(acceptor.clone().oneshot(accept(ballot(1, 7), 1)));
+    assert!(
+        matches!(response, Err(AcceptorError::Stopped)),
+        "{response:?}"
+    );
     drop(entered);
     assert_eq!(disk.load(), None);
-    let answer = executor::block_on(acceptor.oneshot(accept(ballot(2, 8), 1)));
-    assert!(is_accepted(answer.unwrap()));
+    let response = executor::block_on(acceptor.oneshot(accept(ballot(2, 8), 1)));
+    assert!(is_accepted(response.unwrap()));
 }
 
 #[test]
 fn acceptor_writes_on_current_thread_without_runtime() {
     let acceptor = acceptor(1);
-    let answer = executor::block_on(acceptor.oneshot(accept(ballot(1, 7), 1)));
-    assert!(is_accepted(answer.unwrap()));
+    let response = executor::block_on(acceptor.oneshot(accept(ballot(1, 7), 1)));
+    assert!(is_accepted(response.unwrap()));
 }

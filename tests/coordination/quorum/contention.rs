@@ -69,12 +69,12 @@ impl Service<LeaseRequest> for UnreliableLink {
                 }
                 _ => {}
             }
-            let answer = link.acceptor.clone().oneshot(request).await?;
+            let response = link.acceptor.clone().oneshot(request).await?;
             sleep(link.delay()).await;
             if link.rng.bits() % 10 == 0 {
                 return Err(Broken.into());
             }
-            Ok(answer)
+            Ok(response)
         })
     }
 }

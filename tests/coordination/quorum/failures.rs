@@ -247,8 +247,8 @@ async fn grant_without_majority_is_released() {
         sleep(15 * MS).await;
         links[1].set(Behaviour::Hangs);
     };
-    let (answer, ()) = tokio::join!(one.acquire(None), cut);
-    assert!(matches!(answer, Err(AcquireError::Unavailable { .. })));
+    let (response, ()) = tokio::join!(one.acquire(None), cut);
+    assert!(matches!(response, Err(AcquireError::Unavailable { .. })));
     let asks = links[0].seen();
     assert!(matches!(asks[1], Ask::Message(Message::Accept(_))));
     let free = net.acceptors[0].clone().oneshot(wait(Duration::ZERO));

@@ -233,14 +233,14 @@ impl Service<LeaseRequest> for Link {
                 Behaviour::Fails => return Err(Broken.into()),
                 Behaviour::Panics => panic!("the link panics on demand"),
             }
-            let answer = acceptor.ready().await?.call(request).await?;
+            let response = acceptor.ready().await?.call(request).await?;
             if delay > Duration::ZERO {
                 sleep(delay).await;
             }
             match behaviour {
                 Behaviour::LosesReply => Err(Broken.into()),
                 Behaviour::LosesReplySilently => pending().await,
-                _ => Ok(answer),
+                _ => Ok(response),
             }
         })
     }

@@ -67,8 +67,8 @@ async fn wait_ends_after_its_time_or_with_the_lease() {
         (Duration::MAX, timing().held().saturating_sub(10 * MS)),
     ] {
         let start = clock.now();
-        let answer = acceptor.clone().oneshot(wait(within)).await.unwrap();
-        assert_eq!(answer, LeaseResponse::Silence);
+        let response = acceptor.clone().oneshot(wait(within)).await.unwrap();
+        assert_eq!(response, LeaseResponse::Silence);
         let lasted = clock.now().since(start);
         assert!(
             lasted >= lasts && lasted <= lasts + 2 * MS,
@@ -128,11 +128,11 @@ async fn dropped_wait_frees_its_slot() {
 fn wait_without_runtime_ends_at_once() {
     let acceptor = acceptor(1);
     let held = block_on(granted(&acceptor, 7, 1));
-    let answer = block_on(acceptor.clone().oneshot(wait(TTL)));
-    assert_eq!(answer.unwrap(), LeaseResponse::Silence);
+    let response = block_on(acceptor.clone().oneshot(wait(TTL)));
+    assert_eq!(response.unwrap(), LeaseResponse::Silence);
     let _ = block_on(acceptor.clone().oneshot(release(held))).unwrap();
-    let answer = block_on(acceptor.oneshot(wait(TTL))).unwrap();
-    assert_eq!(answer, LeaseResponse::Silence);
+    let response = block_on(acceptor.oneshot(wait(TTL))).unwrap();
+    assert_eq!(response, LeaseResponse::Silence);
 }
 
 /// Responds with silence at once, as an acceptor in quarantine does.

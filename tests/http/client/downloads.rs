@@ -195,7 +195,7 @@ async fn collected_body_equals_the_sent_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_and_errors_pass_through() {
+async fn headers_and_errors_pass_through() {
     let missing = service_fn(|_: Request<()>| async {
         let response = Response::builder().status(StatusCode::NOT_FOUND);
         Ok::<_, BoxError>(response.header("x-why", "gone").body(full("no")).unwrap())

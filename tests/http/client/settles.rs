@@ -40,7 +40,7 @@ async fn complete_body_counts_as_success() {
 
 /// The reader need not poll again after the last frame.
 #[tokio::test(start_paused = true)]
-async fn last_frame_of_a_sized_body_settles_the_call() {
+async fn last_frame_of_a_sized_body_records_the_result() {
     let (mut body, circuit) = ask(|| full("abc")).await;
     assert!(body.frame().await.unwrap().is_ok());
     assert!(body.is_settled());
@@ -48,7 +48,7 @@ async fn last_frame_of_a_sized_body_settles_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn response_without_a_body_is_settled_with_its_head() {
+async fn response_without_a_body_is_recorded_at_its_headers() {
     let (body, circuit) = ask(Body::default).await;
     assert!(body.is_settled());
     assert_eq!(counts(&circuit), (1, 0));
@@ -101,7 +101,7 @@ async fn panic_in_the_body_counts_as_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_status_is_settled_with_the_head() {
+async fn failed_status_is_recorded_at_the_headers() {
     let layer = BreakerLayer::http("files", breaker()).unwrap();
     let circuit = layer.handle();
     let fails = service_fn(|_: Request<()>| async {

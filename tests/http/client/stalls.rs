@@ -25,11 +25,11 @@ const BEGUN: &str = "HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nab";
 const BUSY: &str =
     "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-type Answer = Response<TimedBody<hyper::body::Incoming>>;
+type TimedResponse = Response<TimedBody<hyper::body::Incoming>>;
 
 fn client() -> impl Service<
     Request<Full<Bytes>>,
-    Response = Answer,
+    Response = TimedResponse,
     Error = Error<hyper_util::client::legacy::Error>,
     Future: Send,
 > + Clone {
@@ -45,7 +45,7 @@ fn client() -> impl Service<
 }
 
 /// Reads the body. Returns the rejection that ended it, and the complete message.
-async fn ended(response: Answer) -> (Rejection, String) {
+async fn ended(response: TimedResponse) -> (Rejection, String) {
     assert_eq!(response.status(), 200);
     let error: BoxError = response.into_body().collect().await.unwrap_err();
     (rejection(&error).clone(), error.to_string())

@@ -39,7 +39,7 @@ fn stalling<Req: Send + 'static>() -> impl Service<
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_body_is_ended_and_the_head_is_unchanged() {
+async fn stalled_body_is_ended_and_the_headers_are_unchanged() {
     let inner = service_fn(|request: Request<()>| async move {
         let response = Response::builder().status(StatusCode::ACCEPTED);
         let response = response.header("x-path", request.uri().path());
@@ -59,7 +59,7 @@ async fn stalled_body_is_ended_and_the_head_is_unchanged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn limits_start_when_the_head_arrives() {
+async fn limits_start_when_the_headers_arrive() {
     let inner = service_fn(|_: Request<()>| async {
         tokio::time::sleep(60 * SECOND).await;
         Ok::<_, Broken>(Response::new(silent()))

@@ -17,7 +17,7 @@ use super::kit::{
 use crate::support::{MS, SECOND, data};
 
 #[tokio::test(start_paused = true)]
-async fn first_ends_a_body_that_stalls_after_the_head() {
+async fn first_limit_ends_a_body_that_stalls_after_the_headers() {
     let limits = limits(SECOND, 5 * SECOND, 9 * SECOND);
     let mut body = Box::pin(TimedBody::new(silent(), limits, "db"));
     let head = Instant::now();
@@ -34,7 +34,7 @@ async fn first_ends_a_body_that_stalls_after_the_head() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn total_ends_a_body_that_always_meets_idle() {
+async fn total_limit_ends_a_body_that_stays_within_the_idle_limit() {
     let pace = || (0..10_000).map(|_| (NEARLY, data("x"))).collect();
     let limit = limits(SECOND, SECOND, 60 * SECOND);
     let mut body = Box::pin(TimedBody::new(paced(pace(), true), limit, "db"));
@@ -74,7 +74,7 @@ async fn gap_longer_than_idle_ends_the_body() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn absent_reader_does_not_use_up_idle() {
+async fn paused_reader_does_not_use_up_the_idle_limit() {
     let (sender, inner) = sent();
     let mut body = Box::pin(TimedBody::new(inner, limits(SECOND, SECOND, NEVER), "db"));
     for turn in 0..3 {

@@ -159,7 +159,7 @@ async fn timed_name_records_the_duration_until_the_body_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn covered_body_is_counted_with_the_deadline_label() {
+async fn body_with_a_deadline_is_counted_with_the_deadline_label() {
     let metrics = Metrics::of("body_deadline", "db");
     let cover = metrics.record(|| CoverBody::new("db"));
     let _other = cover.cover(Response::new(silent()), Deadline::NEVER);

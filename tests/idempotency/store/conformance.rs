@@ -22,7 +22,7 @@ async fn memory_store_passes_all_cases() -> Result<(), Box<dyn Error>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn memory_store_passes_the_room_cases() -> Result<(), Box<dyn Error>> {
+async fn memory_store_passes_the_capacity_cases() -> Result<(), Box<dyn Error>> {
     for keys in [1, 2, 7, 100] {
         check_room(memory(keys, 64 << 20), keys, SECOND).await?;
         // Limited by bytes, with no room for records.

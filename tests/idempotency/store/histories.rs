@@ -121,9 +121,9 @@ impl History {
             self.granted.remove(&claim.key);
         }
         let actual = self.store.claim(claim).await;
-        let answer = self.assert_equal("claim", actual, self.reference.claim(claim).await);
+        let response = self.assert_equal("claim", actual, self.reference.claim(claim).await);
         let seed = self.seed;
-        match answer.expect("the memory store never fails") {
+        match response.expect("the memory store never fails") {
             Claimed::Acquired { attempt } => {
                 let granted = self.granted.entry(claim.key).or_default();
                 let before = granted.insert(attempt, *claim);
@@ -157,9 +157,9 @@ impl History {
             _ => record(usize::try_from(self.draw(700)).expect("small") + 1),
         };
         let actual = self.store.finish(claim, result.clone()).await;
-        let answer =
+        let response =
             self.assert_equal("finish", actual, self.reference.finish(claim, result).await);
-        if answer == Ok(Fenced::Applied) {
+        if response == Ok(Fenced::Applied) {
             self.finished.insert(claim.key, *claim);
         }
     }
@@ -194,8 +194,8 @@ impl History {
         for key in 0..KEYS {
             self.owners += 1;
             let next = claim(key, self.owners);
-            let answer = self.store.claim(&next).await;
-            assert_eq!(answer, Ok(ACQUIRED), "seed {}", self.seed);
+            let response = self.store.claim(&next).await;
+            assert_eq!(response, Ok(ACQUIRED), "seed {}", self.seed);
             assert_eq!(self.store.release(&next).await, Ok(Fenced::Applied));
         }
         let seen = self.store.snapshot();

@@ -40,17 +40,17 @@ pub(crate) fn record(bytes: usize) -> Stored {
 }
 
 pub(crate) async fn claims<S: Store>(store: &S, claim: &Claim) -> Claimed {
-    let Ok(answer) = store.claim(claim).await else {
+    let Ok(response) = store.claim(claim).await else {
         panic!("the memory store never fails");
     };
-    answer
+    response
 }
 
 pub(crate) async fn finishes<S: Store>(store: &S, claim: &Claim, result: Stored) -> Fenced {
-    let Ok(answer) = store.finish(claim, result).await else {
+    let Ok(response) = store.finish(claim, result).await else {
         panic!("the memory store never fails");
     };
-    answer
+    response
 }
 
 /// Claims a key and finishes it with a record of this size.

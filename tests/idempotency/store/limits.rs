@@ -248,11 +248,11 @@ async fn debug_output_contains_no_stored_data() {
     let other = Stored::Record(Bytes::from_static(b"4242-4243"));
     let disposition = Disposition::Keep(Bytes::from_static(b"4242-4242"));
     finishes(&store, &first, kept.clone()).await;
-    let answer = lookup(&store, 1).await;
-    assert_eq!(answer, Claimed::Done(kept.clone()));
+    let result = lookup(&store, 1).await;
+    assert_eq!(result, Claimed::Done(kept.clone()));
     for text in [
         format!("{kept:?}"),
-        format!("{answer:?}"),
+        format!("{result:?}"),
         format!("{disposition:?}"),
         format!("{store:?}"),
     ] {

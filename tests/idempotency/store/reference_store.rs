@@ -80,7 +80,7 @@ impl ReferenceStore {
 
     /// Makes room for `key`, if it is new, and for a record of this size. Returns false if that is
     /// impossible.
-    pub(crate) fn make_room(&self, key: &StoreKey, record: usize) -> bool {
+    pub(crate) fn evict_for(&self, key: &StoreKey, record: usize) -> bool {
         let mut rows = self.rows.lock().expect("no panic under it");
         rows.retain(|_, row| !is_past(row.expires));
         let keys = rows.len() + usize::from(!rows.contains_key(key.as_bytes()));
@@ -132,11 +132,11 @@ impl ReferenceStore {
         if row.as_ref().is_some_and(|row| is_past(row.expires)) && !self.has(Fault::NeverForgets) {
             row = None;
         }
-        let said = act(&mut row);
+        let result = act(&mut row);
         if let Some(row) = row {
             rows.insert(self.at(*claim), row);
         }
-        said
+        result
     }
 
     fn after(&self, wait: Duration) -> Option<Instant> {
@@ -185,14 +185,14 @@ impl ReferenceStore {
         if self.has(Fault::RejectedClaimProlongs) {
             row.expires = self.expiry(claim);
         }
-        let is_lapsed = is_past(row.lease_ends) || row.owner.is_none();
+        let is_expired = is_past(row.lease_ends) || row.owner.is_none();
         let is_owner = row.owner == Some(claim.owner);
         let is_other = row.fingerprint != claim.fingerprint
             && match self.fault {
                 Some(Fault::IgnoresFingerprint) => false,
-                Some(Fault::ForgetsFingerprintOnLapse) => !is_lapsed || row.result.is_some(),
+                Some(Fault::ForgetsFingerprintOnLapse) => !is_expired || row.result.is_some(),
                 Some(Fault::ForgetsFingerprintOnFinish) => row.result.is_none(),
-                Some(Fault::ComparesFingerprintAfterState) => row.result.is_none() && is_lapsed,
+                Some(Fault::ComparesFingerprintAfterState) => row.result.is_none() && is_expired,
                 Some(Fault::TakesFingerprintOfOwner) => !is_owner,
                 _ => true,
             };
@@ -212,15 +212,15 @@ impl ReferenceStore {
             }
             return Claimed::Acquired { attempt };
         }
-        if !is_lapsed {
+        if !is_expired {
             let left = row.lease_ends.map(|ends| ends - Instant::now());
             let lease_left = left.unwrap_or(Duration::MAX);
             return Claimed::InFlight { lease_left };
         }
-        self.claim_lapsed(row, claim)
+        self.claim_expired(row, claim)
     }
 
-    fn claim_lapsed(&self, row: &mut Row, claim: &Claim) -> Claimed {
+    fn claim_expired(&self, row: &mut Row, claim: &Claim) -> Claimed {
         if self.has(Fault::LapseFrees) {
             *row = self.grant(claim, 1);
             return Claimed::Acquired { attempt: 1 };
@@ -279,10 +279,10 @@ impl ReferenceStore {
             }
             return Fenced::Superseded;
         }
-        let is_lapsed = is_past(row.lease_ends);
+        let is_expired = is_past(row.lease_ends);
         let is_unowned = row.owner.is_none() && row.fingerprint == claim.fingerprint
-            || (is_lapsed && self.has(Fault::LapsedRivalYields));
-        let is_late = (is_lapsed && self.has(Fault::LapseBlocksFinish))
+            || (is_expired && self.has(Fault::LapsedRivalYields));
+        let is_late = (is_expired && self.has(Fault::LapseBlocksFinish))
             || (row.was_reported_unknown && self.has(Fault::UnknownOutcomeBlocksFinish));
         if (!is_owner && !is_unowned) || is_late {
             return Fenced::Superseded;

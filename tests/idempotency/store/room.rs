@@ -7,7 +7,7 @@ use super::kit::{ACQUIRED, KEY, claim, claims, done, finishes, memory, record};
 use crate::support::Events;
 
 #[tokio::test(start_paused = true)]
-async fn empty_records_are_never_dropped_for_room() {
+async fn empty_records_are_never_evicted() {
     let messages = 3000;
     let store = memory(usize::MAX, 4000 * KEY + (1 << 20));
     for message in 0..messages {

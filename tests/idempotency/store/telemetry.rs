@@ -37,10 +37,10 @@ fn gauges_follow_the_content_and_return_to_zero() {
             assert_eq!(store.snapshot().records(), 0);
             assert_eq!(metrics.totals(), expected(0, 0));
             done(&store, 5, 30).await;
-            let twin = store.clone();
+            let clone = store.clone();
             drop(store);
             assert_eq!(metrics.totals(), expected(1, KEY + 30));
-            drop(twin);
+            drop(clone);
             assert_eq!(metrics.totals(), expected(0, 0));
         });
     });

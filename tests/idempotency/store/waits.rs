@@ -158,7 +158,7 @@ async fn released_key_passes_between_waiters_without_a_pause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiter_takes_over_when_the_lease_lapses() {
+async fn waiter_takes_over_when_the_lease_expires() {
     let store = store();
     assert_eq!(claims(&store, &claim(1, 1)).await, ACQUIRED);
     let start = Instant::now();

@@ -219,7 +219,7 @@ fn full_header_map_takes_no_context_without_a_panic() {
 
 /// A state is useless without its parent.
 #[test]
-fn header_map_with_room_for_one_takes_the_parent() {
+fn header_map_with_one_free_slot_takes_the_parent() {
     let mut headers = http::HeaderMap::new();
     for number in 0..u32::MAX {
         let name = http::HeaderName::try_from(format!("x-{number}")).unwrap();

@@ -221,7 +221,7 @@ proptest! {
         // Mostly valid, so that the later checks are reached too.
         for (at, byte) in PARENT.bytes().enumerate().take(keeps) {
             match value.get_mut(at) {
-                Some(place) => *place = byte,
+                Some(slot) => *slot = byte,
                 None => value.push(byte),
             }
         }

@@ -25,7 +25,7 @@ pub(crate) const BARE: Client = |remote, traffic, _| {
 macro_rules! client {
     (|$stack:ident| $change:expr) => {
         |remote, traffic, rng| {
-            let $stack = if traffic.is_job() {
+            let $stack = if traffic.is_batch() {
                 Stack::preset(Preset::Batch, "peer")
             } else {
                 Stack::client("peer").deadline(Duration::MAX)

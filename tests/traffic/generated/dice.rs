@@ -1,16 +1,16 @@
 //! Random draws for situations and their calls.
 
 /// A `SplitMix64` sequence. It is cheap to start, so each request can have its own.
-pub(crate) struct Dice(u64);
+pub(crate) struct SplitMix(u64);
 
-impl Dice {
+impl SplitMix {
     /// Starts the sequence that belongs to these numbers.
     pub(crate) fn of(keys: [u64; 3]) -> Self {
-        let mut dice = Self(0);
+        let mut rng = Self(0);
         for key in keys {
-            dice.0 = dice.bits() ^ key;
+            rng.0 = rng.bits() ^ key;
         }
-        dice
+        rng
     }
 
     pub(crate) const fn bits(&mut self) -> u64 {

@@ -9,7 +9,7 @@ pub(crate) mod traffic;
 
 use super::lab::{Remote, Request, Response, in_parallel, in_virtual_time};
 use clients::Client;
-pub(crate) use draw::draw;
+pub(crate) use draw::generate;
 pub(crate) use run::run;
 pub(crate) use traffic::Traffic;
 
@@ -50,7 +50,7 @@ pub(crate) struct Compared {
 /// Compares `clients` with `base` in the situation of each seed.
 pub(crate) fn compare(seeds: &[u64], base: Client, clients: &[Client]) -> Vec<Compared> {
     in_parallel(seeds, |&seed| {
-        let traffic = draw(seed);
+        let traffic = generate(seed);
         Compared {
             seed,
             traffic,

@@ -10,14 +10,14 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tower::ServiceExt;
 
 use super::clients::Client;
-use super::dice::Dice;
+use super::dice::SplitMix;
 use super::server::{Item, Server};
 use super::traffic::{Arrivals, Patience, Traffic};
 use super::{Remote, Request, in_virtual_time};
 
 /// The calls after the warm-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tally {
+pub(crate) struct CallCounts {
     pub(crate) calls: u32,
     pub(crate) answered: u32,
     /// The requests that reached the service during an incident.
@@ -30,7 +30,7 @@ pub(crate) struct Tally {
     pub(crate) last_unanswered: f64,
 }
 
-impl Tally {
+impl CallCounts {
     /// Returns the percentage of calls that were answered.
     pub(crate) fn answered(&self) -> f64 {
         100.0 * f64::from(self.answered) / f64::from(self.calls.max(1))
@@ -38,26 +38,26 @@ impl Tally {
 }
 
 /// Runs a situation. The seed decides when calls arrive, how long they take and which fail.
-pub(crate) fn run(traffic: &Traffic, seed: u64, client: Client) -> Tally {
+pub(crate) fn run(traffic: &Traffic, seed: u64, client: Client) -> CallCounts {
     in_virtual_time(|| async {
         let run = Arc::new(Run {
             traffic: *traffic,
             seed,
             server: Server::new(traffic, seed),
-            tally: Mutex::default(),
+            counts: Mutex::default(),
         });
         let mut clients = JoinSet::new();
         for number in 0..u64::from(traffic.clients) {
-            let mut dice = Dice::of([seed, number, u64::MAX]);
-            let client = client(run.server.remote(), traffic, Rng::seeded(dice.bits()));
-            clients.spawn(Arc::clone(&run).drive(client, number << 32, dice));
+            let mut rng = SplitMix::of([seed, number, u64::MAX]);
+            let client = client(run.server.remote(), traffic, Rng::seeded(rng.bits()));
+            clients.spawn(Arc::clone(&run).drive(client, number << 32, rng));
         }
         clients.join_all().await;
-        let tally = *run.tally.lock().expect("no call panicked");
-        Tally {
+        let counts = *run.counts.lock().expect("no call panicked");
+        CallCounts {
             requests_in_trouble: run.server.requests_in_trouble(),
             requests: run.server.requests(),
-            ..tally
+            ..counts
         }
     })
 }
@@ -66,15 +66,15 @@ struct Run {
     traffic: Traffic,
     seed: u64,
     server: Arc<Server>,
-    tally: Mutex<Tally>,
+    counts: Mutex<CallCounts>,
 }
 
 impl Run {
     /// Makes all calls of one client. Their ids count from `first`.
-    async fn drive(self: Arc<Self>, client: Remote, first: u64, dice: Dice) {
+    async fn drive(self: Arc<Self>, client: Remote, first: u64, rng: SplitMix) {
         let began = Instant::now();
         let mut tasks = JoinSet::new();
-        if let Arrivals::Job { workers, items } = self.traffic.arrivals {
+        if let Arrivals::Batch { workers, items } = self.traffic.arrivals {
             let next = Arc::new(AtomicU32::new(0));
             for _ in 0..workers {
                 let (run, client, next) = (Arc::clone(&self), client.clone(), Arc::clone(&next));
@@ -87,7 +87,7 @@ impl Run {
                 });
             }
         }
-        for (at, id) in self.arrivals(dice).into_iter().zip(first..) {
+        for (at, id) in self.arrivals(rng).into_iter().zip(first..) {
             sleep_until(began + Duration::from_secs_f64(at)).await;
             while let Some(ended) = tasks.try_join_next() {
                 ended.expect("no call panics");
@@ -98,20 +98,20 @@ impl Run {
     }
 
     /// Returns the times of the calls that do not wait for each other.
-    fn arrivals(&self, mut dice: Dice) -> Vec<f64> {
+    fn arrivals(&self, mut rng: SplitMix) -> Vec<f64> {
         let traffic = &self.traffic;
         let (mut at, mut times) = (0.0, Vec::new());
         while at < traffic.warm_up + traffic.seconds {
             match traffic.arrivals {
                 Arrivals::Steady(rate) => {
                     times.extend((at > 0.0).then_some(at));
-                    at += dice.exponential(f64::from(traffic.clients) / rate);
+                    at += rng.exponential(f64::from(traffic.clients) / rate);
                 }
                 Arrivals::Bursts { calls, every } => {
                     times.extend((0..calls).map(|_| at));
                     at += every;
                 }
-                Arrivals::Job { .. } => break,
+                Arrivals::Batch { .. } => break,
             }
         }
         times
@@ -119,14 +119,14 @@ impl Run {
 
     async fn call(self: Arc<Self>, client: Remote, id: u64) {
         let (traffic, at) = (&self.traffic, self.server.now());
-        let mut dice = Dice::of([self.seed, id, 0]);
+        let mut rng = SplitMix::of([self.seed, id, 0]);
         let mut request = Request::new(());
         request.extensions_mut().insert(Item {
             id,
-            is_long: dice.chance(traffic.long.0),
-            is_bad: dice.chance(traffic.bad_items),
+            is_long: rng.chance(traffic.long.0),
+            is_bad: rng.chance(traffic.bad_items),
         });
-        if dice.chance(traffic.posts) {
+        if rng.chance(traffic.posts) {
             *request.method_mut() = http::Method::POST;
         }
         let is_get = request.method() == http::Method::GET;
@@ -138,7 +138,7 @@ impl Run {
                     .scope(timeout(limit, response))
                     .await
             }
-            Patience::Leave { share, after } if dice.chance(share) => {
+            Patience::Leave { share, after } if rng.chance(share) => {
                 timeout(Duration::from_secs_f64(after), response).await
             }
             Patience::Leave { .. } | Patience::Unlimited => Ok(response.await),
@@ -146,13 +146,13 @@ impl Run {
         if at < 0.0 {
             return;
         }
-        let mut tally = self.tally.lock().expect("no call panics");
-        tally.calls += 1;
+        let mut counts = self.counts.lock().expect("no call panics");
+        counts.calls += 1;
         if matches!(&result, Ok(Ok(response)) if response.status().is_success()) {
-            tally.answered += 1;
+            counts.answered += 1;
         } else {
-            tally.failed_gets += u32::from(is_get && result.is_ok());
-            tally.last_unanswered = tally.last_unanswered.max(at);
+            counts.failed_gets += u32::from(is_get && result.is_ok());
+            counts.last_unanswered = counts.last_unanswered.max(at);
         }
     }
 }

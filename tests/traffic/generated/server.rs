@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use super::dice::{Dice, count};
+use super::dice::{SplitMix, count};
 use super::traffic::{Traffic, Trouble};
 use super::{Remote, Request, Response};
 
@@ -28,7 +28,7 @@ pub(crate) struct Server {
     began: Instant,
     workers: Semaphore,
     /// One permit for each worker and each place in the queue.
-    places: Semaphore,
+    slots: Semaphore,
     seen: Mutex<Seen>,
 }
 
@@ -50,7 +50,7 @@ impl Server {
             seed,
             began: Instant::now(),
             workers: permits(capacity.map(|limit| limit.workers)),
-            places: permits(capacity.and_then(|limit| Some(limit.workers + limit.queue?))),
+            slots: permits(capacity.and_then(|limit| Some(limit.workers + limit.queue?))),
             seen: Mutex::default(),
         })
     }
@@ -92,12 +92,12 @@ impl Server {
         let trouble = incident.and_then(|each| Some((each.trouble, each.left(at)?)));
         // The draws depend only on the call and its attempt, so all stacks have the same luck.
         let attempt = self.count_attempt(item, trouble.is_some());
-        let mut dice = Dice::of([self.seed, item.id, attempt]);
-        let fails = (dice.chance(traffic.random_failures) || item.is_bad) && at >= 0.0;
+        let mut rng = SplitMix::of([self.seed, item.id, attempt]);
+        let fails = (rng.chance(traffic.random_failures) || item.is_bad) && at >= 0.0;
         let scale = if traffic.has_tail {
-            dice.exponential(1.0)
+            rng.exponential(1.0)
         } else {
-            dice.uniform(0.5, 1.5)
+            rng.uniform(0.5, 1.5)
         };
         let mean = if item.is_long {
             traffic.long.1
@@ -123,7 +123,7 @@ impl Server {
     }
 
     async fn work(&self, takes: f64) -> Result<Response, BoxError> {
-        let Ok(_place) = self.places.try_acquire() else {
+        let Ok(_slot) = self.slots.try_acquire() else {
             wait(0.001).await;
             return Ok(response(503, None));
         };

@@ -39,7 +39,7 @@ pub(crate) enum Arrivals {
     /// Each client starts this number of calls at once, at this interval.
     Bursts { calls: u32, every: f64 },
     /// Each client has workers, which take its next item when a call ends.
-    Job { workers: u32, items: u32 },
+    Batch { workers: u32, items: u32 },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -131,8 +131,8 @@ impl Traffic {
         }
     }
 
-    pub(crate) const fn is_job(&self) -> bool {
-        matches!(self.arrivals, Arrivals::Job { .. })
+    pub(crate) const fn is_batch(&self) -> bool {
+        matches!(self.arrivals, Arrivals::Batch { .. })
     }
 
     pub(crate) fn finishes_abandoned(&self) -> bool {

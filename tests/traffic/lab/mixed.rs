@@ -1,11 +1,11 @@
 //! Situations in which some calls differ from the others, and chains of services.
 
 use super::situations::is_down;
-use super::{Call, Reply, Situation, ms};
+use super::{Call, Reply, Scenario, ms};
 
-pub(super) fn parts() -> Vec<Situation> {
+pub(super) fn parts() -> Vec<Scenario> {
     vec![
-        Situation::new("one path in five is slow", 1, 40.0)
+        Scenario::new("one path in five is slow", 1, 40.0)
             .calls(|number, _| match number % 5 {
                 0 => Call::get("/report"),
                 _ => Call::get("/orders"),
@@ -14,7 +14,7 @@ pub(super) fn parts() -> Vec<Situation> {
                 "/report" => Reply::ok().takes(ms(400)),
                 _ => Reply::ok(),
             }),
-        Situation::new("one path in five hangs", 1, 40.0)
+        Scenario::new("one path in five hangs", 1, 40.0)
             .calls(|number, _| match number % 5 {
                 0 => Call::get("/report"),
                 _ => Call::get("/orders"),
@@ -23,7 +23,7 @@ pub(super) fn parts() -> Vec<Situation> {
                 "/report" => Reply::hangs(),
                 _ => Reply::ok(),
             }),
-        Situation::new("one path in two is missing", 1, 40.0)
+        Scenario::new("one path in two is missing", 1, 40.0)
             .calls(|number, _| match number % 2 {
                 0 => Call::get("/old"),
                 _ => Call::get("/orders"),
@@ -32,7 +32,7 @@ pub(super) fn parts() -> Vec<Situation> {
                 "/old" => Reply::status(404),
                 _ => Reply::ok(),
             }),
-        Situation::new("one path in two is not implemented", 1, 40.0)
+        Scenario::new("one path in two is not implemented", 1, 40.0)
             .calls(|number, _| match number % 2 {
                 0 => Call::get("/new").not_compared(),
                 _ => Call::get("/orders"),
@@ -42,13 +42,13 @@ pub(super) fn parts() -> Vec<Situation> {
                 _ => Reply::ok(),
             })
             .protects("the paths that work"),
-        Situation::new("one tenant in two always fails", 1, 40.0)
+        Scenario::new("one tenant in two always fails", 1, 40.0)
             .calls(|number, _| Call::get("/orders").tenant(u32::from(number % 2 == 0)))
             .service(|request| match request.tenant {
                 1 => Reply::status(500),
                 _ => Reply::ok(),
             }),
-        Situation::new("exports wait 15 s, orders work", 1, 40.0)
+        Scenario::new("exports wait 15 s, orders work", 1, 40.0)
             .calls(|number, _| match number % 10 {
                 0 => Call::get("/export").patience(ms(30_000)).not_compared(),
                 _ => Call::get("/orders"),
@@ -61,9 +61,9 @@ pub(super) fn parts() -> Vec<Situation> {
     ]
 }
 
-pub(super) fn callers() -> Vec<Situation> {
+pub(super) fn callers() -> Vec<Scenario> {
     vec![
-        Situation::new(
+        Scenario::new(
             "callers with deadlines shorter than the service takes",
             1,
             40.0,
@@ -74,14 +74,14 @@ pub(super) fn callers() -> Vec<Situation> {
         })
         .service(|_| Reply::ok().takes(ms(60)))
         .protects("the callers that wait"),
-        Situation::new("half of the callers leave at once", 1, 40.0)
+        Scenario::new("half of the callers leave at once", 1, 40.0)
             .calls(|number, _| match number % 2 {
                 0 => Call::get("/orders").leaves(ms(10)).not_compared(),
                 _ => Call::get("/orders"),
             })
             .service(|_| Reply::ok().takes(ms(60)))
             .protects("the callers that stay"),
-        Situation::new("half of the requests are broken", 1, 40.0)
+        Scenario::new("half of the requests are broken", 1, 40.0)
             .calls(|number, _| match number % 2 {
                 0 => Call::get("/orders?broken").tenant(9),
                 _ => Call::get("/orders"),
@@ -90,13 +90,13 @@ pub(super) fn callers() -> Vec<Situation> {
                 9 => Reply::status(400),
                 _ => Reply::ok(),
             }),
-        Situation::new("payments without a key, 10 % fail", 4, 40.0)
+        Scenario::new("payments without a key, 10 % fail", 4, 40.0)
             .calls(|_, _| Call::get("/payments").method("POST"))
             .service(|request| match request.sample {
                 ..0.1 => Reply::status(500),
                 _ => Reply::ok(),
             }),
-        Situation::new(
+        Scenario::new(
             "payments without a key, connections refused for 300 ms",
             4,
             40.0,
@@ -109,10 +109,10 @@ pub(super) fn callers() -> Vec<Situation> {
     ]
 }
 
-pub(super) fn chains() -> Vec<Situation> {
+pub(super) fn chains() -> Vec<Scenario> {
     vec![
-        Situation::new("a gateway before a healthy service", 4, 40.0).through(1),
-        Situation::new("a gateway before a service that is down for 10 s", 4, 40.0)
+        Scenario::new("a gateway before a healthy service", 4, 40.0).through(1),
+        Scenario::new("a gateway before a service that is down for 10 s", 4, 40.0)
             .through(1)
             .outage_ends(20)
             .service(|request| {
@@ -121,13 +121,13 @@ pub(super) fn chains() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("three services, the last fails 10 %", 4, 40.0)
+        Scenario::new("three services, the last fails 10 %", 4, 40.0)
             .through(2)
             .service(|request| match request.sample {
                 ..0.1 => Reply::status(500),
                 _ => Reply::ok(),
             }),
-        Situation::new("three services, the last is down for 10 s", 4, 40.0)
+        Scenario::new("three services, the last is down for 10 s", 4, 40.0)
             .through(2)
             .outage_ends(20)
             .service(|request| {
@@ -136,7 +136,7 @@ pub(super) fn chains() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("three services, the last hangs for 10 s", 4, 40.0)
+        Scenario::new("three services, the last hangs for 10 s", 4, 40.0)
             .through(2)
             .outage_ends(20)
             .service(|request| {
@@ -145,7 +145,7 @@ pub(super) fn chains() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("three services, the last sheds 5 %", 4, 40.0)
+        Scenario::new("three services, the last sheds 5 %", 4, 40.0)
             .through(2)
             .service(|request| match request.sample {
                 ..0.05 => Reply::status(503).retry_after(1),

@@ -1,6 +1,6 @@
 //! The traffic lab: sends the same seeded traffic through different stacks, in virtual time.
 //!
-//! A [`Situation`] describes the clients and the behaviour of the service. [`run`] sends its calls
+//! A [`Scenario`] describes the clients and the behaviour of the service. [`run`] sends its calls
 //! through one stack and returns a [`Report`]. The lab treats all stacks alike.
 
 mod callers;
@@ -25,7 +25,7 @@ use tower::{BoxError, ServiceExt};
 pub(crate) use callers::{Arrivals, Call, Callers};
 pub(crate) use report::Report;
 pub(crate) use service::{ReceivedRequest, Reply, Service};
-pub(crate) use situations::{Situation, all, at_a_limit};
+pub(crate) use situations::{Scenario, all, at_a_limit};
 use stacks::Stack;
 
 pub(crate) type Request = http::Request<()>;
@@ -33,15 +33,15 @@ pub(crate) type Response = http::Response<bytes::Bytes>;
 /// A client, or the service behind it.
 pub(crate) type Remote = BoxCloneService<Request, Response, BoxError>;
 
-/// Sends the calls of `situation` through `stack`.
-pub(crate) fn run(situation: &Situation, stack: Stack) -> Report {
-    in_virtual_time(|| simulate(situation, stack))
+/// Sends the calls of `scenario` through `stack`.
+pub(crate) fn run(scenario: &Scenario, stack: Stack) -> Report {
+    in_virtual_time(|| simulate(scenario, stack))
 }
 
 /// Runs each situation with each stack.
-pub(crate) fn run_all(situations: &[Situation], stacks: &[Stack]) -> Vec<Vec<Report>> {
-    in_parallel(situations, |situation| {
-        stacks.iter().map(|stack| run(situation, *stack)).collect()
+pub(crate) fn run_all(scenarios: &[Scenario], stacks: &[Stack]) -> Vec<Vec<Report>> {
+    in_parallel(scenarios, |scenario| {
+        stacks.iter().map(|stack| run(scenario, *stack)).collect()
     })
 }
 
@@ -84,15 +84,15 @@ pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], map: impl Fn(&T) -> R +
     results.into_values().collect()
 }
 
-async fn simulate(situation: &Situation, stack: Stack) -> Report {
+async fn simulate(scenario: &Scenario, stack: Stack) -> Report {
     let began = Instant::now();
-    let service = Service::new(situation, began);
-    let report = Arc::new(Mutex::new(Report::new(situation)));
-    let callers = situation.callers;
-    let remote = situation.chain.lead_to(service.remote(), stack);
+    let service = Service::new(scenario, began);
+    let report = Arc::new(Mutex::new(Report::new(scenario)));
+    let callers = scenario.callers;
+    let remote = scenario.chain.lead_to(service.remote(), stack);
     let mut clients = JoinSet::new();
     for number in 0..callers.clients {
-        let sequence = u64::from(situation.seed) << 32 | u64::from(number);
+        let sequence = u64::from(scenario.seed) << 32 | u64::from(number);
         let rng = |part| random::rng(sequence, part);
         let client = (stack.client)(remote.clone(), rng(1));
         clients.spawn(drive(client, callers, rng(2), Arc::clone(&report)));
@@ -138,11 +138,11 @@ async fn send(client: Remote, call: &Call) -> bool {
                 .await
         }
     };
-    matches!(result, Ok(Ok(response)) if is_answer(response.status()))
+    matches!(result, Ok(Ok(response)) if counts_as_success(response.status()))
 }
 
 /// Returns true if the service decided about the request itself, whatever the result.
-pub(crate) fn is_answer(status: http::StatusCode) -> bool {
+pub(crate) fn counts_as_success(status: http::StatusCode) -> bool {
     !status.is_server_error() && !matches!(status.as_u16(), 408 | 425 | 429)
 }
 

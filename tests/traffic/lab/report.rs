@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Call, Situation};
+use super::{Call, Scenario};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Report {
@@ -19,11 +19,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(situation: &Situation) -> Self {
-        let seconds = situation.callers.seconds as usize;
+    pub(crate) fn new(scenario: &Scenario) -> Self {
+        let seconds = scenario.callers.seconds as usize;
         Self {
             seconds: vec![(0, 0); seconds],
-            outage_ends: situation.outage_ends,
+            outage_ends: scenario.outage_ends,
             ..Self::default()
         }
     }
@@ -35,9 +35,9 @@ impl Report {
         }
         self.calls += 1;
         let second = usize::try_from(at.as_secs()).unwrap_or(usize::MAX);
-        if let Some((calls, answers)) = self.seconds.get_mut(second) {
+        if let Some((calls, successes)) = self.seconds.get_mut(second) {
             *calls += 1;
-            *answers += u32::from(answered);
+            *successes += u32::from(answered);
         }
         if answered {
             self.answered += 1;
@@ -59,8 +59,8 @@ impl Report {
     pub(crate) fn latency(&self, percent: usize) -> Duration {
         let mut latencies = self.latencies.clone();
         latencies.sort_unstable();
-        let place = latencies.len().saturating_sub(1) * percent / 100;
-        latencies.get(place).copied().unwrap_or_default()
+        let index = latencies.len().saturating_sub(1) * percent / 100;
+        latencies.get(index).copied().unwrap_or_default()
     }
 
     /// Returns the seconds between the end of the outage and the time from which at least 90 % of
@@ -69,7 +69,7 @@ impl Report {
         let after = self.seconds.get(self.outage_ends? as usize..)?;
         let poor = after
             .iter()
-            .rposition(|(calls, answers)| answers * 10 < calls * 9);
+            .rposition(|(calls, successes)| successes * 10 < calls * 9);
         Some(poor.map_or(0, |second| u32::try_from(second).unwrap_or(u32::MAX) + 1))
     }
 }

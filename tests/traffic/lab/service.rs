@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use super::{Remote, Request, Response, Situation, ms, random};
+use super::{Remote, Request, Response, Scenario, ms, random};
 
 /// The time in which the service's bucket gets one token.
 const TOKEN: Duration = ms(10);
@@ -117,11 +117,11 @@ struct Received {
 }
 
 impl Service {
-    pub(crate) fn new(situation: &Situation, began: Instant) -> Self {
+    pub(crate) fn new(scenario: &Scenario, began: Instant) -> Self {
         let shared = Shared {
             began,
-            behaves: situation.service,
-            workers: Semaphore::new(situation.workers),
+            behaves: scenario.service,
+            workers: Semaphore::new(scenario.workers),
             rng: random::rng(u64::MAX >> 8, 0),
             seen: Mutex::default(),
         };
@@ -146,22 +146,22 @@ impl Service {
 
     async fn respond(&self, request: &Request) -> Result<Response, BoxError> {
         let shared = &*self.shared;
-        let answer = (shared.behaves)(&self.received(request));
-        match answer.act {
+        let reply = (shared.behaves)(&self.received(request));
+        match reply.act {
             Act::Refuse => Err(io::Error::from(io::ErrorKind::ConnectionRefused).into()),
             Act::Hang => std::future::pending().await,
             Act::Respond(status) => {
                 if status == 200 {
                     self.take_token();
                 }
-                let takes = random::exponential(&shared.rng, answer.takes);
+                let takes = random::exponential(&shared.rng, reply.takes);
                 let _worker = shared.workers.acquire().await?;
                 sleep(takes).await;
                 let mut response = http::Response::builder().status(status);
-                if let Some(seconds) = answer.retry_after {
+                if let Some(seconds) = reply.retry_after {
                     response = response.header("retry-after", seconds);
                 }
-                if let Some(requests) = answer.remaining {
+                if let Some(requests) = reply.remaining {
                     response = response.header("ratelimit", format!("all;r={requests};t=1"));
                 }
                 Ok(response.body(bytes::Bytes::new())?)

@@ -6,7 +6,7 @@ use super::{Arrivals, Call, Callers, ReceivedRequest, Remote, Reply, mixed, ms, 
 
 /// The traffic, and the service that receives it.
 #[derive(Clone, Copy)]
-pub(crate) struct Situation {
+pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     pub(crate) callers: Callers,
     pub(crate) chain: Chain,
@@ -36,7 +36,7 @@ impl Chain {
     }
 }
 
-impl Situation {
+impl Scenario {
     pub(crate) const fn new(name: &'static str, clients: u32, rate: f64) -> Self {
         Self {
             name,
@@ -101,7 +101,7 @@ pub(super) fn is_down(request: &ReceivedRequest<'_>, from: f64, to: f64) -> bool
 }
 
 /// Returns all situations of the lab.
-pub(crate) fn all() -> Vec<Situation> {
+pub(crate) fn all() -> Vec<Scenario> {
     let mut all = healthy();
     all.extend(limits());
     all.extend(blips());
@@ -114,9 +114,9 @@ pub(crate) fn all() -> Vec<Situation> {
 }
 
 /// Returns a server at twice its capacity, of whose calls a tenth is critical, and a healthy one.
-pub(crate) fn at_a_limit() -> [Situation; 2] {
+pub(crate) fn at_a_limit() -> [Scenario; 2] {
     let server = |name, rate| {
-        Situation::new(name, 4, rate)
+        Scenario::new(name, 4, rate)
             .workers(10)
             .service(|_| Reply::ok().takes(ms(50)))
             .through(1)
@@ -137,67 +137,67 @@ pub(crate) fn at_a_limit() -> [Situation; 2] {
     ]
 }
 
-fn healthy() -> Vec<Situation> {
+fn healthy() -> Vec<Scenario> {
     vec![
-        Situation::new("healthy, one call a minute", 1, 1.0 / 60.0).seconds(3600),
-        Situation::new("healthy, one call a second", 1, 1.0).seconds(300),
-        Situation::new("healthy, 50 calls a second, one client", 1, 50.0),
-        Situation::new("healthy, 50 calls a second, 10 clients", 10, 50.0),
-        Situation::new("healthy, 2000 calls a second, one client", 1, 2000.0).seconds(4),
-        Situation::new("healthy, 22 calls in flight", 1, 110.0)
+        Scenario::new("healthy, one call a minute", 1, 1.0 / 60.0).seconds(3600),
+        Scenario::new("healthy, one call a second", 1, 1.0).seconds(300),
+        Scenario::new("healthy, 50 calls a second, one client", 1, 50.0),
+        Scenario::new("healthy, 50 calls a second, 10 clients", 10, 50.0),
+        Scenario::new("healthy, 2000 calls a second, one client", 1, 2000.0).seconds(4),
+        Scenario::new("healthy, 22 calls in flight", 1, 110.0)
             .service(|_| Reply::ok().takes(ms(200))),
-        Situation::new("healthy, 80 % of capacity", 4, 160.0)
+        Scenario::new("healthy, 80 % of capacity", 4, 160.0)
             .workers(10)
             .service(|_| Reply::ok().takes(ms(50))),
-        Situation::new("healthy, 95 % of capacity", 4, 190.0)
+        Scenario::new("healthy, 95 % of capacity", 4, 190.0)
             .workers(10)
             .service(|_| Reply::ok().takes(ms(50))),
-        Situation::new("healthy, bursts of 100 calls", 1, 0.0).arrive(Arrivals::Bursts {
+        Scenario::new("healthy, bursts of 100 calls", 1, 0.0).arrive(Arrivals::Bursts {
             calls: 100,
             every: ms(2000),
         }),
     ]
 }
 
-fn limits() -> Vec<Situation> {
+fn limits() -> Vec<Scenario> {
     vec![
-        Situation::new("sheds 1 %, with Retry-After", 4, 40.0).service(|request| {
+        Scenario::new("sheds 1 %, with Retry-After", 4, 40.0).service(|request| {
             match request.sample {
                 ..0.01 => Reply::status(503).retry_after(1),
                 _ => Reply::ok(),
             }
         }),
-        Situation::new("sheds 1 %, without Retry-After", 4, 40.0).service(|request| match request
-            .sample
-        {
-            ..0.01 => Reply::status(503),
-            _ => Reply::ok(),
+        Scenario::new("sheds 1 %, without Retry-After", 4, 40.0).service(|request| {
+            match request.sample {
+                ..0.01 => Reply::status(503),
+                _ => Reply::ok(),
+            }
         }),
-        Situation::new("sheds 20 %, with Retry-After", 4, 40.0).service(|request| {
+        Scenario::new("sheds 20 %, with Retry-After", 4, 40.0).service(|request| {
             match request.sample {
                 ..0.2 => Reply::status(503).retry_after(1),
                 _ => Reply::ok(),
             }
         }),
-        Situation::new("sheds what is above 100 a second, offered 150", 4, 150.0).service(
+        Scenario::new("sheds what is above 100 a second, offered 150", 4, 150.0).service(
             |request| match request.in_second {
                 ..100 => Reply::ok(),
                 _ => Reply::status(503).retry_after(1).takes(ms(1)),
             },
         ),
-        Situation::new("rate limit of 100 a second, offered 90", 4, 90.0).service(|request| {
+        Scenario::new("rate limit of 100 a second, offered 90", 4, 90.0).service(|request| {
             match request.in_second {
                 ..100 => Reply::ok(),
                 _ => Reply::status(429).retry_after(1).takes(ms(1)),
             }
         }),
-        Situation::new("rate limit of 100 a second, offered 150", 4, 150.0).service(|request| {
+        Scenario::new("rate limit of 100 a second, offered 150", 4, 150.0).service(|request| {
             match request.in_second {
                 ..100 => Reply::ok(),
                 _ => Reply::status(429).retry_after(1).takes(ms(1)),
             }
         }),
-        Situation::new("40 calls at once meet a limit of 10 a second", 1, 0.0)
+        Scenario::new("40 calls at once meet a limit of 10 a second", 1, 0.0)
             .seconds(30)
             .arrive(Arrivals::Bursts {
                 calls: 40,
@@ -207,7 +207,7 @@ fn limits() -> Vec<Situation> {
                 ..10 => Reply::ok(),
                 _ => Reply::status(429).retry_after(1).takes(ms(1)),
             }),
-        Situation::new("one tenant is over its quota", 1, 60.0)
+        Scenario::new("one tenant is over its quota", 1, 60.0)
             .calls(|number, _| match number % 2 {
                 0 => Call::get("/orders").tenant(1).not_compared(),
                 _ => Call::get("/orders").tenant(2),
@@ -220,27 +220,27 @@ fn limits() -> Vec<Situation> {
     ]
 }
 
-fn blips() -> Vec<Situation> {
+fn blips() -> Vec<Scenario> {
     vec![
-        Situation::new("fails for 300 ms every 10 s", 4, 40.0).service(|request| {
+        Scenario::new("fails for 300 ms every 10 s", 4, 40.0).service(|request| {
             match request.at % 10.0 {
                 5.0..5.3 => Reply::status(500),
                 _ => Reply::ok(),
             }
         }),
-        Situation::new("fails for 300 ms in the first second", 1, 200.0)
+        Scenario::new("fails for 300 ms in the first second", 1, 200.0)
             .seconds(30)
             .service(|request| match request.at {
                 0.2..0.5 => Reply::status(500),
                 _ => Reply::ok(),
             }),
-        Situation::new("refuses connections for 300 ms every 10 s", 4, 40.0).service(|request| {
+        Scenario::new("refuses connections for 300 ms every 10 s", 4, 40.0).service(|request| {
             match request.at % 10.0 {
                 5.0..5.3 => Reply::refused(),
                 _ => Reply::ok(),
             }
         }),
-        Situation::new(
+        Scenario::new(
             "rolling restart: a third refuses connections, 10 s each",
             4,
             40.0,
@@ -254,9 +254,9 @@ fn blips() -> Vec<Situation> {
     ]
 }
 
-fn outages() -> Vec<Situation> {
+fn outages() -> Vec<Scenario> {
     vec![
-        Situation::new("down for 2 s", 4, 40.0)
+        Scenario::new("down for 2 s", 4, 40.0)
             .outage_ends(12)
             .service(|request| {
                 if is_down(request, 10.0, 12.0) {
@@ -264,7 +264,7 @@ fn outages() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("down for 10 s", 4, 40.0)
+        Scenario::new("down for 10 s", 4, 40.0)
             .outage_ends(20)
             .service(|request| {
                 if is_down(request, 10.0, 20.0) {
@@ -272,7 +272,7 @@ fn outages() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("refuses connections for 10 s", 4, 40.0)
+        Scenario::new("refuses connections for 10 s", 4, 40.0)
             .outage_ends(20)
             .service(|request| {
                 if is_down(request, 10.0, 20.0) {
@@ -280,7 +280,7 @@ fn outages() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("down for 10 s, then 5 s at half speed", 4, 40.0)
+        Scenario::new("down for 10 s, then 5 s at half speed", 4, 40.0)
             .outage_ends(25)
             .service(|request| {
                 if is_down(request, 10.0, 20.0) {
@@ -291,7 +291,7 @@ fn outages() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("hangs for 10 s", 4, 40.0)
+        Scenario::new("hangs for 10 s", 4, 40.0)
             .outage_ends(20)
             .service(|request| {
                 if is_down(request, 10.0, 20.0) {
@@ -299,7 +299,7 @@ fn outages() -> Vec<Situation> {
                 }
                 Reply::ok()
             }),
-        Situation::new("hangs for 10 s, callers wait 300 ms", 4, 40.0)
+        Scenario::new("hangs for 10 s, callers wait 300 ms", 4, 40.0)
             .calls(|_, _| Call::get("/orders").patience(ms(300)))
             .outage_ends(20)
             .service(|request| {
@@ -311,31 +311,31 @@ fn outages() -> Vec<Situation> {
     ]
 }
 
-fn errors() -> Vec<Situation> {
+fn errors() -> Vec<Scenario> {
     vec![
-        Situation::new("1 % of requests fail", 4, 40.0).service(|request| match request.sample {
+        Scenario::new("1 % of requests fail", 4, 40.0).service(|request| match request.sample {
             ..0.01 => Reply::status(500),
             _ => Reply::ok(),
         }),
-        Situation::new("10 % of requests fail", 4, 40.0).service(|request| match request.sample {
+        Scenario::new("10 % of requests fail", 4, 40.0).service(|request| match request.sample {
             ..0.1 => Reply::status(500),
             _ => Reply::ok(),
         }),
-        Situation::new("30 % of requests fail", 4, 40.0).service(|request| match request.sample {
+        Scenario::new("30 % of requests fail", 4, 40.0).service(|request| match request.sample {
             ..0.3 => Reply::status(500),
             _ => Reply::ok(),
         }),
-        Situation::new("60 % of requests fail", 4, 40.0).service(|request| match request.sample {
+        Scenario::new("60 % of requests fail", 4, 40.0).service(|request| match request.sample {
             ..0.6 => Reply::status(500),
             _ => Reply::ok(),
         }),
-        Situation::new("10 % of requests fail, one call a minute", 1, 1.0 / 60.0)
+        Scenario::new("10 % of requests fail, one call a minute", 1, 1.0 / 60.0)
             .seconds(36_000)
             .service(|request| match request.sample {
                 ..0.1 => Reply::status(500),
                 _ => Reply::ok(),
             }),
-        Situation::new("3 of 20 calls fail after a quiet night", 1, 4.0)
+        Scenario::new("3 of 20 calls fail after a quiet night", 1, 4.0)
             .seconds(60)
             .service(|request| match request.in_second {
                 0 if request.at < 5.0 => Reply::status(500),

@@ -166,8 +166,8 @@ pub(crate) fn gateway(next: Remote, stack: Stack) -> Remote {
     tower::service_fn(move |request: Request| {
         let (mut head, ()) = request.into_parts();
         head.extensions.clear();
-        let answer = server.clone().oneshot(http::Request::from_parts(head, ()));
-        let task = AbortOnDrop(tokio::spawn(answer));
+        let reply = server.clone().oneshot(http::Request::from_parts(head, ()));
+        let task = AbortOnDrop(tokio::spawn(reply));
         async move { Ok::<_, BoxError>(task.await?.unwrap_or_else(|error| of_error(&error))) }
     })
     .boxed_clone()

@@ -57,7 +57,7 @@ fn one_of<T: Copy>(rng: &Rng, choices: &[T]) -> T {
 }
 
 impl Mix {
-    fn draw(rng: &Rng) -> Self {
+    fn generate(rng: &Rng) -> Self {
         let rate = between(rng, 2.0, 2000.0);
         // Even a burst at twice the rate stays below the largest limit.
         let longest = between(rng, 2.0, 200.0) / rate;
@@ -192,7 +192,7 @@ fn spare_capacity_loses_at_most_one_percent_of_any_mix() {
     let mut with_loss = 0;
     for seed in seeds(100_000..100_000 + rounds(1000)) {
         let rng = random::rng(seed, 7);
-        let mix = Mix::draw(&rng);
+        let mix = Mix::generate(&rng);
         let counts = run(&mix, u32::MAX, u32::MAX, CALLS / mix.rate, &rng);
         assert!(100 * counts.rejected <= counts.calls, "{counts:?} {mix:?}");
         with_loss += u32::from(counts.rejected > 0);
@@ -204,7 +204,7 @@ fn spare_capacity_loses_at_most_one_percent_of_any_mix() {
 /// busy workers and the waiting calls for each worker, in the second half of `length` thousand
 /// calls of that capacity.
 fn overload(rng: &Rng, load: f64, callers_per_worker: u32, length: f64) -> [f64; 2] {
-    let (mut mix, workers) = (Mix::draw(rng), one_of(rng, &[10_u32, 20, 50]));
+    let (mut mix, workers) = (Mix::generate(rng), one_of(rng, &[10_u32, 20, 50]));
     let long = mix.phases[0].long.max(0.2);
     let phase = Phase {
         long,

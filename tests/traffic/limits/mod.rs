@@ -51,13 +51,13 @@ fn latency_stays_low_at_twice_the_capacity() {
         ];
         for (rule_name, mut rule) in rules {
             let run = model.run(&mut *rule, 240, 300);
-            let (answers, p50, p99) = (run.answers(), run.latency(50), run.latency(99));
+            let (goodput, p50, p99) = (run.goodput(), run.latency(50), run.latency(99));
             println!(
-                "  {rule_name:16} {answers:5.0} {p50:?} {p99:?} {:.0}",
+                "  {rule_name:16} {goodput:5.0} {p50:?} {p99:?} {:.0}",
                 rule.limit()
             );
             if rule_name == "mainstay" {
-                assert!(answers >= 900.0, "{answers}");
+                assert!(goodput >= 900.0, "{goodput}");
                 assert!(p99 <= 3 * healthy, "{p99:?}, healthy {healthy:?}");
             }
         }
@@ -75,11 +75,11 @@ fn latency_stays_low_with_several_clients() {
     let healthy = run(shared, 10, 60).0.latency(99);
     for clients in [2, 4, 16] {
         let run = shared.run(&mut Clients::new(clients), 540, 600);
-        let (answers, p99) = (run.answers(), run.latency(99));
+        let (goodput, p99) = (run.goodput(), run.latency(99));
         println!(
-            "{clients} clients: {answers:.0} answers a second, p99 {p99:?}, healthy {healthy:?}"
+            "{clients} clients: {goodput:.0} answers a second, p99 {p99:?}, healthy {healthy:?}"
         );
-        assert!(answers >= 1800.0 && p99 <= 3 * healthy);
+        assert!(goodput >= 1800.0 && p99 <= 3 * healthy);
     }
 }
 
@@ -93,9 +93,9 @@ fn queue_is_short_if_several_clients_start_in_an_overload() {
         rate: |_| 400.0,
     };
     let run = shared.run(&mut Clients::new(4), 30, 180);
-    let (answers, median) = (run.answers(), run.latency(50));
-    println!("{answers:.0} answers a second, median {median:?}");
-    assert!(answers >= 180.0 && median <= ms(500));
+    let (goodput, median) = (run.goodput(), run.latency(50));
+    println!("{goodput:.0} answers a second, median {median:?}");
+    assert!(goodput >= 180.0 && median <= ms(500));
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn capacity_of_a_much_slower_service_is_used_in_the_end() {
             takes,
             rate: |_| 900.0,
         };
-        let [early, late] = [90, 300].map(|from| run(slower, from, from + 60).0.answers());
+        let [early, late] = [90, 300].map(|from| run(slower, from, from + 60).0.goodput());
         println!("{early:.0}, then {late:.0} of 500");
         assert!(early >= 350.0 && late >= 450.0);
     }
@@ -123,15 +123,15 @@ fn capacity_of_a_slower_service_is_used() {
         takes: |second| if second < 30 { ms(10) } else { ms(25) },
         ..HEALTHY
     };
-    let answers = run(slower, 60, 120).0.answers();
-    assert!(answers >= 360.0, "{answers} of 400");
+    let goodput = run(slower, 60, 120).0.goodput();
+    assert!(goodput >= 360.0, "{goodput} of 400");
     let slow = Model {
         workers: 20,
         takes: |_| ms(200),
         rate: |_| 200.0,
     };
-    let answers = run(slow, 100, 300).0.answers();
-    assert!(answers >= 90.0, "{answers} of 100");
+    let goodput = run(slow, 100, 300).0.goodput();
+    assert!(goodput >= 90.0, "{goodput} of 100");
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn limit_grows_to_what_a_large_service_needs() {
         takes: |_| ms(50),
         rate: |_| 1000.0,
     };
-    let answers = run(large, 0, 40).0.answers();
-    assert!(answers >= 800.0, "{answers} of 1000 in the first 40 s");
+    let goodput = run(large, 0, 40).0.goodput();
+    assert!(goodput >= 800.0, "{goodput} of 1000 in the first 40 s");
 }
 
 /// A probe that lowers the limit to measure the latency rejects calls of a healthy service.
@@ -173,8 +173,8 @@ fn hanging_service_gets_the_smallest_limit_and_recovers() {
     let mut rule = Ours::with_min(4);
     hangs.run(&mut rule, 0, 150);
     assert!(rule.limit() <= 4.0, "{}", rule.limit());
-    let answers = run(hangs, 180, 240).0.answers();
-    assert!(answers >= 490.0, "{answers} of 500");
+    let goodput = run(hangs, 180, 240).0.goodput();
+    assert!(goodput >= 490.0, "{goodput} of 500");
 }
 
 /// The baseline is wrong because the service was 20 times as fast at first.
@@ -185,8 +185,8 @@ fn wrong_baseline_is_corrected_at_the_smallest_limit() {
         rate: |_| 400.0,
         ..HEALTHY
     };
-    let answers = run(faster, 180, 240).0.answers();
-    assert!(answers >= 360.0, "{answers} of 400");
+    let goodput = run(faster, 180, 240).0.goodput();
+    assert!(goodput >= 360.0, "{goodput} of 400");
 }
 
 /// With two workers the durations vary so much that a lower limit can seem to have no effect.

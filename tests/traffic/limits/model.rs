@@ -32,9 +32,9 @@ pub(crate) struct Run {
 
 impl Run {
     /// Returns the number of answers a second.
-    pub(crate) fn answers(&self) -> f64 {
-        let answers = u32::try_from(self.latencies.len()).unwrap();
-        f64::from(answers) / self.seconds
+    pub(crate) fn goodput(&self) -> f64 {
+        let goodput = u32::try_from(self.latencies.len()).unwrap();
+        f64::from(goodput) / self.seconds
     }
 
     /// Returns this percentile of the response times.

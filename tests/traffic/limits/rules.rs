@@ -69,14 +69,14 @@ impl Window {
     }
 
     /// Returns the number of calls without an overload.
-    fn answers(&self) -> u32 {
+    fn successes(&self) -> u32 {
         self.calls - self.overloads
     }
 
     /// Returns the mean latency, unless all calls met an overload.
     fn mean(&self) -> Option<f64> {
         let sum: f64 = self.latencies.iter().sum();
-        (self.answers() > 0).then(|| sum / f64::from(self.answers()))
+        (self.successes() > 0).then(|| sum / f64::from(self.successes()))
     }
 }
 

@@ -181,7 +181,7 @@ async fn each_customer_has_a_rate_limit() {
 }
 
 #[tokio::test]
-async fn ctrl_c_begins_the_shutdown_and_a_second_one_cuts_it() {
+async fn ctrl_c_begins_the_shutdown_and_a_second_one_aborts_it() {
     let mut demo = Demo::start("18000").await;
     demo.set_mode("charges", "hangs").await;
 
