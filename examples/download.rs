@@ -1,6 +1,6 @@
 //! Complete downloads over connections that break during the body.
 //!
-//! The head of such a response has status 200, so the failure is not visible yet.
+//! The headers of such a response have status 200, so the failure is not visible yet.
 //! `CollectBodyLayer` reads the body inside the attempt. An aborted body is then an error of the
 //! attempt, and is retried. The server aborts every third response, and the client downloads 60
 //! files.
@@ -42,7 +42,7 @@ async fn main() -> Result<(), BoxError> {
     let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
     let retry = RetryLayer::http("files", RetryConfig::default())?;
     let breaker = BreakerLayer::http("files", BreakerConfig::default())?;
-    // A handle reads the figures of its layer after the layer has moved into the service.
+    // A handle reads the stats of its layer after the layer has moved into the service.
     let retries = retry.handle();
     let circuit = breaker.handle();
     let transport = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector);

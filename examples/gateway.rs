@@ -154,7 +154,7 @@ fn forward(mut request: Request, address: &Authority) -> Request {
         .get_or_insert_with(|| http::uri::PathAndQuery::from_static("/"));
     // The parts are complete, so this cannot fail.
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
-    request.headers_mut().remove(header::HOST); // that of the gateway
+    request.headers_mut().remove(header::HOST); // it names the gateway
     remove_hop_by_hop(request.headers_mut());
     set_forwarded_for(&mut request);
     *request.version_mut() = http::Version::HTTP_11;

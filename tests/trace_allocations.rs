@@ -18,7 +18,7 @@ struct Slot {
     length: usize,
 }
 
-/// A message with room for two fields.
+/// A message with slots for two fields.
 struct Frame([Slot; 2]);
 
 impl Frame {

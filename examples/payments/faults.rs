@@ -53,8 +53,8 @@ impl Faults {
         Self { seed }
     }
 
-    /// Creates a random source that depends only on the payment and `place`, not on earlier draws:
-    /// these happen in any order.
+    /// Creates a random source that depends only on the payment and `place`, not on earlier random
+    /// values, whose order varies.
     fn rng(&self, payment: u64, place: u64) -> Rng {
         let whole = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Rng::seeded(whole ^ (payment << 16) ^ place)
@@ -90,7 +90,7 @@ impl Faults {
     }
 }
 
-/// Draws up to two times of at most `max`. `percents` has the chances of a first and a second one.
+/// Picks up to two times of at most `max`. `percents` has the chances of a first and a second one.
 fn some_times(rng: &Rng, percents: [u64; 2], max: Duration) -> Vec<Duration> {
     let drawn = rng.bits() % 100;
     percents

@@ -150,7 +150,7 @@ async fn send(lanes: &[Arc<Lane>], phase: Phase, calls: &mut JoinSet<()>) {
     }
 }
 
-/// One way to the replicas, and the results of its calls in each phase.
+/// One route to the replicas, and the results of its calls in each phase.
 struct Lane {
     name: &'static str,
     url: String,

@@ -1,4 +1,4 @@
-//! Endpoints that fail after the head of their response.
+//! Endpoints that fail after their response headers.
 
 use std::io;
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use crate::support::{MS, SECOND};
 enum End {
     /// A gRPC status in the trailers. Only a call with the status 0 takes time.
     Trailers(u16),
-    /// The same in the head.
+    /// A gRPC status in the response headers.
     Headers(u16),
     Cut,
     Stalls,
-    /// The head is quick, and the body takes this many milliseconds.
+    /// The response headers arrive at once, and the body takes this many milliseconds.
     Streams(u32),
 }
 
@@ -69,7 +69,7 @@ fn one(name: &str, end: End) -> Endpoint<Replica> {
     Endpoint::new(name, Replica::new(service_fn(move |_| respond(end))))
 }
 
-/// Returns an endpoint with this end, and two that work in the given tier.
+/// Returns an endpoint whose responses end as `end`, and two that work in the given tier.
 fn endpoints(end: End, tier: u8) -> [Endpoint<Replica>; 3] {
     let works = |name| one(name, End::Trailers(0)).tier(tier);
     [one("a", end), works("b"), works("c")]
@@ -195,7 +195,7 @@ async fn open_stream_counts_as_load_but_kept_headers_do_not() {
 }
 
 /// Opens 60 idle streams while `c` is down. After `pause`, sends 300 calls with keys or without,
-/// `gap` apart. Returns how many of them reach `c`, which then has this end.
+/// `gap` apart. Returns how many of them reach `c`, whose responses then end as `end`.
 async fn calls_beside_streams(end: End, has_keys: bool, pause: Duration, gap: Duration) -> u64 {
     let is_down = Arc::new(AtomicBool::new(true));
     let replica = |name: &'static str| {

@@ -1,4 +1,4 @@
-//! Verdicts that may be wrong: old ones, and those of checks.
+//! Health states that may be wrong: old ejections, and the results of active checks.
 
 use std::io;
 use std::sync::Arc;

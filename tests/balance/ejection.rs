@@ -1,4 +1,4 @@
-//! Ejection, probes and the slow start. One key holds the calls on the endpoint under test.
+//! Ejection, probes and the slow start. A sticky key sends all calls to the endpoint under test.
 
 use std::time::Duration;
 

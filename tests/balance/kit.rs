@@ -30,7 +30,7 @@ pub(crate) enum Act {
     Hangs,
     /// Responds with 429 and this `Retry-After`.
     Limits(u32),
-    /// The same with 503.
+    /// Responds with 503 and this `Retry-After`.
     Unavailable(u32),
     /// Responds at once with this status.
     Status(u16),
@@ -185,7 +185,7 @@ pub(crate) fn ejected(handle: &BalanceHandle) -> Vec<usize> {
         .collect()
 }
 
-/// Returns true if the status page marks the balancer.
+/// Returns true if the status page marks the balancer as degraded.
 pub(crate) async fn is_degraded(handle: &BalanceHandle) -> bool {
     let registry = Registry::new();
     let stack = Stack::client("stock").part(handle.clone());

@@ -59,7 +59,7 @@ struct Server {
     number: u32,
     start: Instant,
     workers: Semaphore,
-    /// The workers and the queue.
+    /// One permit for each worker and each queue slot.
     slots: Arc<Semaphore>,
 }
 
@@ -181,7 +181,7 @@ fn run(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
     runtime().block_on(traffic(scenario, chooser, seed))
 }
 
-/// The figure that counts in a situation, and its highest allowed value.
+/// The measure that matters in a scenario, and its highest allowed value.
 type Goal = (fn(Stats) -> f64, f64);
 
 const GOALS: [Goal; 7] = [
@@ -230,7 +230,7 @@ fn survivor_that_cannot_take_all_calls_still_serves_some() {
     assert!(failed(Chooser::Ours) < failed(Chooser::Random));
 }
 
-/// Calls take most of their time limit, and some time out. That is no sign of overload.
+/// Calls take most of their time limit, and some time out. That is not a sign of overload.
 #[test]
 fn calls_near_their_timeout_stay_away_from_a_hung_endpoint() {
     for (sigma, most) in [(0.05, 1.0), (0.3, 5.0)] {
@@ -249,7 +249,8 @@ fn calls_near_their_timeout_stay_away_from_a_hung_endpoint() {
     }
 }
 
-/// Returns the number of situations in which a random choice answers over two points more calls.
+/// Returns the number of scenarios in which a random choice has a success rate that is over two
+/// percentage points higher.
 fn worse_than_random(scenarios: u64) -> u64 {
     let (mut worse, mut better, mut gain, mut all) = (0, 0, 0.0, 0.0);
     // The policy was tuned on seeds below 10,000.

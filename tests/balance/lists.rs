@@ -1,4 +1,4 @@
-//! Lists of endpoints: wrong ones, and those that replace another.
+//! Lists of endpoints: invalid ones, and those that replace another.
 
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ impl SplitMix {
         low + fraction * (high - low)
     }
 
-    /// Draws each order of magnitude equally often.
+    /// Returns a number in this range. Each order of magnitude is equally likely.
     pub(crate) fn scale(&mut self, low: f64, high: f64) -> f64 {
         self.between(low.ln(), high.ln()).exp()
     }
@@ -100,7 +100,7 @@ impl Scenario {
         }
     }
 
-    /// The seven fixed situations.
+    /// The seven fixed scenarios.
     pub(crate) fn table() -> [Self; 7] {
         let one = |fault| Self {
             fault,
@@ -127,7 +127,7 @@ impl Scenario {
         ]
     }
 
-    /// Draws a situation with about 4,000 calls.
+    /// Generates a scenario with about 4,000 calls.
     pub(crate) fn generate(seed: u64) -> Self {
         let rng = &mut SplitMix(seed);
         let mut count = |low: u32, high: u32| {

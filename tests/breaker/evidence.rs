@@ -1,4 +1,5 @@
-//! The evidence that opens a circuit with the default settings, and the signs that close it.
+//! The failure histories that open a circuit with the default settings, and the results that close
+//! it.
 
 use futures::future::join_all;
 use mainstay::breaker::{Rule, State};

@@ -29,7 +29,7 @@ use tower::{BoxError, Layer, Service, ServiceExt};
 
 use crate::support::SECOND;
 
-/// Does what each request says.
+/// A service that runs the `Act` in each request.
 #[derive(Clone, Copy, Debug, Default)]
 struct Upstream;
 

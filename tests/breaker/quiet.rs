@@ -1,4 +1,4 @@
-//! Clients with few calls: old failures, pages, and hangs.
+//! Clients with few calls: old failures, bursts, and hangs.
 
 use std::num::NonZeroU32;
 
@@ -21,7 +21,7 @@ fn by_count() -> BreakerConfig {
     config.window(Window::Count { calls: 20 })
 }
 
-/// Makes 40 calls, 5 ms apart, of which the first fails. Returns the number of answers.
+/// Makes 40 calls, 5 ms apart, of which the first fails. Returns the number of successes.
 async fn burst_with_one_failure(service: &Guarded) -> usize {
     let one = async |nth: u32| {
         sleep(nth * 5 * MS).await;

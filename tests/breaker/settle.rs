@@ -1,4 +1,4 @@
-//! Calls that are settled after their response.
+//! Calls whose result is recorded after their response, through `Settle`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tower::{BoxError, Layer, Service, ServiceExt};
 use super::{Act, Upstream, advance, config};
 use crate::support::SECOND;
 
-/// Leaves every success unsettled and returns it with the response.
+/// Does not record a success, and returns its `Unsettled` with the response.
 #[derive(Clone, Copy)]
 struct Later;
 
@@ -32,7 +32,7 @@ impl Settle<()> for Later {
 const ALMOST: Duration = Duration::from_millis(999);
 const FAILED: Outcome = Outcome::Failure(Failure::transient());
 
-/// A circuit whose calls are settled by the test.
+/// A circuit whose results the test records.
 struct Bench<S> {
     service: S,
     circuit: BreakerHandle,
@@ -49,7 +49,7 @@ fn bench(
 }
 
 impl<S: Service<Act, Response = Option<Unsettled>, Error = BoxError> + Clone> Bench<S> {
-    /// Returns a call that has its response but is not settled.
+    /// Returns a call that has its response, but whose result is not recorded yet.
     async fn responded(&self) -> Unsettled {
         self.response_after(Act::answer()).await
     }

@@ -1,4 +1,4 @@
-//! Compares the textbook breaker with a model of its page, decision by decision.
+//! Compares the textbook breaker with a model of its docs, decision by decision.
 
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
@@ -19,9 +19,9 @@ const LEASE: u64 = 30_000;
 #[derive(Clone, Copy, Debug)]
 enum Opens {
     Consecutive(usize),
-    /// At this percentage of the last calls.
+    /// Opens at this failure percentage, among this number of recent calls.
     Calls(usize, usize),
-    /// At this percentage of the calls of a time.
+    /// Opens at this failure percentage, among the calls of this time window.
     Time(usize, u64),
 }
 

@@ -86,7 +86,7 @@ async fn idle_clone_takes_no_slot_in_a_buffer() {
         clone.ready().await.unwrap();
     }
     buffer.ready().await.unwrap();
-    // The only place is taken now. The call keeps its permit while it waits for the buffer.
+    // The only slot is taken now. The call keeps its permit while it waits for the buffer.
     let mut waits = pin!(service.clone().oneshot(false));
     assert!(poll(waits.as_mut()).is_pending());
     drop(buffer);

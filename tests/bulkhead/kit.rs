@@ -1,4 +1,4 @@
-//! Shared test kit: a service that responds on demand, behind a bulkhead.
+//! Shared fixtures: a service that responds on demand, behind a bulkhead.
 
 use std::fmt;
 use std::future::Future;

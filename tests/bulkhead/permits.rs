@@ -1,4 +1,4 @@
-//! Release of permits and queue places, and changes of the limit at runtime.
+//! Release of permits and queue slots, and changes of the limit at runtime.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -106,7 +106,7 @@ async fn all_calls_in_a_minute_of_outage_are_served_with_few_fetches() {
 
 #[tokio::test(start_paused = true)]
 async fn hung_service_delays_no_call_beyond_the_soft_timeout() {
-    // With 3 fetches, most calls go to the service by themselves.
+    // With 3 fetches, most calls go to the service directly.
     for fetches_max in [1000, 3] {
         let config = config().stale_if_error(HOUR).soft_timeout(100 * MS);
         let bench = Bench::new(config.fetches_max(fetches_max));
@@ -178,7 +178,7 @@ async fn slow_fetch_stores_its_result_unless_a_newer_one_has() {
     }
 }
 
-/// Returns the calls that waited and the fetches of processes with 100 calls a second each.
+/// Runs processes with 100 calls a second each. Returns the calls that waited, and the fetches.
 async fn fleet(early_refresh: bool, processes: u64) -> (f64, f64) {
     let process = async |seed| {
         let config = config().ttl(10 * SECOND).early_refresh(early_refresh);

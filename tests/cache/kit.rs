@@ -94,7 +94,7 @@ pub(crate) struct Bench {
     pub(crate) client: Numbers,
 }
 
-/// A ttl of a minute, without chance.
+/// A ttl of a minute, without the random early refresh.
 pub(crate) fn config() -> CacheConfig {
     CacheConfig::default().ttl(MINUTE).early_refresh(false)
 }

@@ -1,4 +1,4 @@
-//! Entries, fetches and waiters are bounded, and wrong settings are errors.
+//! Entries, fetches and waiters are bounded, and invalid settings are errors.
 
 use std::time::Duration;
 

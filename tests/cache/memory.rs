@@ -1,4 +1,4 @@
-//! Dead entries make room first, and `capacity` is close to the real memory.
+//! Dead entries are evicted first, and `capacity` is close to the real memory.
 
 use std::process::Command;
 use std::sync::Arc;

@@ -168,7 +168,7 @@ impl Caller {
         }
     }
 
-    /// Returns the answer and its `Cache-Status`.
+    /// Returns the response and its `Cache-Status`.
     async fn read(&self, path: &str, headers: &HeaderMap) -> (Observed, Option<HeaderValue>) {
         let request = self.request(Method::GET, path, headers);
         let response = self.send(request).await.unwrap();

@@ -1,4 +1,4 @@
-//! A user learns that nothing is reused, and why.
+//! Headers and warnings that explain why the cache reuses no response.
 
 use http::HeaderValue;
 use mainstay::cache::CacheStatus::{Hit, Miss};

@@ -1,4 +1,4 @@
-//! reqwest follows redirects out of the cache's sight, with each way to send a request.
+//! reqwest follows redirects that the cache cannot see. The tests cover each way to send a request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -31,7 +31,7 @@ pub(crate) struct Page {
     depends_on: &'static str,
     mark: Mark,
     has_etag: bool,
-    /// True if a 304 lacks the mark.
+    /// True if a 304 lacks the header that marks the page as personal.
     has_bare_304: bool,
     length: usize,
     is_chunked: bool,

@@ -1,4 +1,4 @@
-//! A `CallError` that `?` has boxed is a rejection, and no proof that nothing ran.
+//! A `CallError` that `?` has boxed is a rejection, but does not prove that nothing ran.
 
 use std::error::Error as _;
 use std::io;

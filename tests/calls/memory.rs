@@ -1,4 +1,4 @@
-//! The allocations of a call and the memory of a key, which no number of processors changes.
+//! The allocations of a call and the memory of a key. Neither depends on the number of processors.
 
 use std::convert::Infallible;
 

@@ -13,7 +13,7 @@ use mainstay::retry::RetryConfig;
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// The answer to one request.
+/// The server's reaction to one request.
 #[derive(Clone)]
 pub(crate) enum Act {
     Status(u16),

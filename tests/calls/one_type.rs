@@ -1,4 +1,4 @@
-//! `ClientStack` and `FunctionStack`: one type for a stack with any parts.
+//! `ClientStack` and `FunctionStack`: one type for a stack with any layers.
 
 use std::io;
 use std::sync::Arc;

@@ -45,7 +45,7 @@ const WAYS: [Way; 6] = [
 ];
 
 /// Keeps a copy of the request, as a middleware does that renews a token after a 401. It also
-/// builds the response anew and without its URL, as a logger of bodies does.
+/// builds the response again and without its URL, as a logger of bodies does.
 fn keeps_copy<'a>(
     request: Request,
     extensions: &'a mut Extensions,

@@ -44,7 +44,7 @@ fn stream(kilobytes: usize) -> Body {
 
 type WithBody = fn(RequestBuilder) -> RequestBuilder;
 
-/// Each kind of body that can be sent again, with its least length.
+/// Each kind of body that can be sent again, with its minimum length.
 const BODIES: [(WithBody, usize); 5] = [
     (|post| post, 0),
     (|post| post.body("order"), 5),
@@ -138,7 +138,7 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
     }
 }
 
-/// The page of `Resend::Rejected` warns of this.
+/// The docs of `Resend::Rejected` warn of this.
 #[tokio::test]
 async fn resend_rejected_retries_a_post_redirected_to_a_dead_host() {
     let down = Refusing::new();

@@ -113,7 +113,7 @@ async fn deadline_ends_the_wait_for_a_bulkhead_permit() {
     assert_eq!((handle.waiting(), handle.in_flight()), (0, 1));
     assert_eq!(watch.calls(), 1);
 
-    // The next call takes the queue place, and then the permit when the first call ends.
+    // The next call takes the queue slot, and then the permit when the first call ends.
     watch.otherwise(Act::answer());
     let next = call(&service, millis(900));
     assert!(futures::join!(runs.finish(), next).1.is_ok());

@@ -175,8 +175,8 @@ async fn call_with_a_full_header_map_is_still_limited() {
     assert_eq!(rejection.kind(), Kind::Timeout);
 }
 
-/// A gateway in front of an event stream: its default time limits the head, but neither the next
-/// service nor the stream.
+/// A gateway in front of an event stream: its default time limits the wait for the response
+/// headers, but neither the next service nor the stream.
 #[tokio::test(start_paused = true)]
 async fn gateway_forwards_event_stream_past_its_default_time() {
     let feed = service_fn(|request: Request<()>| async move {

@@ -1,4 +1,4 @@
-//! The three parts with reqwest, its middleware, hyper, tonic and an axum server.
+//! Fallback, switch and chaos with reqwest, its middleware, hyper, tonic and an axum server.
 
 use std::net::SocketAddr;
 
@@ -56,7 +56,8 @@ async fn all_layers_work_with_send_with_and_the_middleware() -> Result<(), BoxEr
     let stack = stack.chaos(chaos.clone()).retry(1).build()?;
     let middleware = reqwest_middleware::ClientBuilder::new(reqwest());
     let middleware = middleware.with(stack.clone()).build();
-    // Returns the status and the body of both ways, or `None` for an error.
+    // Returns the status and the body from `send_with` and from the middleware, or `None` for an
+    // error.
     let send = async |method: &str, url: String| {
         let method: http::Method = method.parse().unwrap();
         let direct = reqwest().request(method.clone(), &url).body("order");

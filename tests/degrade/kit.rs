@@ -101,7 +101,8 @@ pub(crate) fn spare() -> FromFn<Response<&'static str>> {
     fallback::value(Response::new("spare"))
 }
 
-/// A client with all three parts, whose requests name their user in `x-user`.
+/// A client with a fallback, a switch and a chaos layer, whose requests name their user in
+/// `x-user`.
 pub(crate) struct Shop {
     pub(crate) client: Client,
     pub(crate) service: Script,

@@ -1,4 +1,4 @@
-//! Only a change of its own table changes a switch, or starts faults.
+//! A reload changes a switch or starts faults only if that layer's own table has changed.
 
 use std::future::ready;
 

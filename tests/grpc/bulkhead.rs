@@ -8,8 +8,8 @@ use tower::{Layer, ServiceExt};
 use super::kit::{Upstream, message, reply, request, status, streaming};
 use crate::support::{Body, Broken, Item};
 
-/// Returns the number of permits in use: after the head, after each frame, and after the body was
-/// dropped.
+/// Returns the number of permits in use: after the response headers, after each frame, and after
+/// the body was dropped.
 async fn permits_in_use(response: Response<Body>) -> Vec<u32> {
     let layer = BulkheadLayer::grpc("stock", BulkheadConfig::default()).unwrap();
     let service = layer.layer(Upstream::of([response]));

@@ -11,7 +11,7 @@ use tower::Service;
 
 use crate::support::{Body, Broken, Item, data, frames, headers, trailers};
 
-/// Creates a response that has only a head.
+/// Creates a response that has only headers.
 pub(crate) fn trailers_only(fields: &[(&'static str, &str)]) -> Response<Body> {
     let mut response = Response::new(Body::default());
     *response.headers_mut() = headers(fields);
@@ -26,7 +26,7 @@ pub(crate) fn message() -> Item {
     data("\0\0\0\0\x02hi")
 }
 
-/// Creates a response with these frames, and without a status in its head.
+/// Creates a response with these frames, and without a status in its headers.
 pub(crate) fn streaming<const N: usize>(items: [Item; N]) -> Response<Body> {
     Response::new(frames(items))
 }

@@ -1,4 +1,4 @@
-//! Retries of gRPC calls, which are decided by the head of the response.
+//! Retries of gRPC calls, which are decided by the response headers.
 
 use http::Response;
 use http_body_util::BodyExt;

@@ -112,7 +112,7 @@ fn unknown_metrics(tree: &Tree) -> Vec<Fault> {
     for (path, line, text) in claims {
         let named =
             words(text).filter(|word| word.starts_with("mainstay_") && !word.ends_with('_'));
-        // Prometheus names the buckets of a histogram so.
+        // Prometheus adds this suffix for the buckets of a histogram.
         let named = named.map(|word| word.strip_suffix("_bucket").unwrap_or(word));
         let named = named.filter(|word| !NO_METRICS.contains(word) && !is_crate(word));
         for word in named.filter(|word| !metrics.contains_key(word)) {

@@ -140,7 +140,7 @@ fn check_file(tree: &Tree, file: &Source) -> Vec<Fault> {
             _ if named == module => {}
             // gRPC builds on HTTP, and presets use both.
             Some(Level::Adapter) if level == Level::Adapter && module != "http" => {}
-            // Modules of tests and the suites for stores may use the test kit.
+            // Modules of tests and the suites for stores may use `test_util`.
             Some(Level::TestKit) if file.is_test_module() || file.path.contains("/conformance") => {
             }
             // The root re-exports items of core modules.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// All that the rules look at.
+/// The files that the lints check.
 #[derive(Default)]
 pub(crate) struct Tree {
     pub(crate) sources: Vec<Source>,
@@ -147,7 +147,7 @@ impl Token {
     }
 }
 
-/// Whether `tokens` begin with `pattern`: words and marks, set apart by blanks.
+/// Returns true if `tokens` begin with `pattern`: words and punctuation, separated by spaces.
 pub(crate) fn follows(tokens: &[Token], pattern: &str) -> bool {
     let mut tokens = tokens.iter();
     pattern.split(' ').all(|part| {
@@ -159,7 +159,7 @@ pub(crate) fn follows(tokens: &[Token], pattern: &str) -> bool {
     })
 }
 
-/// How many tokens a group takes that begins at the first one, closing bracket included.
+/// Returns the length of the group that begins at the first token, including its closing bracket.
 pub(crate) fn group(tokens: &[Token]) -> usize {
     let mut depth = 0_usize;
     for (at, token) in tokens.iter().enumerate() {

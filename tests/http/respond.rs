@@ -81,8 +81,8 @@ async fn head_request_gets_the_status_without_content() {
     assert!(body.is_empty());
 }
 
-/// Over HTTP/2, hyper sends all content that it gets. Content after the head of a response to HEAD
-/// breaks the stream.
+/// Over HTTP/2, hyper sends all content that it gets. Content in a response to HEAD breaks the
+/// stream.
 #[tokio::test(start_paused = true)]
 async fn head_request_over_http2_gets_no_content() {
     let limit = TimeoutConfig::default().limit(Duration::from_millis(100));

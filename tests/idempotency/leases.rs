@@ -235,7 +235,7 @@ async fn renewal_stops_at_the_ceiling() {
     );
 }
 
-/// The renewal keeps its place, but the handler does not have to wait for it.
+/// The renewal keeps its position in the queue, but the handler does not have to wait for it.
 #[tokio::test(start_paused = true)]
 async fn queued_renewal_does_not_delay_the_notice_of_a_lost_lease() {
     let app = App::new(at_least_once(), [Act::UntilLost]);

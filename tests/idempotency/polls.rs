@@ -60,7 +60,8 @@ async fn execution_continues_while_its_caller_does_not_poll() {
     assert!(!result.unwrap().is_replay);
 }
 
-/// A replay, a mismatch and a duplicate in flight are each answered in one poll, without a task.
+/// A replay, a mismatch and a duplicate in flight each get their result in one poll, without a
+/// task.
 #[tokio::test(start_paused = true)]
 async fn duplicate_gets_its_result_in_its_first_poll() {
     let app = App::new(at_most_once(), [Act::Respond, Act::Hang]);

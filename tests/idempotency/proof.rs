@@ -1,5 +1,5 @@
 //! Tests of the proof that a request did not run. A rejection that the handler forwards from its
-//! own client is no proof: the handler may have charged a card before it called that client.
+//! own client proves nothing: the handler may have charged a card before it called that client.
 
 use std::convert::Infallible;
 use std::error::Error as _;

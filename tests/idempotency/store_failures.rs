@@ -214,7 +214,7 @@ async fn release_is_retried_until_it_succeeds() {
     assert_eq!(text(&app.call(pay()).await), "run 2");
 }
 
-/// Fault 34: the store has no room for a new key.
+/// Fault 34: the store has no capacity for a new key.
 #[tokio::test(start_paused = true)]
 async fn full_store_rejects_new_keys_and_still_replays() {
     let app = App::with(&MapStore::with_capacity(1), config(), []);
@@ -227,7 +227,7 @@ async fn full_store_rejects_new_keys_and_still_replays() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Faults 20 and 34: the store has lost its data and has no room for the result.
+/// Faults 20 and 34: the store has lost its data and has no capacity for the result.
 #[tokio::test(start_paused = true)]
 async fn result_for_a_full_store_is_retried() {
     let store = MapStore::with_capacity(1);

@@ -1,5 +1,5 @@
-//! A rejection inside the keys frees its key only on proof or by a declaration. `tests/keys` tries
-//! random apps.
+//! A rejection inside the idempotency layer frees its key only if the request provably did not run,
+//! or if the user has declared that. `tests/keys` tries random apps.
 
 use std::convert::Infallible;
 use std::sync::Arc;

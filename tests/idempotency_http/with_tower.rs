@@ -96,7 +96,7 @@ async fn boxed_rejection_keeps_its_grpc_code() {
 
 type Ids = ByMessageId<fn(&u8) -> Option<[u8; 1]>>;
 
-/// Returns keys that an error of the handler frees.
+/// Returns an idempotency layer that frees the key after an error of the handler.
 fn releasing_keys() -> IdempotencyLayer<Ids, RecordValue, mainstay::idempotency::MemoryStore> {
     let ids: Ids = ByMessageId::new(|id| Some([*id]));
     let responses = RecordValue::new().on_error(OnError::Release);

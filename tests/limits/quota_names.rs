@@ -1,4 +1,4 @@
-//! A used-up limit that has a name holds only the calls that it counts.
+//! A used-up limit that has a name blocks only the calls that it counts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

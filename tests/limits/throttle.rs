@@ -174,7 +174,7 @@ async fn rejection_does_not_wait_for_the_inner_service() {
     }
     let full = layer.layer(ConcurrencyLimit::new(peer.service(), 0));
     let calls = join_all((0..100).map(|_| timeout(MS, get(&full)))).await;
-    // The others were polled twice, and the second poll must not draw again.
+    // The others were polled twice, and the second poll must not make a new random decision.
     let rejected = calls.into_iter().flatten().map(rejection).count();
     assert!((80..97).contains(&rejected), "{rejected}");
 }

@@ -127,7 +127,7 @@ async fn cost_that_never_passes_is_a_400_without_retry_after() {
     assert_eq!(response.headers()["ratelimit"], r#""5 per 1s";a=5"#);
 }
 
-/// Answers preflight requests, and marks every response, as a CORS layer does.
+/// Responds to preflight requests, and marks every response, as a CORS layer does.
 fn with_cors(server: Server) -> Server {
     Server::new(tower::service_fn(move |request: Request<()>| {
         let server = server.clone();

@@ -87,7 +87,7 @@ async fn keys_of_visitors_that_have_left_are_dropped() {
         service.clone().oneshot(order(tenant)).await.unwrap();
         advance(100 * MS).await;
     }
-    // A unit comes back in 6 s, so 60 keys matter.
+    // A unit refills in 6 s, so only 60 keys still have used units.
     let keys = layer.handle().keys();
     assert!((60..120).contains(&keys), "{keys}");
 }

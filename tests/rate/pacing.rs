@@ -14,7 +14,7 @@ use tower::{Layer as _, ServiceExt as _};
 use crate::http::server;
 use crate::support::{MS, SECOND};
 
-/// Limits, and the time in which 200 units of the tightest one come back.
+/// Limits, and the time in which 200 units of the tightest one refill.
 fn cases() -> [(RateConfig, Duration); 8] {
     let both = [Rate::per_second(10), Rate::per_hour(1_000)];
     [

@@ -17,7 +17,7 @@ use crate::{
     Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, layer, order, pass, rejected, service,
 };
 
-/// A store that follows the page of `RateStore`.
+/// A store that follows the docs of `RateStore`.
 #[derive(Clone, Default)]
 pub(crate) struct MapStore(Arc<Mutex<State>>);
 

@@ -38,9 +38,10 @@ fn pick<T: Copy>(rng: &Rng, values: &[T]) -> T {
 }
 
 impl Scenario {
-    /// Returns the least part of the limit that must pass.
+    /// Returns the smallest share of the limit that must pass.
     const fn least(self) -> f64 {
-        // A store that is away refills only one burst, and a busy process has only its share.
+        // A store that is unavailable refills only one burst, and a busy process has only its
+        // share.
         let is_away = self.stall + self.latency + self.jitter >= 1000;
         if is_away { 0.4 } else { 0.85 }
     }

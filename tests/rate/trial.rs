@@ -1,4 +1,4 @@
-//! A rate limit in trial decides as an enforcing one does, and lets every call pass.
+//! A rate limit in a dry run decides as an enforcing one does, and lets every call pass.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -25,7 +25,7 @@ fn dry_run(config: impl Into<RateConfig>) -> RateConfig {
     config.into().trial(true)
 }
 
-/// Returns the kinds that a trial has counted since the last reading.
+/// Returns the kinds that a dry run has counted since the last reading.
 fn counted(metrics: &Metrics) -> Vec<String> {
     let changes = metrics.read();
     assert!(
@@ -53,8 +53,8 @@ fn passes_at_once<S: Service<Order, Response = u64, Error = BoxError> + Clone>(
     );
 }
 
-/// Sends the same random calls to both layers, and compares each verdict. Halfway through, the
-/// trial ends. Adds the twin's rejections to `kinds`.
+/// Sends the same random calls to both layers, and compares each decision. Halfway through, the dry
+/// run ends. Adds the rejections of the enforcing layer to `kinds`.
 async fn compare(
     seed: u64,
     make: impl Fn(RateConfig) -> OrderLayer,
@@ -134,7 +134,8 @@ async fn dry_run_counts_exactly_the_calls_that_enforcing_rejects() {
 #[tokio::test(start_paused = true)]
 async fn shared_dry_run_counts_the_calls_that_enforcing_rejects() {
     compare_all(|config| {
-        // After the trial, the store gets the known use, less the units that return in a timeout.
+        // After the dry run, the store gets the used units that the process has counted, less those
+        // that refill during a timeout.
         let sharing = Sharing::new(MapStore::default(), 3).timeout(Duration::from_nanos(1));
         let layer = RateLayer::shared("desk", config, sharing).unwrap();
         layer.key(by_tenant as OrderKey).cost(cost as OrderCost)

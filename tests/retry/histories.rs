@@ -1,4 +1,4 @@
-//! Compares the backoff and the budgets of gRPC and AWS with models of their pages, decision by
+//! Compares the backoff and the budgets of gRPC and AWS with models of their docs, decision by
 //! decision. The histories have bursts, cancellations, and gaps from a millisecond to hours.
 
 use std::future::pending;

@@ -109,7 +109,7 @@ async fn one_key_leaves_a_quarter_to_the_others() {
 #[tokio::test(start_paused = true)]
 async fn key_concurrency_bounds_each_key() {
     let app = keyed(BulkheadConfig::from(4).queue(4).key_concurrency(3));
-    // The places are free again after a cancelled call, a timeout and a wait that ends.
+    // The slots are free again after a cancelled call, a timeout and a wait that ends.
     for round in 0..3 {
         let first = hang(&app, || from(1, "/hang")).await;
         let second = hang(&app, || from(2, "/hang")).await;

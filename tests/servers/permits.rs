@@ -101,7 +101,7 @@ async fn unread_body_releases_its_permit_at_the_deadline() {
     drop(unread);
     assert_eq!(handle.in_flight(), 0, "released once");
 
-    // The server's own time is only for the head.
+    // The server's own time limit applies only until the response headers.
     let stream = files.oneshot(request("/", &[])).await;
     sleep(3600 * SECOND).await;
     assert_eq!(handle.in_flight(), 1);

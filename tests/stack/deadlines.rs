@@ -1,4 +1,4 @@
-//! The deadline of a client means the same, whichever parts are on and wherever it was set.
+//! The deadline of a client means the same, whichever layers are on and wherever it was set.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -44,7 +44,7 @@ where
     Client::new(service.map_response(drop))
 }
 
-/// Returns the rejection of a call that the service answers after `takes`, and its duration.
+/// Returns the rejection of a call that the service responds to after `takes`, and its duration.
 async fn call(client: &Client, takes: Duration) -> (Option<Kind>, Duration) {
     let request = Request::get(format!("http://db/{}", takes.as_millis()));
     let began = Instant::now();
@@ -62,7 +62,7 @@ async fn calls(client: &Client, count: u32, takes: Duration) -> Vec<(Option<Kind
     join_all((0..count).map(later)).await
 }
 
-/// Builds a client whose type has a set of parts that `number` selects.
+/// Builds a client whose type has a set of layers that `number` selects.
 fn build(number: u64, registry: &Registry) -> (Client, StackHandle) {
     macro_rules! built {
         ($builder:expr) => {{

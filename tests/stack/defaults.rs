@@ -1,4 +1,4 @@
-//! Settings that are not set follow those that are.
+//! Defaults are derived from the settings that the user has set.
 
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ fn code_handle_and_file_derive_the_same_defaults() {
         let registry = Registry::new();
         let stack = client(preset).registry(&registry).build().unwrap();
         let before = times(stack.handle());
-        // The other keys make sure that a part which the file mentions still follows.
+        // The other keys check that a layer's defaults are still derived if the file mentions it.
         let on = json!({ "enabled": true });
         let mut file = json!({ "timeout": on, "deadline": on, "breaker": on, "body_timeout": on });
         file[part][name] = json!(format!("{seconds}s"));

@@ -38,7 +38,7 @@ async fn transport(request: Request<String>) -> Result<Response<String>, Infalli
 }
 
 impl Client {
-    /// Creates a client in which only this part is on, with these settings.
+    /// Creates a client in which only this layer is on, with these settings.
     fn with(kind: &str, settings: Value) -> Self {
         let registry = Registry::new();
         let stack = Stack::client("a")

@@ -48,7 +48,7 @@ impl Drop for Folder {
     }
 }
 
-/// Returns the settings of a part.
+/// Returns the settings of a layer.
 pub(crate) fn settings(stack: &StackHandle, kind: &str) -> PartConfig {
     let part = stack.parts().iter().find(|part| part.kind() == kind);
     part.expect(kind).config()

@@ -1,4 +1,4 @@
-//! The schema and the parts in `docs/settings.toml` are generated from `docs/stacks.toml`.
+//! The schema and the layers in `docs/settings.toml` are generated from `docs/stacks.toml`.
 //!
 //! The sample gives the names, defaults and descriptions. The forms that a setting accepts are
 //! found by trying them. After a change, run this test with `MAINSTAY_OVERWRITE=1`.
@@ -17,7 +17,7 @@ const MARK: &str =
 
 const ENABLED: &str = "false: calls pass through, as if the layer were not there";
 
-/// The table of one part in the sample.
+/// The table of one layer in the sample.
 pub(crate) struct Table {
     pub(crate) kind: String,
     comment: String,
@@ -33,7 +33,7 @@ pub(crate) struct Setting {
     comment: String,
 }
 
-/// Returns the parts of the sample, in its order.
+/// Returns the layers of the sample, in its order.
 pub(crate) fn tables() -> Vec<Table> {
     let mut tables: Vec<Table> = Vec::new();
     for line in read("stacks.toml").lines() {
@@ -241,7 +241,7 @@ fn layout(value: &Value, depth: usize) -> String {
     }
 }
 
-/// Returns the sections of single layers. Their defaults do not follow each other.
+/// Returns the sections of single layers. Their defaults are not derived from each other.
 fn sections(tables: &[Table]) -> String {
     let mut text = String::new();
     for Table { kind, settings, .. } in tables {

@@ -36,7 +36,7 @@ const UNSET: [&str; 5] = [
     "key_concurrency",
 ];
 
-/// The stacks of the sample, which have all parts with default settings. The server has an
+/// The stacks of the sample, which have all layers with default settings. The server has an
 /// idempotency layer and a leader layer beside its stack.
 pub(crate) fn stacks(registry: &Registry) -> Vec<StackHandle> {
     let urls = ["http://a.test", "http://b.test"].map(|url| Endpoint::url(url).unwrap());
@@ -65,7 +65,7 @@ pub(crate) fn stacks(registry: &Registry) -> Vec<StackHandle> {
     stacks
 }
 
-/// Returns the names of all settings of a part.
+/// Returns the names of all settings of a layer.
 fn names(kind: &str) -> BTreeSet<String> {
     let wrong = json!({ kind: { "?": 0 } });
     let error = PartConfig::deserialize(wrong).unwrap_err().to_string();
@@ -75,7 +75,7 @@ fn names(kind: &str) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Checks that these are all settings of a part, with their defaults.
+/// Checks that these are all settings of a layer, with their defaults.
 fn assert_complete(part: &PartConfig, written: &Map<String, Value>) {
     let unset = UNSET.map(str::to_owned);
     let is_set = |name: &String| !unset.contains(name);

@@ -14,7 +14,7 @@ use crate::support::{Events, Metrics};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Long enough for a look at the file and for a second one at a change.
+/// Long enough for one check of the file, and for the second check that follows a change.
 const CHECK_TIME: Duration = Duration::from_secs(6);
 
 fn limit_is(stack: &StackHandle, seconds: u32) -> bool {
@@ -119,7 +119,7 @@ async fn exchanged_folder_of_a_mounted_volume_is_noticed() {
     assert!(limit_is(&stack, 3));
 }
 
-/// Changes the file shortly before a look, and finishes the change shortly after it.
+/// Changes the file shortly before the watch checks it, and finishes the change shortly after it.
 async fn change_during_a_check(begin: impl FnOnce(&Folder)) {
     let recorder = DebuggingRecorder::new();
     let _current = metrics::set_default_local_recorder(&recorder);

@@ -1,4 +1,4 @@
-//! The calls of a job wait instead of failing.
+//! In batch mode, calls wait instead of failing.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -60,7 +60,7 @@ fn batch() -> StackBuilder<HttpClient<Outer<mainstay::deadline::DeadlineLayer>>>
         .map_breaker(|breaker| breaker.rng(Rng::seeded(2)))
 }
 
-/// Runs a job, and returns the number of items that failed.
+/// Runs a batch, and returns the number of items that failed.
 async fn failed<B, E>(client: &Client<B, E>, items: usize, workers: usize) -> usize {
     let calls =
         futures::stream::iter(0..items).map(|item| client.clone().oneshot(Request::new(item)));
@@ -227,7 +227,7 @@ async fn short_deadlines_do_not_end_the_batch_in_an_outage() {
     assert!(failed <= 520, "{failed}");
 }
 
-/// Runs a job of 3,000 POSTs, and returns the numbers of failed items and of requests.
+/// Runs a batch of 3,000 POSTs, and returns the numbers of failed items and of requests.
 async fn posts(
     status: impl Fn(Duration, usize) -> u16 + Copy + Send + Sync + 'static,
     workers: usize,

@@ -38,7 +38,7 @@ pub(crate) fn leader() -> LeaderLayer {
     LeaderLayer::new("orders", seat, LeaderConfig::default()).unwrap()
 }
 
-/// Returns the kinds of all parts of the listed stacks.
+/// Returns the kinds of all layers of the listed stacks.
 fn kinds(registry: &Registry) -> Vec<&'static str> {
     let stacks = registry.stacks();
     let parts = stacks.iter().flat_map(StackHandle::parts);

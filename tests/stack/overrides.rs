@@ -1,4 +1,4 @@
-//! The default of one setting does not cut another setting.
+//! The default of one setting does not limit the effect of another setting.
 
 use std::convert::Infallible;
 use std::future::pending;

@@ -1,4 +1,4 @@
-//! Rules for every kind of part.
+//! Rules for every kind of layer in a stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::file_sample::stacks;
 use crate::layers::once;
 use crate::support::Events;
 
-/// Returns the parts of the sample's stacks.
+/// Returns the layer handles of the sample's stacks.
 fn parts() -> Vec<Part> {
     let stacks = stacks(&Registry::new());
     let parts = stacks.iter().flat_map(StackHandle::parts);

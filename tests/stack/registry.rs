@@ -1,4 +1,4 @@
-//! The registry lists and steers stacks, and keeps none alive.
+//! The registry lists and controls stacks, and keeps none alive.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! For each subset of parts, the built stack behaves as the documented one that is written by hand.
+//! For each subset of layers, the built stack behaves as the documented one that is written by
+//! hand.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -48,7 +49,7 @@ fn bodies() -> BodyTimeoutConfig {
     BodyTimeoutConfig::default().idle(LIMIT)
 }
 
-/// The parts that a stack has, outermost first.
+/// The layers that a stack has, outermost first.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "any subset is possible")]
 struct Parts {
@@ -180,7 +181,7 @@ async fn run(client: Client, server: Server) -> (Vec<Outcome>, Vec<Duration>) {
     (outcomes, arrivals)
 }
 
-/// Calls `$check` with the builder and the parts of each subset.
+/// Calls `$check` with the builder and the layers of each subset.
 macro_rules! each_subset {
     ($check:expr, $stack:expr, [$($part:expr),*];) => {
         let [retry, bulkhead, breaker, bodies, timeout] = [$($part),*];

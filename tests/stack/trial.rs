@@ -1,4 +1,4 @@
-//! The start and the end of a trial, and the settings that contradict it.
+//! The start and the end of a dry run, and the settings that contradict it.
 
 use std::convert::Infallible;
 use std::future::pending;

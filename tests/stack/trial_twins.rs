@@ -1,4 +1,4 @@
-//! A bulkhead and a breaker in trial, beside enforcing twins that get the same calls.
+//! A bulkhead and a breaker in a dry run, compared with enforcing layers that get the same calls.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -80,8 +80,9 @@ impl Side {
     }
 }
 
-/// Sends the same random calls to both services, with outages between good times, and compares
-/// each verdict. `check` runs after each call. Returns the kinds that the twin has rejected.
+/// Sends the same random calls to both services, with outages between healthy periods, and compares
+/// each decision. `check` runs after each call. Returns the kinds of the enforcing layer's
+/// rejections.
 async fn run(
     rng: &Rng,
     metrics: &Metrics,

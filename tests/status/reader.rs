@@ -37,7 +37,7 @@ impl Reader {
         serde_json::from_str(&self.text("/state.json").await).unwrap()
     }
 
-    /// Returns the figures of the first stack.
+    /// Returns the stats of the first stack.
     pub(crate) async fn recent(&self) -> Value {
         self.json().await["stacks"][0]["recent"].take()
     }

@@ -1,4 +1,4 @@
-//! The page tells a trial from a protection, and a trial is no problem.
+//! The page distinguishes a dry run from an enforcing layer, and does not list it as a problem.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::reader::{Reader, respond, send};
 
 const BOX: &str = r#"<p class="trial">"#;
 
-/// Returns the part of this kind in the first stack.
+/// Returns the layer of this kind in the first stack.
 async fn part(reader: &Reader, kind: &str) -> Value {
     let state = reader.json().await;
     let parts = state["stacks"][0]["parts"].as_array().unwrap();

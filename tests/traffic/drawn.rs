@@ -1,4 +1,4 @@
-//! Compares the clients in generated situations.
+//! Compares the clients in generated scenarios.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use crate::is_thorough;
 /// A loss above this many percentage points needs a server that finishes abandoned work.
 const LARGE_LOSS: f64 = 10.0;
 
-/// The other situations with a large loss. `docs/measurements/figures.md` names their causes.
+/// The other scenarios with a large loss. `docs/measurements/figures.md` names their causes.
 const KNOWN_LOSSES: [u64; 4] = [2_000_627, 2_001_400, 2_001_560, 2_001_643];
 
 fn variable(name: &str) -> Option<u64> {
@@ -20,7 +20,7 @@ fn variable(name: &str) -> Option<u64> {
     )
 }
 
-/// Returns the seeds of this run, or the first part in `parts` of them.
+/// Returns the seeds of this run, or only the first `1 / parts` of them.
 pub(crate) fn seeds(parts: u64) -> Vec<u64> {
     if let Some(seed) = variable("MAINSTAY_SEED") {
         return vec![seed];
@@ -29,7 +29,7 @@ pub(crate) fn seeds(parts: u64) -> Vec<u64> {
     (FIRST_SEED..FIRST_SEED + count.div_ceil(parts)).collect()
 }
 
-/// Fails if the client loses in more than `percent` of the situations, rounded up.
+/// Fails if the client loses in more than `percent` of the scenarios, rounded up.
 fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
     let failed: Vec<_> = compared.iter().filter(|it| it.losses[0] > LOSS).collect();
     let mut report = format!(
@@ -69,7 +69,7 @@ fn recommended_client_rarely_lowers_the_success_rate() {
     }
 }
 
-/// Compares the recommended client with and without a part, in a tenth of the situations.
+/// Compares the recommended client with and without an optional layer, in a tenth of the scenarios.
 fn with_part(part: Client) -> Vec<Compared> {
     compare(&seeds(10), RECOMMENDED, &[part])
 }
@@ -79,7 +79,7 @@ fn hedge_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(HEDGE), 2);
 }
 
-/// It loses if the service rejects most calls at any load.
+/// The throttle lowers the success rate if the service rejects most calls at any load.
 #[test]
 fn throttle_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(THROTTLE), 6);
@@ -90,7 +90,8 @@ fn quota_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(QUOTA), 2);
 }
 
-/// It loses for the same reason, and while its limit grows back after an incident.
+/// The adaptive limit loses calls as the throttle does, and also while it grows back after an
+/// incident.
 #[test]
 fn adaptive_limit_rarely_lowers_the_success_rate() {
     assert_rarely_loses(&with_part(ADAPTIVE), 12);

@@ -1,4 +1,5 @@
-//! A fallback answers every GET of the generated traffic, and changes no request to the service.
+//! A fallback responds to every GET of the generated traffic, and changes no request to the
+//! service.
 
 use crate::drawn::seeds;
 use crate::generated::clients::{FALLBACK, RECOMMENDED};

@@ -1,4 +1,4 @@
-//! One named situation for each kind of loss that generated traffic has shown.
+//! One named scenario for each kind of loss that generated traffic has shown.
 
 use crate::generated::clients::{BARE, Client, RECOMMENDED, THROTTLE};
 use crate::generated::traffic::{Arrivals, Failure, Incident, Patience, Trouble};

@@ -2,10 +2,10 @@
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `MAINSTAY_TRAFFIC=hangs` | runs the named situations whose names contain `hangs`; all, if empty |
-//! | `MAINSTAY_SITUATIONS=300` | runs this many generated situations |
-//! | `MAINSTAY_SEED=7` | runs only the generated situation of this seed |
-//! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated situations |
+//! | `MAINSTAY_TRAFFIC=hangs` | runs the named scenarios with `hangs` in their name; all, if empty |
+//! | `MAINSTAY_SITUATIONS=300` | runs this many generated scenarios |
+//! | `MAINSTAY_SEED=7` | runs only the generated scenario of this seed |
+//! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated scenarios |
 //!
 //! `-- --nocapture` prints the results.
 
@@ -24,8 +24,8 @@ use std::fmt::Write as _;
 use lab::stacks::{self, Stack};
 use lab::{Report, Scenario};
 
-/// Limits for the recommended stack, compared with the timeout: percentage points of answered
-/// calls, a factor of load, and seconds until recovery.
+/// Limits for the recommended stack, compared with the timeout: percentage points of success rate,
+/// a factor of load, and seconds until recovery.
 const FEWER_SUCCESSES: f64 = 1.0;
 const MORE_LOAD: f64 = 1.2;
 const LATER_RECOVERY: u32 = 3;
@@ -41,7 +41,7 @@ fn budget_floor(scenario: &Scenario) -> f64 {
     f64::from(callers.clients) * (2.0 * f64::from(callers.seconds) + 100.0)
 }
 
-/// Returns the rules that the recommended stack breaks in one situation.
+/// Returns the rules that the recommended stack breaks in one scenario.
 fn broken_rules(scenario: &Scenario, bare: &Report, ours: &Report) -> Vec<&'static str> {
     let mut broken = Vec::new();
     if ours.answered() < bare.answered() - FEWER_SUCCESSES {
@@ -56,7 +56,7 @@ fn broken_rules(scenario: &Scenario, bare: &Report, ours: &Report) -> Vec<&'stat
     broken
 }
 
-/// Formats the reports: one line for each situation, and a value of each stack for each measure.
+/// Formats the reports: one line for each scenario, and a value of each stack for each measure.
 fn table(scenarios: &[Scenario], runs: &[Vec<Report>]) -> String {
     let mut table = format!(
         "{:62}| answered, % | p50, ms | p99, ms | load | recovery, s\n",
@@ -84,19 +84,19 @@ fn table(scenarios: &[Scenario], runs: &[Vec<Report>]) -> String {
     table
 }
 
-/// Returns a filter for one named situation in `step`. A plain run has one in `plain` of those.
+/// Returns a filter for one named scenario in `step`. A plain run has one in `plain` of those.
 fn one_in(step: usize, offset: usize, plain: usize) -> impl Fn(usize) -> bool {
     let step = if is_thorough() { step } else { step * plain };
     move |number| number % step == offset % step
 }
 
-/// Compares the first stack with each of the others, in the situations that `picks`
-/// selects by their number.
+/// Compares the first stack with each of the others, in the scenarios that `picks` selects by their
+/// number.
 fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
     compare_by(stacks, picks, |_| true);
 }
 
-/// Returns the situations that `picks` selects by their number, unless the environment names some.
+/// Returns the scenarios that `picks` selects by their number, unless the environment names some.
 fn named(picks: impl Fn(usize) -> bool) -> Vec<Scenario> {
     let only = std::env::var("MAINSTAY_TRAFFIC").ok();
     lab::all()
@@ -146,7 +146,7 @@ fn critical_preset_is_never_worse_than_a_timeout() {
     compare(&stacks::CRITICAL, one_in(3, 22, 9));
 }
 
-/// This preset spends load and time to get its answers.
+/// This preset spends load and time for a higher success rate.
 #[test]
 fn batch_preset_never_has_fewer_successes_than_a_timeout() {
     compare_by(&stacks::BATCH, one_in(3, 23, 9), |rule| {

@@ -1,4 +1,4 @@
-//! Compares the recommended client with and without each of its optional parts.
+//! Compares the recommended client with and without each of its optional layers.
 //!
 //! The tests with the most calls run only with `--ignored`.
 
@@ -29,8 +29,8 @@ const THROTTLE: Stack = with!(ThrottleConfig::default());
 const QUOTA: Stack = with!(QuotaConfig::default());
 const ADAPTIVE: Stack = with!(BulkheadConfig::default().adaptive(true));
 
-/// Builds the recommended client, and turns on one optional part. A quota belongs to an account, so
-/// with a quota each tenant has its own stack.
+/// Builds the recommended client, and turns on one optional layer. A quota belongs to an account,
+/// so with a quota each tenant has its own stack.
 fn client(remote: Remote, rng: Rng, part: PartConfig) -> Remote {
     let is_per_tenant = matches!(part, PartConfig::Quota(_));
     let make = move |name| {
@@ -55,7 +55,7 @@ fn client(remote: Remote, rng: Rng, part: PartConfig) -> Remote {
     stacks.unwrap().layer(transport).boxed_clone()
 }
 
-/// Prints and returns the reports of a situation, without and with a part.
+/// Prints and returns the reports of a scenario, without and with an optional layer.
 fn without_and_with(scenario: Scenario, stack: Stack) -> [Report; 2] {
     let reports = [RECOMMENDED, stack].map(|stack| lab::run(&scenario, stack));
     println!("{}", table(&[scenario], &[reports.to_vec()]));

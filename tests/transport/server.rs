@@ -33,7 +33,7 @@ pub(crate) fn refusing() -> String {
     url
 }
 
-/// Reads the head of an HTTP/1 request. Returns `false` at the end of the connection.
+/// Reads the headers of an HTTP/1 request. Returns `false` at the end of the connection.
 pub(crate) fn read_head(stream: &mut TcpStream) -> bool {
     let mut head = Vec::new();
     let mut byte = [0];

@@ -1,4 +1,5 @@
-//! The calls of a story: single ones, pages, and watches. All times are in seconds.
+//! The calls of a scenario: single ones, bursts, and watches (idle streams). All times are in
+//! seconds.
 
 use std::sync::{Arc, Mutex};
 
@@ -14,7 +15,7 @@ use crate::{seconds, wait};
 /// The time between two chances to open a watch again.
 const REOPEN: f64 = 15.0;
 
-/// The calls that one caller makes together.
+/// The calls that one caller starts together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Burst {
     pub(crate) calls: u32,
@@ -29,7 +30,7 @@ pub(crate) struct Burst {
 pub(crate) struct CallPattern {
     /// The mean time between two single calls.
     pub(crate) gap: f64,
-    /// A page, and the time between two of them.
+    /// A burst, and the time between two of them.
     pub(crate) bursts: Option<(Burst, f64)>,
 }
 
@@ -55,7 +56,8 @@ impl Callers {
         }
     }
 
-    /// Starts the draws and the pace of watches again, so that two clients get the same calls.
+    /// Restarts the random sequence and the schedule of watches, so that two clients get the same
+    /// calls.
     pub(crate) fn reseed(&mut self, run_seed: u64) {
         self.rng = SplitMix::of([run_seed, 1, 2]);
         *self.origin.lock().unwrap() = Instant::now();
@@ -76,7 +78,7 @@ impl Callers {
         }
     }
 
-    /// Returns the calls of a page as one future. Its result is the percentage of answers.
+    /// Returns the calls of a burst as one future. Its result is the success rate in percent.
     pub(crate) fn burst(&mut self, burst: Burst) -> impl Future<Output = f64> + use<> {
         let calls: Vec<_> = (0..burst.calls)
             .map(|number| {
@@ -94,7 +96,7 @@ impl Callers {
         }
     }
 
-    /// Starts a page, and does not wait for it.
+    /// Starts a burst, and does not wait for it.
     pub(crate) fn start(&mut self, burst: Burst) {
         let burst = self.burst(burst);
         self.running.spawn(async move {

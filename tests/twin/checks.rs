@@ -1,4 +1,4 @@
-//! A balancer with wrong checks answers as many calls as one without checks.
+//! A balancer with wrong checks has the same success rate as one without checks.
 //!
 //! All replicas serve calls. All times are in seconds.
 
@@ -10,7 +10,7 @@ use crate::dice::{SplitMix, count};
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, seeds, wait};
 
-/// The calls of a story with steady traffic.
+/// The calls of a scenario with steady traffic.
 const CALLS: u32 = 500;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ struct Scenario {
     wrong_from: f64,
     /// The interval at which a new replica replaces the oldest one.
     replaces_every: Option<f64>,
-    /// The time without calls before the page.
+    /// The time without calls before the burst.
     idle: f64,
     burst: Burst,
 }

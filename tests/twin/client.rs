@@ -78,7 +78,7 @@ impl Circuit {
         Self::StaysOpen,
     ];
 
-    /// Returns the seconds that these settings add to the healthy minute.
+    /// Returns the seconds that these settings need to recover, beyond the usual minute.
     pub(crate) const fn extra_recovery_time(self) -> f64 {
         match self {
             Self::SeveralProbes => 8.0,

@@ -1,4 +1,4 @@
-//! A function's failed attempt leaves nothing behind that hurts the next attempt or the next job.
+//! A function's failed attempt leaves nothing behind that hurts the next attempt or the next batch.
 
 use std::error::Error as StdError;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! After its faults and a healthy minute, a client answers as many calls as a new one.
+//! After its faults and a healthy minute, a client has the same success rate as a new one.
 //!
-//! The twin is built when the last fault ends. Both clients get the same calls from then on, and
-//! the last page is compared. The balancer has its default settings. So has the breaker, except in
-//! the tests of custom breakers. All times are in seconds.
+//! The baseline client is built when the last fault ends. Both clients get the same calls from then
+//! on, and the last burst is compared. The balancer has its default settings. So has the breaker,
+//! except in the tests of custom breakers. All times are in seconds.
 
 use mainstay::balance::Endpoint;
 
@@ -12,13 +12,13 @@ use crate::dice::{SplitMix, count};
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, in_virtual_time, seeds, wait};
 
-/// A phase is cut to about this many calls, so that thousands of stories are affordable.
+/// A phase is cut to about this many calls, so that thousands of scenarios are affordable.
 const PHASE_CALLS: f64 = 80.0;
 
 /// A balancer needs calls as well as time, because only a success ends an ejection.
 const PROBING_CALLS: u32 = 150;
 
-/// The stories that still have a loss. `docs/measurements/recovery.md` describes them.
+/// The scenarios that still have a loss. `docs/measurements/recovery.md` describes them.
 const KNOWN_LOSSES: [u64; 8] = [
     5_000_389, 5_001_078, 5_001_262, 5_001_296, 5_001_506, 5_001_530, 5_001_877, 5_001_977,
 ];
@@ -40,7 +40,7 @@ struct Scenario {
     small_fault: Option<Fault>,
     /// A small fault that both clients meet all the time, except during other faults.
     lasting_fault: Option<Fault>,
-    /// True if the twin gets the calls of the episodes too, without their faults.
+    /// True if the baseline gets the calls of the episodes too, without their faults.
     baseline_has_history: bool,
 }
 
@@ -57,7 +57,7 @@ struct Pool {
 struct Episode {
     healthy: f64,
     fault: Fault,
-    /// A page that meets the fault, however quiet the client is.
+    /// A burst that meets the fault, however quiet the client is.
     burst: Option<Burst>,
 }
 
@@ -101,7 +101,7 @@ fn generate(seed: u64) -> Scenario {
     }
 }
 
-/// Returns a story whose service never becomes quite healthy.
+/// Returns a scenario whose service never becomes quite healthy.
 fn generate_with_lasting_fault(seed: u64) -> Scenario {
     let rng = &mut SplitMix::of([seed, 0, 5]);
     let troubles = [
@@ -120,10 +120,10 @@ fn generate_with_lasting_fault(seed: u64) -> Scenario {
     }
 }
 
-/// Returns a story with a custom breaker. Any eight consecutive seeds cover all of them.
+/// Returns a scenario with a custom breaker. Any eight consecutive seeds cover all of them.
 fn generate_with_custom_breaker(seed: u64) -> Scenario {
     let circuit = Circuit::CUSTOM[usize::try_from(seed).unwrap() % Circuit::CUSTOM.len()];
-    // Most stories with a balancer have probing calls, which close the circuit in any case.
+    // Most scenarios with a balancer have probing calls, which close the circuit in any case.
     let mut scenarios = (0..u64::from(u32::MAX)).map(|round| generate(seed ^ (round << 32)));
     let mut scenario = scenarios.find(|scenario| scenario.pool.is_none()).unwrap();
     scenario.settings.circuit = circuit;
@@ -131,7 +131,7 @@ fn generate_with_custom_breaker(seed: u64) -> Scenario {
     scenario
 }
 
-/// Returns a story with an outage, a minute without calls, and a burst whose first call fails.
+/// Returns a scenario with an outage, a minute without calls, and a burst whose first call fails.
 fn idle_after_an_outage(circuit: Circuit) -> Scenario {
     let fault = |trouble| Fault {
         trouble,
@@ -188,7 +188,7 @@ fn settings(rng: &mut SplitMix, takes: f64) -> Settings {
     }
 }
 
-/// Returns replicas without a limit, or with a third more workers than the page needs.
+/// Returns replicas without a limit, or with a third more workers than the burst needs.
 fn shape(rng: &mut SplitMix, takes: f64, burst: Burst, pool: Option<Pool>) -> Shape {
     let in_flight = f64::from(burst.calls).min(takes / burst.gap);
     let needed = in_flight / f64::from(pool.map_or(1, |pool| pool.first));
@@ -207,7 +207,7 @@ fn burst(rng: &mut SplitMix) -> Burst {
     }
 }
 
-/// Returns calls from one in five minutes to three a second, with or without pages.
+/// Returns calls from one in five minutes to three a second, with or without bursts.
 fn pattern(rng: &mut SplitMix, takes: f64) -> CallPattern {
     let burst = Burst {
         leaves_after: rng.chance(0.3).then_some(takes / 2.0),

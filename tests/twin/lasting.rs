@@ -1,6 +1,7 @@
-//! A balancer with endpoints that stay dead answers as many calls as one that does not list them.
+//! A balancer with endpoints that stay dead has the same success rate as one that does not list
+//! them.
 //!
-//! The client first gets some pages, from which it learns. All times are in seconds.
+//! The client first gets some bursts, from which it learns. All times are in seconds.
 
 use mainstay::balance::Endpoint;
 
@@ -10,7 +11,7 @@ use crate::dice::SplitMix;
 use crate::service::{Fault, Replica, Service, Shape, Trouble};
 use crate::{Compared, assert_never_loses, seeds};
 
-/// After these pages, the dead endpoints are ejected and their probes are as rare as they get.
+/// After these bursts, the dead endpoints are ejected and their probes are as rare as they get.
 const FIRST_BURSTS: u32 = 5;
 const COMPARED_BURSTS: u32 = 2;
 
@@ -27,7 +28,7 @@ struct Scenario {
     timeout: f64,
     posts: f64,
     burst: Burst,
-    /// The time between two pages, and the single calls in that time.
+    /// The time between two bursts, and the single calls in that time.
     pause: f64,
     pattern: CallPattern,
 }

@@ -1,16 +1,17 @@
-//! Compares a client with its twin, in generated stories of services that are mostly quiet.
+//! Compares a client with a baseline client, in generated scenarios of services that are mostly
+//! quiet.
 //!
-//! - `history`: one client has lived through faults, and its twin is new.
-//! - `lasting`: one balancer has endpoints that stay dead, and its twin does not list them.
-//! - `checks`: one balancer has active checks that are wrong, and its twin has none.
+//! - `history`: one client has gone through faults, and the baseline is new.
+//! - `lasting`: one balancer has endpoints that stay dead, and the baseline does not list them.
+//! - `checks`: one balancer has active checks that are wrong, and the baseline has none.
 //! - `functions`: single cases with a stack for functions.
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `MAINSTAY_STORIES=300` | runs this many stories |
+//! | `MAINSTAY_STORIES=300` | runs this many scenarios |
 //! | `MAINSTAY_FIRST_SEED=0` | starts with other seeds, to tune a rule on them |
-//! | `MAINSTAY_SEED=7` | runs only the story of this seed |
-//! | `MAINSTAY_THOROUGH=1` | runs 2,000 stories |
+//! | `MAINSTAY_SEED=7` | runs only the scenario of this seed |
+//! | `MAINSTAY_THOROUGH=1` | runs 2,000 scenarios |
 
 mod callers;
 mod checks;
@@ -29,7 +30,7 @@ use std::time::Duration;
 /// The seeds from here on were not used to choose the rules.
 const FIRST_SEED: u64 = 5_000_000;
 
-/// One run can be bad luck. So a loss is replaced by the mean of this many further runs.
+/// One run can lose by chance. So a loss is replaced by the mean of this many further runs.
 const FURTHER_RUNS: u32 = 12;
 
 fn variable(name: &str) -> Option<u64> {
@@ -38,7 +39,7 @@ fn variable(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name} is not a number")))
 }
 
-/// Returns the seeds of this run, or the first part in `parts` of them.
+/// Returns the seeds of this run, or only the first `1 / parts` of them.
 fn seeds(parts: u64) -> Range<u64> {
     if let Some(seed) = variable("MAINSTAY_SEED") {
         return seed..seed + 1;
@@ -49,21 +50,21 @@ fn seeds(parts: u64) -> Range<u64> {
     first..first + count.div_ceil(parts)
 }
 
-/// A story that a client and its twin live through.
+/// A scenario in which a client is compared with its baseline.
 trait Compared: Debug {
-    /// A client loses if it answers this many percentage points fewer calls than its twin.
+    /// A client loses if its success rate is this many percentage points below the baseline's.
     const LOSS: f64 = 2.0;
 
-    /// Returns the percentage of answers. `run_seed` decides when calls arrive, and which fail.
+    /// Returns the success rate in percent. `run_seed` decides when calls arrive, and which fail.
     async fn success_rate(&self, is_baseline: bool, run_seed: u64) -> f64;
 
-    /// Returns the percentage points that the client answers less than its twin.
+    /// Returns the success rate of the baseline minus that of the client, in percentage points.
     fn loss(&self, run_seed: u64) -> f64 {
         in_virtual_time(self.success_rate(true, run_seed))
             - in_virtual_time(self.success_rate(false, run_seed))
     }
 
-    /// Returns the loss, if it is too high and no bad luck.
+    /// Returns the loss, if it is too high and further runs confirm it.
     fn confirmed_loss(&self, seed: u64) -> Option<f64> {
         let run_seed = |run: u32| seed << 8 | u64::from(run);
         let own = in_virtual_time(self.success_rate(false, run_seed(0)));
@@ -77,7 +78,7 @@ trait Compared: Debug {
     }
 }
 
-/// Fails unless the stories with a loss are exactly the `known` ones among these seeds.
+/// Fails unless the scenarios with a loss are exactly the `known` ones among these seeds.
 fn assert_never_loses<S: Compared>(seeds: Range<u64>, known: &[u64], generate: fn(u64) -> S) {
     let mut report = String::new();
     let mut losses = Vec::new();

@@ -90,7 +90,7 @@ impl Service {
         Self { shape, state }
     }
 
-    /// Starts the random draws again, so that two services have the same luck from now on.
+    /// Restarts the random sequence, so that two services get the same random values from now on.
     pub(crate) fn reseed(&self, run_seed: u64) {
         self.state.lock().unwrap().rng = SplitMix::of([run_seed, 0, 2]);
     }

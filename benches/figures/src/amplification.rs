@@ -17,7 +17,7 @@ use crate::stat::Stat;
 use crate::table::Table;
 
 const SEEDS: u64 = 5;
-/// The number of user calls, and their mean distance: 500 a second for 10 s.
+/// The number of user calls, and their mean interval: 500 a second for 10 s.
 const CALLS: u32 = 5000;
 const APART: Duration = Duration::from_millis(2);
 const HOPS: [u32; 5] = [1, 2, 3, 4, 5];
@@ -98,7 +98,7 @@ async fn load(count: u32, variant: (bool, Nested), failing: f64, seed: u64) -> L
     }
 }
 
-/// Returns the requests per call and the answered calls in percent, over all seeds.
+/// Returns the requests per call and the success rate in percent, over all seeds.
 fn runs(count: u32, variant: (bool, Nested), failing: f64) -> (Option<Stat>, Option<Stat>) {
     let runs: Vec<Load> = (1..=SEEDS)
         .map(|seed| sim::run(move || load(count, variant, failing, seed)))

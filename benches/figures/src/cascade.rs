@@ -141,7 +141,7 @@ fn server(next: Option<Hop>, variant: Variant, mean: Duration, rng: Rng) -> Hop 
         .boxed_clone()
 }
 
-/// Creates a request whose work is recorded in `ledger` by all hops.
+/// Creates a request whose work is recorded in `log` by all hops.
 fn request_with(log: WorkLog) -> Request {
     let mut request = Request::new(());
     request.extensions_mut().insert(log);
@@ -162,15 +162,15 @@ fn chain(variant: Variant, mean: Duration, seed: u64) -> Hop {
         .boxed_clone()
 }
 
-/// Returns the seconds of work, the part of them after the user had gone, and whether the call was
-/// answered.
+/// Returns the seconds of work, the part of them after the user had gone, and whether the call
+/// succeeded.
 async fn call(chain: Hop) -> (f64, f64, bool) {
     let log = WorkLog::default();
     let request = request_with(Arc::clone(&log));
     let waits = Deadline::within(TIMEOUT);
     let answered = waits.scope(chain.oneshot(request)).await.is_ok();
     let gone = Instant::now();
-    sleep(Duration::from_secs(600)).await; // for all that still works
+    sleep(Duration::from_secs(600)).await; // until all remaining work has ended
     let log = log.lock().expect("no panic");
     let seconds = |from: Instant, to: Instant| to.saturating_duration_since(from).as_secs_f64();
     let all = log.iter().map(|work| seconds(work.from, work.to)).sum();
@@ -181,7 +181,7 @@ async fn call(chain: Hop) -> (f64, f64, bool) {
     (all, late, answered)
 }
 
-/// Returns the work per call, the part of it after the user had gone, and the answered calls in
+/// Returns the work per call, the part of it after the user had gone, and the success rate in
 /// percent.
 async fn calls(variant: Variant, mean: Duration, seed: u64) -> (f64, f64, f64) {
     let mut set = JoinSet::new();

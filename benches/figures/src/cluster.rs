@@ -27,7 +27,7 @@ pub const DELAY: (Duration, Duration) = (MS.checked_div(10).unwrap(), MS.saturat
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub nodes: u32,
-    /// On tokio's clock, as all times here.
+    /// Measured on tokio's clock, like all times in this file.
     pub ttl: Duration,
     pub margin: Duration,
     pub drift: f64,
@@ -40,7 +40,7 @@ impl Setting {
     }
 }
 
-/// The processes that receive messages from a process, and send messages to it.
+/// The peers with which a process can exchange messages.
 #[derive(Clone, Copy, PartialEq)]
 enum Reach {
     All,

@@ -21,7 +21,7 @@ const SECONDS: usize = 50;
 const HANGS: f64 = 10.0;
 const RETURNS: f64 = 30.0;
 const WORKERS: u32 = 50;
-/// The mean distance of calls to each dependency: 100 a second.
+/// The mean interval between calls to each dependency: 100 a second.
 const APART: Duration = Duration::from_millis(10);
 const WORK: Duration = Duration::from_millis(20);
 
@@ -53,8 +53,7 @@ const VARIANTS: [Variant; 3] = [
 
 type Calls = BoxCloneService<(), (), BoxError>;
 
-/// A call of one dependency: its start in seconds, and its latency in milliseconds if it was
-/// answered.
+/// A call of one dependency: its start in seconds, and its latency in milliseconds if it succeeded.
 type Call = (f64, Option<f64>);
 
 fn bulkhead(name: &'static str, config: BulkheadConfig) -> BulkheadLayer {
@@ -121,8 +120,8 @@ async fn calls_of_b(variant: Variant, seed: u64) -> Vec<Call> {
     of_b
 }
 
-/// Returns the sorted latencies of the calls that started between `from` and `to`, and the answered
-/// calls in percent.
+/// Returns the sorted latencies of the calls that started between `from` and `to`, and the success
+/// rate in percent.
 fn between(calls: &[Call], from: f64, to: f64) -> (Vec<f64>, f64) {
     let inside = calls.iter().filter(|call| (from..to).contains(&call.0));
     let came = inside.clone().count();

@@ -69,7 +69,7 @@ type Calls = BoxCloneService<Request, (), BoxError>;
 #[derive(Clone)]
 struct Record {
     begun: Instant,
-    /// Requests sent and calls answered, for each second.
+    /// Requests sent and successful calls, for each second.
     seconds: Arc<Mutex<[Vec<f64>; 2]>>,
 }
 

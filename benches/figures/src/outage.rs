@@ -19,7 +19,7 @@ pub const SECONDS: usize = 140;
 pub const DIES: f64 = 20.0;
 pub const LIMPS: f64 = 50.0;
 pub const RETURNS: f64 = 80.0;
-/// The mean distance of calls: 200 a second.
+/// The mean interval between calls: 200 a second.
 const APART: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -92,7 +92,7 @@ impl Record {
         }
     }
 
-    /// Returns the answered calls in percent, for whole seconds.
+    /// Returns the success rate in percent, for whole seconds.
     pub fn answered_in(&self, from: f64, to: f64) -> f64 {
         let total = |counts: &[f64]| -> f64 {
             let seconds = counts.iter().zip(0_u32..);

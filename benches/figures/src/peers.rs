@@ -61,7 +61,7 @@ pub fn recloser(inner: Calls) -> Calls {
     }))
 }
 
-/// All three probes must succeed.
+/// The circuit closes only if all three probes succeed.
 pub fn tower_resilience(inner: Calls) -> Calls {
     let layer = CircuitBreakerLayer::builder()
         .failure_rate_threshold(RATIO)
@@ -79,7 +79,7 @@ pub fn tower_resilience(inner: Calls) -> Calls {
     }))
 }
 
-/// One probe decides.
+/// A single probe decides whether the circuit closes.
 pub fn seatbelt_quick(inner: Calls) -> Calls {
     seatbelt(inner, HalfOpenMode::quick())
 }

@@ -34,8 +34,7 @@ fn answered(run: &Run, (from, to): (usize, usize)) -> f64 {
     calls.iter().sum::<f64>() / calls.len() as f64
 }
 
-/// Returns the seconds from the stall to the first ten seconds in which 90 % of the calls are
-/// answered.
+/// Returns the seconds from the stall to the first ten seconds in which 90 % of the calls succeed.
 fn recovery(run: &Run) -> f64 {
     let end = STALL.1 as usize;
     let enough = 0.9 * f64::from(OFFERED);

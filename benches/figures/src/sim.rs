@@ -85,7 +85,7 @@ pub fn normal(rng: &Rng, mean: Duration, deviation: Duration) -> Duration {
     Duration::from_secs_f64(seconds.abs())
 }
 
-/// Independent calls with a given mean distance.
+/// Independent calls with a given mean interval.
 ///
 /// Each arrival is computed from the previous one and not from the time at which that call was
 /// sent. Timers are rounded up to the millisecond, which would lower the rate.

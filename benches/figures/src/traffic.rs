@@ -1,6 +1,7 @@
 //! Sends ordinary traffic through the stacks of this crate and of others, each with its defaults.
 //!
-//! The situations are those of `tests/traffic`: the named ones, and those that it draws from seeds.
+//! The scenarios are those of `tests/traffic`: the named ones, and those that it generates from
+//! seeds.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -44,7 +45,7 @@ const STACKS: [Stack; 4] = [
     },
 ];
 
-/// The clients of generated situations, in the order of their [`NAMES`].
+/// The clients of generated scenarios, in the order of their [`NAMES`].
 const CLIENTS: [Client; 3] = [
     RECOMMENDED,
     |remote, traffic, _| tower_resilience(remote, Duration::from_secs_f64(traffic.timeout)),
@@ -53,7 +54,7 @@ const CLIENTS: [Client; 3] = [
 
 const SITUATIONS: u64 = 2000;
 
-/// The timeout of every stack in the named situations.
+/// The timeout of every stack in the named scenarios.
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// A response that HTTP users regard as a failure. The other crates look only at errors.

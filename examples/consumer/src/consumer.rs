@@ -20,7 +20,7 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 /// stays in its stream, under the number in the header `sequence`.
 const COPY_MAX: usize = 64 * 1024;
 
-/// The fate of a message.
+/// The decision about a message, which is sent to the broker.
 enum Settlement {
     /// The payment is booked, by this delivery or by an earlier one.
     Acknowledge(Receipt),

@@ -21,7 +21,7 @@ use crate::payment::{Payment, Receipt};
 /// The number of payments that are booked at once.
 pub(crate) const CONCURRENCY: u32 = 8;
 
-/// The time after which another consumer continues a payment of one that has crashed.
+/// The time after which another consumer continues the payment of a crashed consumer.
 const LEASE: Duration = Duration::from_secs(5);
 
 /// The ledger with its layers, as the type of a field.

@@ -94,7 +94,7 @@ fn bulkhead() -> BulkheadConfig {
         // keep the wait below the timeout of your clients.
         .queue(300)
         .max_wait(Duration::from_secs(8))
-        // One customer must leave room for the others. The key is that of the rate limit, which
+        // One customer must leave capacity for the others. The key is that of the rate limit, which
         // stands outside of the bulkhead and passes its key on.
         .key_concurrency(CONNECTIONS)
 }

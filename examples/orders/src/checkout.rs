@@ -243,7 +243,8 @@ impl<B: Books> Steps<B> {
         // An id has one saga at a time, so no booking can come between this check and the charge.
         // A check before the start of the saga could not promise that.
         if self.is_booked(&step).await? {
-            // "For good" skips this step's undo. `declined` would run it after a failed attempt.
+            // `declined_for_good` skips this step's undo. `declined` would run it after a failed
+            // attempt.
             return Err(StepError::declined_for_good("the order is already booked"));
         }
         let response = self
@@ -304,7 +305,7 @@ fn accepted(response: Response, declines: &[StatusCode]) -> Result<Response, Ste
     if status.is_success() {
         Ok(response)
     } else if declines.contains(&status) {
-        // Not "for good": if an earlier attempt has failed, this step's undo runs too.
+        // Not `declined_for_good`: if an earlier attempt has failed, this step's undo runs too.
         Err(StepError::declined(status))
     } else {
         Err(format!("the provider responded with {status}").into())

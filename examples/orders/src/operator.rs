@@ -16,7 +16,7 @@ use crate::api::Problem;
 use crate::checkout::Order;
 use crate::telemetry::with_causes;
 
-/// The most sagas in each list. Repaired ones make room for the next.
+/// The maximum number of sagas in each list. Further sagas appear when these are repaired.
 const LIST_MAX: u32 = 100;
 
 pub(crate) fn routes<L: SagaLog>(sagas: Runner<Order, L>) -> Router {

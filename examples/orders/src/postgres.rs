@@ -19,15 +19,16 @@ use crate::checkout::{Books, Order};
 use crate::clients::Provider;
 use crate::service::{Service, Stores};
 
-/// The size of each replica's pool. The limits on requests and on running sagas follow it. The
-/// server's `max_connections` must cover all replicas, and two more for each, which renew leases.
+/// The size of each replica's pool. The limits on requests and on running sagas are derived from
+/// it. The server's `max_connections` must cover all replicas, and two more for each, which renew
+/// leases.
 pub(crate) const CONNECTIONS: u32 = 10;
 
-/// The longest wait for a connection. A much shorter one would throw slow logins away.
+/// The longest wait for a connection. A much shorter one would abort slow connection attempts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest time for a query or a transaction of the books. Without a limit, a connection that
-/// has gone silent would keep its locks and its place in the pool.
+/// has gone silent would keep its locks and its slot in the pool.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the service until SIGTERM or Ctrl-C.

@@ -26,7 +26,7 @@ use crate::{api, operator};
 pub(crate) struct Service {
     pub(crate) environment: Environment,
     pub(crate) clients: Clients,
-    /// Only the demo has one. It is printed at the start, and served at `/`.
+    /// The welcome text of the demo. It is printed at the start, and served at `/`.
     pub(crate) welcome: Option<Welcome>,
     /// Lists all stacks, for the settings file, the status page and the shutdown.
     registry: Registry,

@@ -208,7 +208,7 @@ async fn shutdown_waits_for_work_up_to_grace() {
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_ends_election_in_every_state() {
-    // An idle election. The others wait for the leader, wait for the store, or seal.
+    // This election is idle. The other elections wait for the leader, for the store, or for a seal.
     let (idle, _) = election();
     assert_eq!(idle.shutdown(SECOND).await, Resigned::Free);
     for behavior in [

@@ -1,4 +1,4 @@
-//! The test kit: a resource behind a gate.
+//! Fixtures: a resource behind a gate.
 
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Mutex, PoisonError};
@@ -71,7 +71,7 @@ pub(crate) fn kind(response: CallResult) -> Kind {
     rejection(response).kind()
 }
 
-/// A token store that waits for an order before each record: `true` to store it, `false` to fail.
+/// A token store that waits for a command before each record: `true` to store it, `false` to fail.
 #[derive(Debug)]
 pub(crate) struct Ordered {
     inner: EphemeralTokenStore,

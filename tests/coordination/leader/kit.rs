@@ -1,4 +1,4 @@
-//! The test kit: a seat, a request with fields, and a probe below the layer.
+//! Fixtures: a source of leadership (`Seat`), a request with fields, and a probe below the layer.
 
 use std::error::Error as _;
 use std::fmt;

@@ -13,7 +13,7 @@ use world::{Guard, World};
 
 use crate::support::{SECOND, seeds};
 
-/// Every SECOND seed uses the faults that deliver old messages late, so that many of them occur.
+/// Every second seed uses the faults that deliver old messages late, so that many of them occur.
 fn options(seed: u64) -> Options {
     let percent = |percent| Ratio::percent(percent).unwrap();
     let options = if seed % 2 == 0 {

@@ -109,7 +109,7 @@ pub(crate) enum Behaviour {
     LosesReplySilently,
     Panics,
     NeverReady,
-    /// Requests arrive, except waits. Those get the response that no lease is held.
+    /// Requests arrive, except wait requests, which get the response that no lease is held.
     RespondsFree,
 }
 

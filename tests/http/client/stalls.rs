@@ -20,7 +20,7 @@ use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 use super::kit::{Server, Then, hyper, rejection};
 use crate::support::SECOND;
 
-/// The head, and 2 of 10 bytes.
+/// The response headers, and 2 of 10 bytes of the body.
 const BEGUN: &str = "HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nab";
 const BUSY: &str =
     "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";

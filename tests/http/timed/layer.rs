@@ -1,4 +1,4 @@
-//! The layer: its limits, and its place in a stack.
+//! The layer: its limits, and its position in a stack.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -26,7 +26,7 @@ impl Random {
 /// events coincide.
 #[derive(Debug)]
 struct Case {
-    /// The time of each frame, after the head.
+    /// The time of each frame, after the response headers.
     frames: Vec<u64>,
     /// The pause of the reader before each poll.
     away: Vec<u64>,

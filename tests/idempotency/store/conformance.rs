@@ -25,7 +25,7 @@ async fn memory_store_passes_all_cases() -> Result<(), Box<dyn Error>> {
 async fn memory_store_passes_the_capacity_cases() -> Result<(), Box<dyn Error>> {
     for keys in [1, 2, 7, 100] {
         check_room(memory(keys, 64 << 20), keys, SECOND).await?;
-        // Limited by bytes, with no room for records.
+        // Limited by bytes, with no capacity for records.
         check_room(memory(1000, keys * KEY + KEY - 1), keys, SECOND).await?;
     }
     check_room(memory(20_000, 64 << 20), 20_000, SECOND).await?;

@@ -216,7 +216,7 @@ async fn random_histories_match_the_reference_store() {
 #[tokio::test(start_paused = true)]
 async fn histories_in_a_full_store_match_the_reference_store() {
     for seed in seeds(0..rounds(2_000)) {
-        // Room for one to four keys, and for up to 1200 bytes of records.
+        // Capacity for one to four keys, and for up to 1200 bytes of records.
         let keys = 1 + usize::try_from(seed % 4).expect("small");
         let bytes = keys * KEY + usize::try_from(seed / 4 % 5).expect("small") * 300;
         let most = if seed % 3 == 0 { 1000 } else { keys };

@@ -37,7 +37,7 @@ async fn store_for_one_key_holds_one() {
         let first = claim(1, 1);
         assert_eq!(claims(&store, &first).await, ACQUIRED);
         assert_eq!(claims(&store, &claim(2, 2)).await, Claimed::Full);
-        // A known key is still answered, and its result is stored.
+        // A claim of a known key still gets a response, and its result is stored.
         assert!(matches!(lookup(&store, 1).await, Claimed::InFlight { .. }));
         assert_eq!(store.renew(&first).await, Ok(Fenced::Applied));
         let large = finishes(&store, &first, record(1 << 20)).await;
@@ -52,7 +52,7 @@ async fn store_for_one_key_holds_one() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_oldest_needed_records_are_demoted() {
-    // Room for four keys and 1000 bytes of records.
+    // Capacity for four keys and 1000 bytes of records.
     let store = memory(100, 4 * KEY + 1000);
     for key in [3, 1, 2] {
         done(&store, key, 300).await;

@@ -78,8 +78,8 @@ impl ReferenceStore {
         self.with_row(key, |row| row.is_some())
     }
 
-    /// Makes room for `key`, if it is new, and for a record of this size. Returns false if that is
-    /// impossible.
+    /// Frees capacity for `key`, if it is new, and for a record of this size. Returns false if that
+    /// is impossible.
     pub(crate) fn evict_for(&self, key: &StoreKey, record: usize) -> bool {
         let mut rows = self.rows.lock().expect("no panic under it");
         rows.retain(|_, row| !is_past(row.expires));

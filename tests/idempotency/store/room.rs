@@ -1,4 +1,4 @@
-//! Tests of the way in which a full memory store makes room.
+//! Tests of eviction in a full memory store.
 
 use bytes::Bytes;
 use mainstay::idempotency::{Claimed, MemoryStore, MemoryStoreConfig, Stored, Tombstone};
@@ -30,7 +30,7 @@ async fn empty_records_are_never_evicted() {
 /// Stores a result of 1 MiB in a store that is full of smaller records. Returns how many of them
 /// were demoted, and whether the large result was stored.
 async fn after_a_large_result(records: usize, bytes: usize) -> (usize, bool) {
-    // There would be room for the large result if all other records were demoted.
+    // The large result would fit if all other records were demoted.
     let store = memory(usize::MAX, records * (KEY + bytes + 2));
     for key in 0..u64::try_from(records).unwrap() - 1 {
         done(&store, key, bytes).await;
@@ -58,7 +58,7 @@ async fn large_result_demotes_a_limited_number_of_records() {
     );
 }
 
-/// A key needs less than the limit of demotions frees, so it is never rejected because of them.
+/// The allowed demotions free more bytes than a key needs, so their limit never rejects a key.
 #[tokio::test(start_paused = true)]
 async fn new_key_demotes_as_many_small_records_as_needed() {
     let store = memory(usize::MAX, 1000 * KEY + 600);

@@ -56,9 +56,10 @@ pub(crate) enum Form {
 pub(crate) enum Keys {
     Alone,
     InStack,
-    /// The limit that rejects is in the same stack, where it stands outside of the keys.
+    /// The limit that rejects is in the same stack, where it stands outside of the idempotency
+    /// layer.
     InStackWithLimit,
-    /// The limit stands directly below the keys, so its rejection is still an error.
+    /// The limit stands directly below the idempotency layer, so its rejection is still an error.
     AboveLimit,
     /// The same, with a layer between the two that causes an effect.
     AboveEffectAndLimit,

@@ -1,4 +1,4 @@
-//! The clients that are compared in generated situations.
+//! The clients that are compared in generated scenarios.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ macro_rules! client {
     };
 }
 
-/// `Preset::Batch` for jobs, and the defaults for all other callers.
+/// `Preset::Batch` for batches, and the defaults for all other callers.
 pub(crate) const RECOMMENDED: Client = client!(|stack| stack);
 
 pub(crate) const HEDGE: Client = client!(|stack| stack.hedge(HedgeConfig::default()));

@@ -1,4 +1,4 @@
-//! Random draws for situations and their calls.
+//! Random values for scenarios and their calls.
 
 /// A `SplitMix64` sequence. It is cheap to start, so each request can have its own.
 pub(crate) struct SplitMix(u64);

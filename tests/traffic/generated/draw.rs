@@ -1,18 +1,18 @@
-//! Draws a situation from a seed.
+//! Generates a scenario from a seed.
 
 use super::dice::{SplitMix, count};
 use super::traffic::{
     Arrivals, Capacity, Failure, Incident, Patience, RateLimit, Traffic, Trouble,
 };
 
-/// The bounds of the number of calls in a situation. They keep thousands of situations affordable.
+/// The bounds of the number of calls in a scenario. They keep thousands of scenarios affordable.
 const CALLS: (f64, f64) = (300.0, 3000.0);
-/// A situation at a high rate has more calls, so that it lasts this long.
+/// A scenario at a high rate has more calls, so that it lasts this long.
 const SECONDS_MIN: f64 = 4.0;
-/// A situation lasts at least this many of its longest calls.
+/// A scenario lasts at least this many of its longest calls.
 const ROUNDS_MIN: f64 = 12.0;
 
-/// Returns the situation of this seed.
+/// Returns the scenario of this seed.
 pub(crate) fn generate(seed: u64) -> Traffic {
     let rng = &mut SplitMix::of([seed, 0, 0]);
     let takes = rng.magnitude(0.001, 300.0);
@@ -60,7 +60,7 @@ pub(crate) fn generate(seed: u64) -> Traffic {
     }
 }
 
-/// Returns the calls a second, and the length of the situation.
+/// Returns the calls a second, and the length of the scenario.
 fn size(rng: &mut SplitMix, longest: f64) -> (f64, f64) {
     let shortest = (ROUNDS_MIN * longest).max(SECONDS_MIN);
     let rate_max = if shortest > SECONDS_MIN {

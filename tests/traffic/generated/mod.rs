@@ -1,4 +1,4 @@
-//! Situations that are drawn from a seed, and the answers that a client loses in them.
+//! Scenarios that are generated from a seed, and the loss of success rate of a client in them.
 
 pub(crate) mod clients;
 mod dice;
@@ -16,12 +16,12 @@ pub(crate) use traffic::Traffic;
 /// The seeds from here on were not used to choose the defaults.
 pub(crate) const FIRST_SEED: u64 = 2_000_000;
 
-/// A client loses in a situation if it answers this many percentage points fewer calls.
+/// A client loses in a scenario if its success rate is this many percentage points lower.
 pub(crate) const LOSS: f64 = 2.0;
 
-/// Returns the percentage points of answers that each of `clients` loses against `base`.
+/// Returns the percentage points of success rate that each of `clients` loses against `base`.
 ///
-/// One run can be bad luck. So a result near a [`LOSS`] is replaced by the median of three runs.
+/// One run can lose by chance. So a result near a [`LOSS`] is replaced by the median of three runs.
 pub(crate) fn losses(traffic: &Traffic, seed: u64, base: Client, clients: &[Client]) -> Vec<f64> {
     let mut bases = [None; 3];
     let mut loss = |client, nth: usize| {
@@ -40,14 +40,14 @@ pub(crate) fn losses(traffic: &Traffic, seed: u64, base: Client, clients: &[Clie
     clients.iter().map(confirmed).collect()
 }
 
-/// A generated situation, and the loss of each client in it.
+/// A generated scenario, and the loss of each client in it.
 pub(crate) struct Compared {
     pub(crate) seed: u64,
     pub(crate) traffic: Traffic,
     pub(crate) losses: Vec<f64>,
 }
 
-/// Compares `clients` with `base` in the situation of each seed.
+/// Compares `clients` with `base` in the scenario of each seed.
 pub(crate) fn compare(seeds: &[u64], base: Client, clients: &[Client]) -> Vec<Compared> {
     in_parallel(seeds, |&seed| {
         let traffic = generate(seed);

@@ -1,4 +1,4 @@
-//! Sends the calls of a situation through a client.
+//! Sends the calls of a scenario through a client.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,18 +26,18 @@ pub(crate) struct CallCounts {
     pub(crate) requests: u64,
     /// The GETs that ended without a success while their caller was still waiting.
     pub(crate) failed_gets: u32,
-    /// The start of the last call that got no answer.
+    /// The start of the last call that did not succeed.
     pub(crate) last_unanswered: f64,
 }
 
 impl CallCounts {
-    /// Returns the percentage of calls that were answered.
+    /// Returns the percentage of calls that succeeded.
     pub(crate) fn answered(&self) -> f64 {
         100.0 * f64::from(self.answered) / f64::from(self.calls.max(1))
     }
 }
 
-/// Runs a situation. The seed decides when calls arrive, how long they take and which fail.
+/// Runs a scenario. The seed decides when calls arrive, how long they take and which fail.
 pub(crate) fn run(traffic: &Traffic, seed: u64, client: Client) -> CallCounts {
     in_virtual_time(|| async {
         let run = Arc::new(Run {

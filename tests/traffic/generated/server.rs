@@ -1,4 +1,4 @@
-//! The service of a generated situation.
+//! The service of a generated scenario.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -27,7 +27,7 @@ pub(crate) struct Server {
     seed: u64,
     began: Instant,
     workers: Semaphore,
-    /// One permit for each worker and each place in the queue.
+    /// One permit for each worker and each slot in the queue.
     slots: Semaphore,
     seen: Mutex<Seen>,
 }
@@ -90,7 +90,8 @@ impl Server {
         let (traffic, at) = (&self.traffic, self.now());
         let incident = traffic.incident;
         let trouble = incident.and_then(|each| Some((each.trouble, each.left(at)?)));
-        // The draws depend only on the call and its attempt, so all stacks have the same luck.
+        // The random values depend only on the call and its attempt, so all stacks get the same
+        // ones.
         let attempt = self.count_attempt(item, trouble.is_some());
         let mut rng = SplitMix::of([self.seed, item.id, attempt]);
         let fails = (rng.chance(traffic.random_failures) || item.is_bad) && at >= 0.0;

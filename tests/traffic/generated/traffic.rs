@@ -1,4 +1,4 @@
-//! A situation as plain data. All times are in seconds.
+//! A scenario as plain data. All times are in seconds.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use std::fmt;
 pub(crate) struct Traffic {
     pub(crate) clients: u32,
     pub(crate) arrivals: Arrivals,
-    /// The time in which calls arrive. A job takes about as long if all goes well.
+    /// The time in which calls arrive. A batch takes about as long if all goes well.
     pub(crate) seconds: f64,
     /// The time before that, with a healthy service. Its calls are not compared.
     pub(crate) warm_up: f64,
@@ -60,7 +60,7 @@ pub(crate) struct Capacity {
     pub(crate) workers: u32,
     /// The service responds with 503 if its queue is full.
     pub(crate) queue: Option<u32>,
-    /// Whether a request keeps its place and its worker after the caller has left.
+    /// Whether a request keeps its queue slot and its worker after the caller has left.
     pub(crate) finishes_abandoned: bool,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Failure {
     pub(crate) takes: f64,
 }
 
-/// Trouble that begins `from` the end of the warm-up, and returns at an interval.
+/// A fault that begins `from` seconds after the warm-up, and recurs at an interval.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incident {
     pub(crate) trouble: Trouble,
@@ -139,7 +139,7 @@ impl Traffic {
         self.capacity.is_some_and(|limit| limit.finishes_abandoned)
     }
 
-    /// Returns the kind of the situation: the first property that makes it hard for a client.
+    /// Returns the kind of the scenario: the first property that makes it hard for a client.
     pub(crate) fn kind(&self) -> Kind {
         let trouble = self.incident.map(|incident| incident.trouble);
         match trouble {

@@ -6,7 +6,7 @@ use mainstay::{Priority, Rng};
 
 use super::{Request, ms, random};
 
-/// The traffic of one situation. Each client has its own stack.
+/// The traffic of one scenario. Each client has its own stack.
 #[derive(Clone, Copy)]
 pub(crate) struct Callers {
     pub(crate) clients: u32,

@@ -1,4 +1,4 @@
-//! Situations in which some calls differ from the others, and chains of services.
+//! Scenarios in which some calls differ from the others, and chains of services.
 
 use super::situations::is_down;
 use super::{Call, Reply, Scenario, ms};

@@ -38,7 +38,7 @@ pub(crate) fn run(scenario: &Scenario, stack: Stack) -> Report {
     in_virtual_time(|| simulate(scenario, stack))
 }
 
-/// Runs each situation with each stack.
+/// Runs each scenario with each stack.
 pub(crate) fn run_all(scenarios: &[Scenario], stacks: &[Stack]) -> Vec<Vec<Report>> {
     in_parallel(scenarios, |scenario| {
         stacks.iter().map(|stack| run(scenario, *stack)).collect()
@@ -141,7 +141,8 @@ async fn send(client: Remote, call: &Call) -> bool {
     matches!(result, Ok(Ok(response)) if counts_as_success(response.status()))
 }
 
-/// Returns true if the service decided about the request itself, whatever the result.
+/// Returns true if the service decided about the request itself. The lab counts such a call as a
+/// success, even with a status like 404.
 pub(crate) fn counts_as_success(status: http::StatusCode) -> bool {
     !status.is_server_error() && !matches!(status.as_u16(), 408 | 425 | 429)
 }

@@ -1,5 +1,5 @@
 //! Random numbers. Each part of a run has its own sequence, so a stack that sends more requests
-//! does not change the draws of the other parts.
+//! does not change the random values of the other parts.
 
 use std::time::Duration;
 

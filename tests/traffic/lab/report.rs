@@ -6,14 +6,14 @@ use super::{Call, Scenario};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Report {
-    /// The number of calls that are compared, and of those that were answered.
+    /// The number of calls that are compared, and of those that succeeded.
     pub(crate) calls: u32,
     pub(crate) answered: u32,
     /// The number of all calls, and of the requests that reached the service.
     pub(crate) offered: u32,
     pub(crate) requests: u32,
     latencies: Vec<Duration>,
-    /// The numbers of calls and of answered calls for each second, by the start time of the call.
+    /// The numbers of calls and of successful calls for each second, by the start time of the call.
     seconds: Vec<(u32, u32)>,
     outage_ends: Option<u32>,
 }
@@ -45,7 +45,7 @@ impl Report {
         }
     }
 
-    /// Returns the percentage of calls that were answered.
+    /// Returns the percentage of calls that succeeded.
     pub(crate) fn answered(&self) -> f64 {
         100.0 * f64::from(self.answered) / f64::from(self.calls.max(1))
     }
@@ -64,7 +64,7 @@ impl Report {
     }
 
     /// Returns the seconds between the end of the outage and the time from which at least 90 % of
-    /// calls are answered in every second.
+    /// calls succeed in every second.
     pub(crate) fn recovery(&self) -> Option<u32> {
         let after = self.seconds.get(self.outage_ends? as usize..)?;
         let poor = after

@@ -1,4 +1,4 @@
-//! Ordinary situations for a client.
+//! Ordinary scenarios for a client.
 
 use mainstay::Priority;
 
@@ -100,7 +100,7 @@ pub(super) fn is_down(request: &ReceivedRequest<'_>, from: f64, to: f64) -> bool
     (from..to).contains(&request.at)
 }
 
-/// Returns all situations of the lab.
+/// Returns all scenarios of the lab.
 pub(crate) fn all() -> Vec<Scenario> {
     let mut all = healthy();
     all.extend(limits());

@@ -1,4 +1,4 @@
-//! Draws mixes of short and long calls that change over time, and sends them through the limit.
+//! Generates mixes of short and long calls that change over time, and sends them through the limit.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -249,7 +249,8 @@ fn capacity_is_found_in_nearly_any_mix() {
     assert!(missed.len() as u64 <= allowed);
 }
 
-/// The queue appears at once and does not grow, so only a test can find it.
+/// The queue appears at once and does not grow, so only an experiment with a lower limit can find
+/// it.
 #[test]
 fn queue_of_callers_that_wait_is_found_in_the_end() {
     for seed in seeds(100_000..100_000 + rounds(10)) {

@@ -19,7 +19,7 @@ pub(crate) struct Model {
     pub(crate) rate: fn(u64) -> f64,
 }
 
-/// The time after which a call ends without an answer.
+/// The time after which a call times out.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The calls of the measured seconds.
@@ -31,7 +31,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Returns the number of answers a second.
+    /// Returns the number of successes a second.
     pub(crate) fn goodput(&self) -> f64 {
         let goodput = u32::try_from(self.latencies.len()).unwrap();
         f64::from(goodput) / self.seconds

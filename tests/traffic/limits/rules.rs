@@ -43,7 +43,7 @@ struct Window {
     calls: u32,
     overloads: u32,
     most_in_flight: u32,
-    /// Those of calls without an overload, in seconds.
+    /// The latencies of calls without an overload, in seconds.
     latencies: Vec<f64>,
 }
 

@@ -28,7 +28,7 @@ pub(crate) async fn with_simulated_providers(
     telemetry: &Telemetry,
 ) -> Result<Service, BoxError> {
     let providers = Providers::new(Rng::thread());
-    // The README has this port in its commands. The welcome has the one that is in use.
+    // The README has this port in its commands. The welcome text shows the port that is in use.
     let first = match TcpListener::bind("127.0.0.1:3001").await {
         Ok(listener) => providers.serve(listener)?,
         Err(_) => providers.serve_on_free_port().await?,

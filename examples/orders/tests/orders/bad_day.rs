@@ -95,7 +95,7 @@ async fn deployment_without_the_shutdown_repeats_steps() {
     let Some(mut cluster) = start(&rng, "").await else {
         return;
     };
-    // A deployment can be lucky, and hit each replica between two steps.
+    // By chance, a deployment can stop each replica between two steps.
     for _ in 0..5 {
         let trails = morning(&mut cluster, 1, Signal::USR1, &rng).await;
         report("deployment without the shutdown", &trails);

@@ -170,7 +170,7 @@ impl Drop for Cluster {
     }
 }
 
-/// nginx reads no readiness. It sends a request to the next replica if its connection fails.
+/// nginx does not check readiness. It sends a request to the next replica if its connection fails.
 async fn start_nginx(program: PathBuf, folder: &Path, replicas: &[Replica]) -> Server {
     let port = free_port();
     let servers = replicas

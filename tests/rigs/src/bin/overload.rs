@@ -84,7 +84,7 @@ enum Traffic {
 enum End {
     InTime,
     Rejected,
-    /// Also a call that has failed.
+    /// The response came too late, or the call failed.
     Late,
 }
 

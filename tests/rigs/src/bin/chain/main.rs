@@ -8,7 +8,7 @@
 //! cargo run --release -p mainstay-rigs --bin chain
 //! ```
 //!
-//! The rig fails in these cases:
+//! The program fails in these cases:
 //!
 //! - A service is not in the caller's trace.
 //! - A service has more time than its caller.

@@ -1,5 +1,5 @@
-//! Three worker processes run. The leader writes to a file. The rig pauses, isolates
-//! and kills the leader in turn.
+//! Three worker processes run. The leader writes to a file. The program pauses, isolates and kills
+//! the leader in turn.
 //!
 //! ```text
 //! cargo run -p mainstay-rigs --bin failover                  # about 40 s
@@ -19,7 +19,7 @@
 //! Each time, another worker leads after about the duration of a lease. A write that the paused
 //! leader had started arrives when it continues, and is rejected.
 //!
-//! The rig fails in these cases:
+//! The program fails in these cases:
 //!
 //! - A line of an earlier term follows a line of a later term.
 //! - No stale write was attempted.

@@ -23,7 +23,7 @@ use tower::{BoxError, ServiceBuilder, service_fn};
 
 use super::PROBES_MAX;
 
-/// The timeout of an attempt until the head, and the longest pause in a body.
+/// The timeout of an attempt until the response headers, and the longest pause in a body.
 const ATTEMPT: Duration = Duration::from_millis(150);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The limits of the bulkhead. They are below the number of callers, so that some calls are
@@ -78,7 +78,8 @@ impl Client {
             .open_base(OPEN_BASE)
             .open_max(OPEN_MAX)
             .probes(PROBES_MAX)
-            // With a longer lease, a hung probe would make room for another while it still counts.
+            // With a longer lease, a hung probe would free its slot for another probe while it
+            // still counts.
             .probe_lease(OPEN_BASE);
         let circuit = BreakerLayer::http("soak", circuit)?;
         let retry = RetryConfig::default()

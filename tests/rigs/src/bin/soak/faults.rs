@@ -29,7 +29,7 @@ pub(crate) enum Fault {
     GarbageHead,
     /// The response never starts.
     StallHead,
-    /// The response stops after the head and a part of the body.
+    /// The response stops after the headers and a part of the body.
     StallBody,
 }
 
@@ -115,7 +115,8 @@ impl Faults {
             82..91 => Fault::StallHead,
             _ => Fault::StallBody,
         };
-        // The first byte is invalid in a head, so the random bytes are never a valid response.
+        // The first byte is invalid in a status line, so the random bytes are never a valid
+        // response.
         let [first, others @ ..] = rng.bits().to_le_bytes();
         let mut bytes = [first | 0x80; 8];
         bytes[1..].copy_from_slice(&others);

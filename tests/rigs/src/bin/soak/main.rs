@@ -11,7 +11,7 @@
 //! ```text
 //! client: key, bulkhead, retry, breaker, timeout, trace, deadline, body timeout, hyper
 //!    │
-//! proxy: delays, resets, half-closed connections, garbage responses, stalls in head and body
+//! proxy: delays, resets, half-closed connections, garbage responses, stalls in headers and body
 //!    │
 //! server: axum, respond, trace, deadline, bulkhead, timeout, idempotency, handler
 //! ```
@@ -32,7 +32,7 @@
 //! - At the end: there are no more tasks and file descriptors than before the load, and no permit,
 //!   probe, execution or key is left.
 //!
-//! The rig fails if a check fails. The fault of an exchange depends on the seed, the connection
+//! The program fails if a check fails. The fault of an exchange depends on the seed, the connection
 //! and the number of the exchange on it. The same seed therefore repeats the faults, but the
 //! scheduler decides which request each fault affects.
 

@@ -41,7 +41,7 @@ pub(crate) const ECHO_MAX: u64 = 24 << 10;
 pub(crate) const ADD_MAX: u64 = 1 << 10;
 /// More than the size of a key with its record.
 const KEY_BYTES: usize = 4 << 10;
-/// The size of the pieces in which a body is sent.
+/// The size of the chunks in which a body is sent.
 const PIECE: usize = 8 << 10;
 
 pub(crate) struct Server {
@@ -138,7 +138,7 @@ fn head(nonce: Nonce, more: [(&'static str, String); 1]) -> HeaderMap {
     fields.collect()
 }
 
-/// Returns the bytes of a nonce, in several pieces.
+/// Returns the bytes of a nonce, in several chunks.
 async fn echo(State(state): State<AppState>, Path(nonce): Path<u64>) -> (HeaderMap, Body) {
     let nonce = Nonce(nonce);
     check(&state);
