@@ -2,7 +2,7 @@
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `MAINSTAY_TRAFFIC=hangs` | runs the named scenarios with `hangs` in their name; all, if empty |
+//! | `MAINSTAY_TRAFFIC=hangs` | runs named scenarios whose names contain `hangs`; all, if empty |
 //! | `MAINSTAY_SITUATIONS=300` | runs this many generated scenarios |
 //! | `MAINSTAY_SEED=7` | runs only the generated scenario of this seed |
 //! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated scenarios |
