@@ -20,7 +20,7 @@ impl Store for ReferenceStore {
             return Ok(response);
         }
         let is_full = self.is_full(&claim.key)
-            || (self.bytes_max.is_some() && !self.make_room(&claim.key, 0));
+            || (self.bytes_max.is_some() && !self.evict_for(&claim.key, 0));
         Ok(self.with_row(&claim.key, |row| self.claim_row(row, claim, is_full)))
     }
 
@@ -38,8 +38,8 @@ impl Store for ReferenceStore {
                 Stored::Record(record) => record.len(),
                 Stored::Tombstone(_) => 0,
             };
-            if !self.make_room(&claim.key, wanted) {
-                if !self.make_room(&claim.key, 0) {
+            if !self.evict_for(&claim.key, wanted) {
+                if !self.evict_for(&claim.key, 0) {
                     return Ok(Fenced::Gone);
                 }
                 result = Stored::Tombstone(Tombstone::Demoted);
