@@ -21,7 +21,7 @@ const PARTICIPANTS: [usize; 2] = [1, 2];
 /// The coordinator sends its last message again after this time.
 const RESEND: Duration = Duration::from_millis(200);
 /// An impatient participant aborts alone after this time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ABORT_AFTER: Duration = Duration::from_secs(5);
 const RUNS: u64 = 50;
 
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +93,7 @@ impl Node {
         match (self.state, message) {
             (State::New, Message::Prepare) => {
                 self.store(State::Prepared, cx);
-                self.wakes = self.is_impatient.then(|| cx.now() + PATIENCE);
+                self.wakes = self.is_impatient.then(|| cx.now() + ABORT_AFTER);
             }
             (State::Prepared, Message::Commit) => {
                 self.store(State::Committed, cx);
@@ -230,7 +230,7 @@ async fn main() {
         let (locked, broken) = two_phase_commit(away, false);
         assert!(locked >= away && broken == 0);
         let (_, broken) = two_phase_commit(away, true);
-        assert_eq!(broken > 0, away > PATIENCE);
+        assert_eq!(broken > 0, away > ABORT_AFTER);
         let half_done = saga(away).await;
         println!(
             "{seconds:>2} s   {locked:>15.1?}   {broken:>11} of {RUNS} runs   {half_done:>9.1?}"

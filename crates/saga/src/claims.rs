@@ -15,7 +15,7 @@ use crate::worker::{Phase, Worker, after, jitter};
 /// The most sagas of one claim.
 const BATCH: usize = 32;
 /// The most ids that are passed to one claim.
-pub(crate) const IDS: usize = 256;
+pub(crate) const CLAIM_IDS_MAX: usize = 256;
 /// The most ids in an [`Overflow`]. Further sagas wait in the log until a poll claims them.
 const OVERFLOW: usize = 4096;
 /// The longest pause after a claim in an outage of the log.
@@ -80,7 +80,9 @@ impl<L: SagaLog> Worker<L> {
                 enqueue(&mut turns, Share::Started);
             }
             freed.mark_unchanged();
-            let next = turns.iter().position(|share| self.slots.has_room(*share));
+            let next = turns
+                .iter()
+                .position(|share| self.slots.has_capacity(*share));
             if let Some(share) = next.and_then(|index| turns.remove(index)) {
                 if self.claim(share).await {
                     turns.push_back(share);
@@ -117,7 +119,13 @@ impl<L: SagaLog> Worker<L> {
         let (log, name, version) = (&self.log, &self.name, self.version);
         let ids = match share {
             Share::Awaited => self.waiters.unclaimed(),
-            Share::Started => self.overflow.lock().iter().take(IDS).cloned().collect(),
+            Share::Started => self
+                .overflow
+                .lock()
+                .iter()
+                .take(CLAIM_IDS_MAX)
+                .cloned()
+                .collect(),
             Share::Oldest | Share::Lane(_) => Vec::new(),
         };
         let claim = async {

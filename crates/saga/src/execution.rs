@@ -24,9 +24,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between the retries of all sagas in an outage of the log. With 100 ms, a quiet runner
 /// sent a failing log a quarter more operations than a healthy one (`tests/saga/outages.rs`).
-const RETRY_TURN: Duration = Duration::from_millis(125);
+const RETRY_SPACING: Duration = Duration::from_millis(125);
 /// A saga with more claims than this is a suspect: it may be the one that crashes its runners.
-const SUSPECT: u32 = 3;
+const SUSPECT_CLAIMS: u32 = 3;
 
 impl<L: SagaLog> Worker<L> {
     /// Runs attempts until the saga ends, waits or is lost. Returns its record if this runner has
@@ -47,7 +47,7 @@ impl<L: SagaLog> Worker<L> {
 
     /// Runs an operation of the log up to three times, so that a lost reply does not make the saga
     /// wait for its lease to expire. In an outage of the log, it runs once.
-    pub(crate) async fn insist<T, F>(
+    pub(crate) async fn call_with_retries<T, F>(
         &self,
         operation: &'static str,
         call: impl Fn() -> F,
@@ -72,8 +72,9 @@ impl<L: SagaLog> Worker<L> {
             let mut write = match self.policy.begin(record) {
                 Ok(mut attempt) => {
                     let mut _turn = None;
-                    if attempt.record.claims > SUSPECT {
-                        let (turn, renewed) = self.take_turn(&mut attempt.record).await?;
+                    if attempt.record.claims > SUSPECT_CLAIMS {
+                        let (turn, renewed) =
+                            self.wait_for_suspect_lock(&mut attempt.record).await?;
                         (_turn, since) = (Some(turn), renewed);
                     }
                     let began = Instant::now();
@@ -104,7 +105,10 @@ impl<L: SagaLog> Worker<L> {
     ///
     /// The claim does not count during the wait, so a crash counts only for the running suspect.
     /// After one lease without the lock, the saga is due again, and its slot goes to other work.
-    async fn take_turn(&self, record: &mut Record) -> Option<(OwnedMutexGuard<()>, Instant)> {
+    async fn wait_for_suspect_lock(
+        &self,
+        record: &mut Record,
+    ) -> Option<(OwnedMutexGuard<()>, Instant)> {
         let (claims, mut phase) = (record.claims, self.phase.subscribe());
         self.set_claims(record, claims.saturating_sub(1)).await?;
         let turn = tokio::select! {
@@ -175,7 +179,8 @@ impl<L: SagaLog> Worker<L> {
         let lease = self.policy.config.lease;
         let renew = async |since: Instant| {
             sleep(lease.div_f64(3.0).saturating_sub(since.elapsed())).await;
-            self.hold("renew", || self.log.renew(record, lease)).await
+            self.retry_write("renew", || self.log.renew(record, lease))
+                .await
         };
         while let Some(left) = lease.checked_sub(since.elapsed()) {
             match timeout(left, renew(since)).await {
@@ -187,13 +192,17 @@ impl<L: SagaLog> Worker<L> {
 
     /// Saves a record. Gives up after one lease, because the saga is then due again anyway.
     async fn save(&self, write: &Write) -> Option<Instant> {
-        let saved = self.hold("save", || self.log.save(&write.record, write.due_in));
+        let saved = self.retry_write("save", || self.log.save(&write.record, write.due_in));
         timeout(self.policy.config.lease, saved).await.ok()?
     }
 
     /// Retries a write until the log accepts or rejects it. Returns the time at which the accepted
     /// attempt was sent, or `None` after a rejection.
-    async fn hold<F>(&self, operation: &'static str, write: impl Fn() -> F) -> Option<Instant>
+    async fn retry_write<F>(
+        &self,
+        operation: &'static str,
+        write: impl Fn() -> F,
+    ) -> Option<Instant>
     where
         F: Future<Output = Result<bool, L::Error>>,
     {
@@ -205,16 +214,16 @@ impl<L: SagaLog> Worker<L> {
             }
             sleep(jitter(pause)).await;
             pause = pause.saturating_mul(2).min(longest);
-            self.pace(operation).await;
+            self.throttle_retries(operation).await;
         }
     }
 
     /// In an outage of the log, lets the retries of all sagas pass one at a time.
-    async fn pace(&self, operation: &str) {
+    async fn throttle_retries(&self, operation: &str) {
         if self.is_in_outage(operation) {
-            let _turn = self.retry_turn.lock().await;
+            let _turn = self.retry_lock.lock().await;
             if self.is_in_outage(operation) {
-                sleep(RETRY_TURN).await;
+                sleep(RETRY_SPACING).await;
             }
         }
     }

@@ -24,6 +24,7 @@
 )]
 
 mod claims;
+mod command;
 mod config;
 mod error;
 mod execution;
@@ -42,7 +43,6 @@ mod saga;
 mod simulation_tests;
 mod slots;
 mod telemetry;
-mod verb;
 mod waiters;
 mod worker;
 

@@ -6,12 +6,12 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::command::{self, Command};
 use crate::error::shorten;
 use crate::log::{Record, SagaLog, Status};
 use crate::policy::Write;
 use crate::progress::{State, encode};
 use crate::runner::check_id;
-use crate::verb::{self, Verb};
 use crate::worker::Worker;
 use crate::{Cause, Error, Revision, Runner, SagaInfo, telemetry};
 
@@ -116,8 +116,8 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         revision: Revision,
         state: T,
     ) -> Result<bool, Error> {
-        let verb = Verb::Happened(self.encode(&state)?);
-        self.steer(id, revision, verb).await
+        let command = Command::Happened(self.encode(&state)?);
+        self.apply_command(id, revision, command).await
     }
 
     /// Asserts that the present step **has no effect, now or later**: it never happened, or you
@@ -128,7 +128,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// As [`inspect`](Self::inspect). Returns [`Error::NotAllowed`] if the saga has ended, is in
     /// an attempt, has another version than this runner, or cannot be read.
     pub async fn confirm_no_effect(&self, id: &str, revision: Revision) -> Result<bool, Error> {
-        self.steer(id, revision, Verb::NoEffect).await
+        self.apply_command(id, revision, Command::NoEffect).await
     }
 
     /// Undoes the present step and the earlier ones. It asserts nothing.
@@ -137,7 +137,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// As [`confirm_no_effect`](Self::confirm_no_effect). Also returns [`Error::NotAllowed`] at a
     /// [`then`](crate::Saga::then) step, which may have happened.
     pub async fn undo(&self, id: &str, revision: Revision) -> Result<bool, Error> {
-        self.steer(id, revision, Verb::Undo).await
+        self.apply_command(id, revision, Command::Undo).await
     }
 
     /// Asserts that you have **settled the whole saga by hand**, and ends it without another call.
@@ -153,11 +153,11 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         revision: Revision,
         outcome: Settled<T>,
     ) -> Result<bool, Error> {
-        let verb = match outcome {
-            Settled::Done(state) => Verb::SettleDone(self.encode(&state)?),
-            Settled::Undone(reason) => Verb::SettleUndone(shorten(&reason)),
+        let command = match outcome {
+            Settled::Done(state) => Command::SettleDone(self.encode(&state)?),
+            Settled::Undone(reason) => Command::SettleUndone(shorten(&reason)),
         };
-        self.steer(id, revision, verb).await
+        self.apply_command(id, revision, command).await
     }
 
     /// Lets a stuck saga of any version continue. Returns false if it is not stuck.
@@ -170,20 +170,20 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     #[deprecated(since = "0.1.3", note = "use `retry`, or `confirm_no_effect`")]
     pub async fn resume(&self, id: &str) -> Result<bool, Error> {
         let worker = &self.worker;
-        let Some(write) = verb::resume(self.record(id).await?) else {
+        let Some(write) = command::resume(self.record(id).await?) else {
             return Ok(false);
         };
         // A rejection shows that the saga was resumed, and that a runner has claimed it since.
         let save = || worker.log.save(&write.record, write.due_in);
-        worker.insist("save", save).await?;
-        self.steered("resume", &write);
+        worker.call_with_retries("save", save).await?;
+        self.command_applied("resume", &write);
         Ok(true)
     }
 
     async fn record(&self, id: &str) -> Result<Record, Error> {
         check_id(id)?;
         let worker = &self.worker;
-        let found = worker.insist("get", || worker.log.get(&worker.name, id));
+        let found = worker.call_with_retries("get", || worker.log.get(&worker.name, id));
         found.await?.ok_or(Error::NotFound)
     }
 
@@ -201,7 +201,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
 
     /// Retries a stuck saga. It waits with `reason`, unless it has a reason of its own.
     async fn retry_record(&self, record: Record, reason: &str) -> Result<bool, Error> {
-        let Some(mut write) = verb::retry(record) else {
+        let Some(mut write) = command::retry(record) else {
             return Ok(false);
         };
         if write.record.reason.is_empty() {
@@ -210,16 +210,24 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         self.replace("retry", write).await
     }
 
-    async fn steer(&self, id: &str, revision: Revision, verb: Verb) -> Result<bool, Error> {
-        let (mut record, name) = (self.record(id).await?, verb.name());
+    async fn apply_command(
+        &self,
+        id: &str,
+        revision: Revision,
+        command: Command,
+    ) -> Result<bool, Error> {
+        let (mut record, name) = (self.record(id).await?, command.name());
         if record.revision != revision.0 {
             return Ok(false);
         }
         let is_in_attempt = record.status == Status::Running && record.claims > 0;
-        if is_in_attempt && matches!(verb, Verb::SettleDone(_) | Verb::SettleUndone(_)) {
+        if is_in_attempt && matches!(command, Command::SettleDone(_) | Command::SettleUndone(_)) {
             record = self.take_abandoned(&record).await?.unwrap_or(record);
         }
-        let write = self.worker.policy.steer(record, self.worker.version, verb);
+        let write = self
+            .worker
+            .policy
+            .apply_command(record, self.worker.version, command);
         self.replace(name, write.map_err(Error::NotAllowed)?).await
     }
 
@@ -245,17 +253,17 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     }
 
     /// Sends the write only once. After a lost reply, a retry would be rejected, and return false.
-    async fn replace(&self, verb: &str, write: Write) -> Result<bool, Error> {
+    async fn replace(&self, command: &str, write: Write) -> Result<bool, Error> {
         let replace = self.worker.log.replace(&write.record);
         let is_accepted = self.worker.call("replace", replace).await?;
         if is_accepted {
-            self.steered(verb, &write);
+            self.command_applied(command, &write);
         }
         Ok(is_accepted)
     }
 
-    fn steered(&self, verb: &str, write: &Write) {
-        telemetry::steered(verb, &write.record);
+    fn command_applied(&self, command: &str, write: &Write) {
+        telemetry::command_applied(command, &write.record);
         self.worker.saved(write);
         self.worker.due.notify_one();
         self.worker.stuck.notify_one();

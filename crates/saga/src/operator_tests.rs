@@ -2,18 +2,18 @@
 
 use mainstay::test_util::simulator::Context;
 
+use crate::command::{Command, resume, retry};
 use crate::log::memory::Table;
 use crate::log::{Record, Status};
 use crate::progress::Progress;
 use crate::simulation_tests::{Body, LOG, Mutant, Node, PARTICIPANTS, SAGAS, STEPS, state};
-use crate::verb::{Verb, resume, retry};
 
 /// An operator's action, and the revision that the operator saw. No command means a retry.
 #[derive(Clone, Debug)]
 pub(crate) struct Action {
     id: String,
     revision: i64,
-    verb: Option<Verb>,
+    command: Option<Command>,
 }
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl Operator {
 
     /// Returns the next request, and its receiver.
     pub(crate) fn receive(&mut self, response: Body, random: u64) -> Option<(usize, Body)> {
-        let (record, verb) = match (self.seen.take(), response) {
+        let (record, command) = match (self.seen.take(), response) {
             (None, Body::Found(Some(record))) => {
                 let waits = record.status == Status::Running && record.claims == 0;
                 if record.status != Status::Stuck && !(waits && random % 3 == 0) {
@@ -43,18 +43,22 @@ impl Operator {
                 }
                 match random % 5 {
                     0 | 1 => (record, None),
-                    2 => (record, Some(Verb::Undo)),
+                    2 => (record, Some(Command::Undo)),
                     choice => return Some(self.ask(record, choice == 3)),
                 }
             }
             (Some(record), Body::Effect(has_effect)) => {
-                let verb = true_fact(&record, has_effect, random % 2 == 0);
-                (record, verb)
+                let command = true_fact(&record, has_effect, random % 2 == 0);
+                (record, command)
             }
             _ => return None,
         };
         let (id, revision) = (record.id, record.revision);
-        let action = Action { id, revision, verb };
+        let action = Action {
+            id,
+            revision,
+            command,
+        };
         self.sent.push(action.clone());
         Some((LOG, Body::Act(action)))
     }
@@ -68,28 +72,31 @@ impl Operator {
     }
 }
 
-fn true_fact(record: &Record, has_effect: bool, settles: bool) -> Option<Verb> {
+fn true_fact(record: &Record, has_effect: bool, settles: bool) -> Option<Command> {
     let step = Progress::read(&record.data).unwrap().step();
     let is_last = step == STEPS.len() - 1;
     match has_effect {
-        true if is_last && settles => Some(Verb::SettleDone(state())),
-        true => Some(Verb::Happened(state())),
+        true if is_last && settles => Some(Command::SettleDone(state())),
+        true => Some(Command::Happened(state())),
         false if is_last => None,
-        false if step == 0 && settles => Some(Verb::SettleUndone("by hand".into())),
-        false => Some(Verb::NoEffect),
+        false if step == 0 && settles => Some(Command::SettleUndone("by hand".into())),
+        false => Some(Command::NoEffect),
     }
 }
 
 /// Applies an action as a runner does. Returns its name, or `late`, or `rejected`.
 pub(crate) fn act(node: &Node, table: &mut Table, action: Action) -> &'static str {
     let record = table.get(&action.id).unwrap().clone();
-    let (name, write) = match action.verb {
+    let (name, write) = match action.command {
         None if node.mutant == Mutant::Resume => ("retry", resume(record)),
         None => ("retry", retry(record)),
         Some(_) if record.revision != action.revision && node.mutant != Mutant::LateFacts => {
             return "late";
         }
-        Some(verb) => (verb.name(), node.policy.steer(record, 1, verb).ok()),
+        Some(command) => (
+            command.name(),
+            node.policy.apply_command(record, 1, command).ok(),
+        ),
     };
     match write {
         Some(write) if table.replace(&write.record, node.disk.time) => name,

@@ -14,7 +14,7 @@ use crate::progress::{Progress, State};
 use crate::{Cause, SagaConfig};
 
 /// A saga is stuck after this many takeovers of one attempt, which may be crashing its process.
-const TAKEOVERS: u32 = 10;
+const TAKEOVERS_MAX: u32 = 10;
 /// A half-done saga is reported once it has failed for this many milliseconds, including its next
 /// delay. The status page needs another 22 s for two runs of its check, so it shows the saga within
 /// a minute.
@@ -64,7 +64,7 @@ pub(crate) enum Failure {
     Retried,
     /// An undo or a step without an undo is retried, and has failed for at least [`REPORT_AFTER`].
     KeepsFailing {
-        is_news: bool,
+        is_first_report: bool,
     },
     GivenUp(Cause),
 }
@@ -82,9 +82,9 @@ impl Policy {
     /// Returns the next attempt of a record that this runner holds, or makes the saga stuck.
     pub(crate) fn begin(&self, record: Record) -> Result<Attempt, Box<Write>> {
         let read = match record.claims {
-            ..=TAKEOVERS => self.read(&record),
+            ..=TAKEOVERS_MAX => self.read(&record),
             _ => Err(format!(
-                "{TAKEOVERS} runners stopped or lost their lease during this attempt"
+                "{TAKEOVERS_MAX} runners stopped or lost their lease during this attempt"
             )),
         };
         match read {
@@ -138,7 +138,7 @@ impl Policy {
         let failure = match next {
             Next::Retry(_) if is_half_done && progress.failing_millis >= REPORT_AFTER => {
                 Some(Failure::KeepsFailing {
-                    is_news: !was_reported,
+                    is_first_report: !was_reported,
                 })
             }
             Next::Retry(_) => Some(Failure::Retried),
@@ -182,7 +182,7 @@ impl Policy {
 
     pub(crate) fn decide(&self, progress: &mut Progress, step: usize, outcome: Outcome) -> Next {
         let goes_forward = progress.undoing.is_none();
-        let may_turn = goes_forward && step <= self.undoable;
+        let may_undo = goes_forward && step <= self.undoable;
         let has_undo = step < self.undoable;
         match outcome {
             Outcome::Ran(state) => {
@@ -198,14 +198,14 @@ impl Policy {
                 progress.unsure = true;
                 Next::Stuck(reason)
             }
-            Outcome::DeclinedForGood(reason) if may_turn => {
+            Outcome::DeclinedForGood(reason) if may_undo => {
                 progress.unsure = false;
-                turn(progress, reason)
+                start_undo(progress, reason)
             }
-            Outcome::Declined(reason) if may_turn && (has_undo || !progress.unsure) => {
-                turn(progress, reason)
+            Outcome::Declined(reason) if may_undo && (has_undo || !progress.unsure) => {
+                start_undo(progress, reason)
             }
-            Outcome::Declined(reason) if may_turn => {
+            Outcome::Declined(reason) if may_undo => {
                 // `resume` of every release confirms that the step has no effect. All other
                 // actions of an operator ignore the flag.
                 progress.unsure = false;
@@ -221,7 +221,7 @@ impl Policy {
                 let failing = Duration::from_millis(progress.failing_millis);
                 match (goes_forward, has_undo) {
                     (true, true) if failing >= self.config.give_up => {
-                        turn(progress, reason);
+                        start_undo(progress, reason);
                         Next::GiveUp
                     }
                     (true, false) if failing >= self.config.stuck_after => Next::Stuck(reason),
@@ -290,7 +290,7 @@ fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
 }
 
 /// Starts to undo the saga. The last step is undone too if it may have an effect.
-pub(crate) fn turn(progress: &mut Progress, reason: String) -> Next {
+pub(crate) fn start_undo(progress: &mut Progress, reason: String) -> Next {
     let step = progress.steps.last().cloned().unwrap_or_default();
     progress.undoing = Some(Cause { step, reason });
     if progress.unsure {

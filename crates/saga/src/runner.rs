@@ -79,7 +79,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             due: Notify::new(),
             stuck: Notify::new(),
             failing: Mutex::default(),
-            retry_turn: tokio::sync::Mutex::default(),
+            retry_lock: tokio::sync::Mutex::default(),
             reported: Mutex::default(),
             given_up: Mutex::default(),
         };
@@ -242,7 +242,7 @@ async fn create<L: SagaLog>(
         (record.claims, due_in) = (1, worker.policy.config.lease);
     }
     let create = || worker.log.create(&record, due_in);
-    let stored = worker.insist("create", create).await?;
+    let stored = worker.call_with_retries("create", create).await?;
     if stored.fingerprint != record.fingerprint {
         return Err(Error::OtherInput);
     }

@@ -25,7 +25,7 @@ const OPERATORS: [usize; 2] = [5, 6];
 pub(crate) const SAGAS: [&str; 2] = ["a", "b"];
 pub(crate) const STEPS: [&str; 4] = ["reserve", "charge", "ship", "notify"];
 const LEASE: Duration = Duration::from_millis(700);
-const PATIENCE: Duration = Duration::from_millis(250);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
@@ -80,7 +80,7 @@ pub(crate) struct Disk {
 }
 
 #[derive(Default)]
-enum Job {
+enum Activity {
     #[default]
     Idle,
     Creating(Record),
@@ -96,7 +96,7 @@ pub(crate) struct Node {
     operator: Operator,
     /// The time of the node's start, and of the log's clock then.
     born: (Duration, Duration),
-    job: Job,
+    activity: Activity,
     /// The number of the last request. Its response carries the same number.
     request: u64,
     wakes: Option<Duration>,
@@ -167,34 +167,34 @@ impl Node {
             let (to, body) = self.operator.wake(cx);
             return self.send(to, body, cx);
         }
-        match std::mem::take(&mut self.job) {
-            Job::Calling(attempt, began) => {
+        match std::mem::take(&mut self.activity) {
+            Activity::Calling(attempt, began) => {
                 self.end(attempt, Outcome::Unknown("timeout".into()), began, cx);
             }
-            Job::Creating(record) => self.ask(Job::Creating(record), cx),
-            Job::Saving(write) => self.ask(Job::Saving(write), cx),
-            Job::Idle | Job::Claiming => match SAGAS.get(self.started) {
-                Some(id) => self.ask(Job::Creating(first_record(id, cx.random())), cx),
-                None => self.ask(Job::Claiming, cx),
+            Activity::Creating(record) => self.ask(Activity::Creating(record), cx),
+            Activity::Saving(write) => self.ask(Activity::Saving(write), cx),
+            Activity::Idle | Activity::Claiming => match SAGAS.get(self.started) {
+                Some(id) => self.ask(Activity::Creating(first_record(id, cx.random())), cx),
+                None => self.ask(Activity::Claiming, cx),
             },
         }
     }
 
     fn receive(&mut self, response: Body, cx: &mut Context<'_, Self>) {
         self.request += 1;
-        match (std::mem::take(&mut self.job), response) {
-            (Job::Creating(mine), Body::Found(Some(stored))) => {
+        match (std::mem::take(&mut self.activity), response) {
+            (Activity::Creating(mine), Body::Found(Some(stored))) => {
                 self.started += 1;
                 if stored.revision == mine.revision {
                     self.begin(stored, cx);
                 }
             }
-            (Job::Claiming, Body::Found(Some(record))) => self.begin(record, cx),
+            (Activity::Claiming, Body::Found(Some(record))) => self.begin(record, cx),
             (_, Body::AllEnded) => self.wakes = None,
-            (Job::Saving(write), Body::Accepted(true)) if write.is_held() => {
+            (Activity::Saving(write), Body::Accepted(true)) if write.is_held() => {
                 self.begin(write.accepted(), cx);
             }
-            (Job::Calling(attempt, began), Body::Accepted(is_accepted)) => {
+            (Activity::Calling(attempt, began), Body::Accepted(is_accepted)) => {
                 let outcome = match (is_accepted, cx.random() % 2) {
                     (true, _) if attempt.progress.undoing.is_some() => Outcome::Undone,
                     (true, _) => Outcome::Ran(state()),
@@ -215,7 +215,7 @@ impl Node {
     fn begin(&mut self, record: Record, cx: &mut Context<'_, Self>) {
         let mut attempt = match self.policy.begin(record) {
             Ok(attempt) => attempt,
-            Err(stuck) => return self.ask(Job::Saving(*stuck), cx),
+            Err(stuck) => return self.ask(Activity::Saving(*stuck), cx),
         };
         attempt.progress.unsure &= self.mutant != Mutant::NoUnsure;
         // A step may decline without a request, for example because an offer has expired.
@@ -223,7 +223,7 @@ impl Node {
         if cx.random() % odds == 0 {
             self.end(attempt, Outcome::Declined("expired".into()), cx.now(), cx);
         } else {
-            self.ask(Job::Calling(attempt, cx.now()), cx);
+            self.ask(Activity::Calling(attempt, cx.now()), cx);
         }
     }
 
@@ -240,15 +240,15 @@ impl Node {
         if cx.random() % 20 == 0 {
             write.release();
         }
-        self.ask(Job::Saving(write), cx);
+        self.ask(Activity::Saving(write), cx);
     }
 
-    fn ask(&mut self, job: Job, cx: &mut Context<'_, Self>) {
-        let (to, body) = match &job {
-            Job::Idle | Job::Claiming => (LOG, Body::Claim),
-            Job::Creating(record) => (LOG, Body::Create(record.clone())),
-            Job::Saving(write) => (LOG, Body::Save(write.clone())),
-            Job::Calling(attempt, _) => {
+    fn ask(&mut self, activity: Activity, cx: &mut Context<'_, Self>) {
+        let (to, body) = match &activity {
+            Activity::Idle | Activity::Claiming => (LOG, Body::Claim),
+            Activity::Creating(record) => (LOG, Body::Create(record.clone())),
+            Activity::Saving(write) => (LOG, Body::Save(write.clone())),
+            Activity::Calling(attempt, _) => {
                 let (saga, step) = (usize::from(attempt.record.id == "b"), attempt.step);
                 let body = match attempt.progress.undoing {
                     None => Body::Run { saga, step },
@@ -257,13 +257,13 @@ impl Node {
                 (PARTICIPANTS[step % 2], body)
             }
         };
-        self.job = job;
+        self.activity = activity;
         self.send(to, body, cx);
     }
 
     fn send(&mut self, to: usize, body: Body, cx: &mut Context<'_, Self>) {
         self.request += 1;
-        self.wakes = Some(cx.now() + PATIENCE);
+        self.wakes = Some(cx.now() + RESPONSE_TIMEOUT);
         cx.send(to, (self.request, body));
     }
 }
@@ -316,7 +316,7 @@ impl Cluster for Shop {
             born: (birth.now(), disk.time),
             disk,
             operator: Operator::default(),
-            job: Job::Idle,
+            activity: Activity::Idle,
             request: birth.life() << 32,
             wakes: (birth.node() > PARTICIPANTS[1]).then(|| birth.now()),
             started: 0,
@@ -380,35 +380,35 @@ fn simulate(mutant: Mutant) -> Result<(Tally, Counts), Failure> {
         Ok(seed) if mutant == Mutant::None => seed.parse().unwrap()..u64::MAX,
         _ => 0..u64::MAX,
     };
-    let (mut tally, mut counts) = (Tally::default(), Counts::new());
+    let (mut totals, mut counts) = (Tally::default(), Counts::new());
     for seed in seeds.take(if is_thorough { 100_000 } else { 1000 }) {
         let options = Options::drawn(seed).length(Duration::from_secs(6));
         let options = options.delay(Duration::from_millis(1), Duration::from_millis(100));
         let run = run(&options.calm(Duration::from_secs(60)), shop(mutant))?;
-        tally += run.tally;
+        totals += run.tally;
         for (name, count) in run.cluster.counts {
             *counts.entry(name).or_default() += count;
         }
     }
-    Ok((tally, counts))
+    Ok((totals, counts))
 }
 
 #[test]
 fn ended_sagas_have_each_effect_once_or_not_at_all() {
-    let (tally, counts) = simulate(Mutant::None)
+    let (totals, counts) = simulate(Mutant::None)
         .unwrap_or_else(|failure| unreachable!("{}", shrink(failure, |_| shop(Mutant::None))));
-    println!("{tally:?}; {counts:?}");
-    let runs = tally.runs();
-    assert!(tally.crashes() > runs && tally.messages_lost() > runs);
+    println!("{totals:?}; {counts:?}");
+    let runs = totals.runs();
+    assert!(totals.crashes() > runs && totals.messages_lost() > runs);
     assert!(counts["done"] > runs / 2 && counts["undone"] > runs / 2);
-    let verbs = [
+    let commands = [
         "retry",
         "confirm_happened",
         "confirm_no_effect",
         "undo",
         "settle",
     ];
-    for action in verbs.into_iter().chain(["late", "rejected"]) {
+    for action in commands.into_iter().chain(["late", "rejected"]) {
         assert!(counts[action] > runs / 200, "{action}");
     }
 }

@@ -65,15 +65,15 @@ impl Slots {
         }
     }
 
-    pub(crate) fn has_room(&self, share: Share) -> bool {
-        self.room(&self.used.borrow(), share) > 0
+    pub(crate) fn has_capacity(&self, share: Share) -> bool {
+        self.available(&self.used.borrow(), share) > 0
     }
 
     /// Takes up to `most` slots. Half of the available ones stay free for sagas that start soon.
     pub(crate) fn take(&self, share: Share, most: usize) -> Vec<Slot> {
         let mut count = 0;
         self.used.send_if_modified(|used| {
-            count = self.room(used, share).div_ceil(2).min(most);
+            count = self.available(used, share).div_ceil(2).min(most);
             add(used, share, count);
             // Receivers wait only for freed slots.
             false
@@ -95,7 +95,7 @@ impl Slots {
         self.freed().wait_for(is_idle).await.ok();
     }
 
-    fn room(&self, used: &Used, share: Share) -> usize {
+    fn available(&self, used: &Used, share: Share) -> usize {
         let of = |counts: &Used, share| counts.get(&share).copied().unwrap_or_default();
         let beyond = |share| of(used, share).saturating_sub(of(&self.reserved, share));
         let taken = SHARES.into_iter().map(beyond).sum();
@@ -139,7 +139,7 @@ mod tests {
                 let taken = others.iter().map(Vec::len).sum::<usize>() + backlog.len();
                 assert_eq!(taken, concurrency);
                 drop(backlog);
-                assert!(slots.has_room(first));
+                assert!(slots.has_capacity(first));
             }
         }
     }

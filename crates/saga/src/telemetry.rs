@@ -45,7 +45,7 @@ pub(crate) fn attempted(span: &Span, outcome: &Outcome) {
 }
 
 /// Records the action of an operator, after the log has accepted it.
-pub(crate) fn steered(action: &str, record: &Record) {
+pub(crate) fn command_applied(action: &str, record: &Record) {
     let (name, id) = (&*record.name, &*record.id);
     tracing::info!(
         target: "mainstay", layer = "saga", name, id, action,
@@ -60,7 +60,9 @@ pub(crate) fn saved(write: &Write) {
     let error = &record.reason;
     let labels = || [("name", name.to_owned()), ("step", step.to_owned())];
     match &write.failure {
-        Some(Failure::KeepsFailing { is_news: true }) => {
+        Some(Failure::KeepsFailing {
+            is_first_report: true,
+        }) => {
             let error = without_secrets(error);
             tracing::warn!(
                 target: "mainstay", layer = "saga", name, id, step, ?error,
@@ -68,7 +70,12 @@ pub(crate) fn saved(write: &Write) {
             );
             counter!("mainstay_saga_retries_total", &labels()).increment(1);
         }
-        Some(Failure::Retried | Failure::KeepsFailing { is_news: false }) => {
+        Some(
+            Failure::Retried
+            | Failure::KeepsFailing {
+                is_first_report: false,
+            },
+        ) => {
             tracing::debug!(
                 target: "mainstay", layer = "saga", name, id, step, ?error,
                 "retrying a step of a saga"

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::claims::IDS;
+use crate::claims::CLAIM_IDS_MAX;
 use crate::log::{Record, SagaLog, Status};
 use crate::worker::{Worker, after};
 
@@ -23,7 +23,7 @@ type Key = (String, u64);
 pub(crate) struct Waiters {
     state: Mutex<State>,
     /// Notified if a read is due earlier than planned.
-    sooner: Notify,
+    reschedule: Notify,
     unclaimed: Notify,
 }
 
@@ -51,7 +51,7 @@ impl<L: SagaLog> Worker<L> {
         loop {
             let (sender, receiver) = oneshot::channel();
             let (key, needs_reader) = self.waiters.join(id, sender);
-            let _leave = Leave(&self.waiters, key);
+            let _guard = WaiterGuard(&self.waiters, key);
             if needs_reader {
                 tokio::spawn(Reader(Some(Arc::clone(self))).run());
             }
@@ -86,7 +86,7 @@ impl Waiters {
             } else if let Some(waiter) = state.waiting.get_mut(&key) {
                 // An operator may have retried the saga before this caller came.
                 waiter.next_read = now;
-                self.sooner.notify_one();
+                self.reschedule.notify_one();
             }
         }
     }
@@ -103,7 +103,7 @@ impl Waiters {
     pub(crate) fn unclaimed(&self) -> Vec<String> {
         let (state, mut seen) = (self.lock(), BTreeSet::new());
         let ids = state.unclaimed.values().filter(|id| seen.insert(*id));
-        ids.take(IDS).cloned().collect()
+        ids.take(CLAIM_IDS_MAX).cloned().collect()
     }
 
     /// Leaves these sagas out of claims until they are read again.
@@ -127,7 +127,7 @@ impl Waiters {
         state.callers = state.callers.wrapping_add(1);
         let key = (id.to_owned(), state.callers);
         state.waiting.insert(key.clone(), waiter);
-        self.sooner.notify_one();
+        self.reschedule.notify_one();
         (key, !std::mem::replace(&mut state.has_reader, true))
     }
 
@@ -198,15 +198,15 @@ impl State {
 }
 
 /// Removes a caller that stops waiting.
-struct Leave<'a>(&'a Waiters, Key);
+struct WaiterGuard<'a>(&'a Waiters, Key);
 
-impl Drop for Leave<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.end(&self.1, None);
         if state.waiting.is_empty() {
             // The reader ends now, and not at its next read.
-            self.0.sooner.notify_one();
+            self.0.reschedule.notify_one();
         }
     }
 }
@@ -236,7 +236,7 @@ impl<L: SagaLog> Reader<L> {
                 PAUSE
             };
             let earliest = after(began.elapsed().max(shortest).min(longest));
-            timeout_at(next, waiters.sooner.notified()).await.ok();
+            timeout_at(next, waiters.reschedule.notified()).await.ok();
             sleep_until(earliest).await;
         }
     }

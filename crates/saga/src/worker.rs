@@ -21,11 +21,11 @@ use crate::{Cause, Error, telemetry};
 /// The most sagas of one cleanup.
 const CLEAN_UP_BATCH: u32 = 1000;
 /// The longest pause between two measurements of the gauges, and between two cleanups.
-const UPKEEP: Duration = Duration::from_secs(10);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 /// An operation that has kept failing for this long counts as an outage, and not as a lost reply.
-const OUTAGE: Duration = Duration::from_secs(1);
+const OUTAGE_AFTER: Duration = Duration::from_secs(1);
 /// The most failing sagas that are remembered. The check names one of them.
-const REPORTED: usize = 64;
+const REPORTED_MAX: usize = 64;
 
 pub(crate) struct Worker<L> {
     pub(crate) name: String,
@@ -46,7 +46,7 @@ pub(crate) struct Worker<L> {
     /// The operations of the log that failed last time, and the time of their first failures.
     pub(crate) failing: Mutex<BTreeMap<&'static str, Instant>>,
     /// In an outage of the log, the retries of all sagas take turns at this lock.
-    pub(crate) retry_turn: tokio::sync::Mutex<()>,
+    pub(crate) retry_lock: tokio::sync::Mutex<()>,
     /// The ids and steps of sagas that keep failing. Another runner may have continued them.
     pub(crate) reported: Mutex<BTreeMap<String, String>>,
     /// The last saga that was given up, until its step succeeds again.
@@ -78,7 +78,7 @@ impl<L: SagaLog> Worker<L> {
         };
         self.phase.send_replace(Phase::Working);
         let _stop = Stop(&self.phase);
-        let upkeep = async {
+        let maintenance = async {
             tokio::select! {
                 () = shutdown => {}
                 () = self.measure() => {}
@@ -86,7 +86,7 @@ impl<L: SagaLog> Worker<L> {
             }
             self.phase.send_replace(Phase::Draining);
         };
-        tokio::join!(self.claims(), upkeep);
+        tokio::join!(self.claims(), maintenance);
         self.slots.all_free().await;
     }
 
@@ -123,10 +123,10 @@ impl<L: SagaLog> Worker<L> {
         result.map_err(Error::Log)
     }
 
-    /// Returns true if this operation of the log has kept failing for at least [`OUTAGE`].
+    /// Returns true if this operation of the log has kept failing for at least [`OUTAGE_AFTER`].
     pub(crate) fn is_in_outage(&self, operation: &str) -> bool {
         let since = self.failing().get(operation).copied();
-        since.is_some_and(|since| since.elapsed() >= OUTAGE)
+        since.is_some_and(|since| since.elapsed() >= OUTAGE_AFTER)
     }
 
     fn failing(&self) -> MutexGuard<'_, BTreeMap<&'static str, Instant>> {
@@ -142,7 +142,7 @@ impl<L: SagaLog> Worker<L> {
         }
         if let Some(Failure::KeepsFailing { .. }) = write.failure {
             let mut reported = self.reported();
-            if reported.len() >= REPORTED {
+            if reported.len() >= REPORTED_MAX {
                 reported.pop_last();
             }
             reported.insert(write.record.id.clone(), write.record.step.clone());
@@ -188,7 +188,7 @@ impl<L: SagaLog> Worker<L> {
             }
             // The pause limits the load while many sagas become stuck.
             sleep(Duration::from_secs(1)).await;
-            let rest = UPKEEP.saturating_sub(Duration::from_secs(1));
+            let rest = MAINTENANCE_INTERVAL.saturating_sub(Duration::from_secs(1));
             timeout(rest, self.stuck.notified()).await.ok();
         }
     }
@@ -201,7 +201,7 @@ impl<L: SagaLog> Worker<L> {
             let has_more = removed.is_ok_and(|removed| removed >= CLEAN_UP_BATCH as usize);
             // A long cleanup pauses as long as it works, so it uses at most half of the log's time.
             let pause = has_more.then(|| began.elapsed());
-            sleep(pause.unwrap_or_else(|| jitter(UPKEEP))).await;
+            sleep(pause.unwrap_or_else(|| jitter(MAINTENANCE_INTERVAL))).await;
         }
     }
 }

@@ -12,12 +12,12 @@ use crate::server::Server;
 use crate::{Error, telemetry};
 
 /// The timeout of the health check after a failed or cancelled operation.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Commits a transaction.
 const END: &str = "END";
 /// Suppresses the server's warning about a rollback outside a transaction. The driver would log
 /// that warning.
-const SILENTLY: &str = "SET LOCAL client_min_messages = error";
+const SUPPRESS_WARNINGS: &str = "SET LOCAL client_min_messages = error";
 
 /// A borrowed connection that returns to the pool only if it works.
 ///
@@ -71,18 +71,18 @@ impl<'a> Connection<'a> {
     }
 
     /// Polls the server for `condition` in one round trip. Returns false only if it certainly does
-    /// not hold. The connection must have no open transaction. See [`lookout`](crate::lookout).
-    pub(crate) async fn may_find(&mut self, condition: &str) -> Result<bool, Error> {
-        if !self.link().can_look() {
+    /// not hold. The connection must have no open transaction. See [`poller`](crate::poller).
+    pub(crate) async fn poll_condition(&mut self, condition: &str) -> Result<bool, Error> {
+        if !self.link().can_poll() {
             return Ok(true);
         }
-        let look = self.server.lookout.begin(condition, self.server.limit());
+        let poll = self.server.poller.begin(condition, self.server.limit());
         self.is_open = true;
-        let digits = self.link().last_text(&look.sql).await;
+        let digits = self.link().last_text(&poll.sql).await;
         // A failed poll ends its own implicit transaction, so it needs no rollback.
         let digits = digits.map_err(found_transaction)?;
         self.is_open = false;
-        Ok(look.end(&digits.unwrap_or_default()))
+        Ok(poll.end(&digits.unwrap_or_default()))
     }
 
     /// Runs statements without parameters, and leaves the transaction open.
@@ -149,17 +149,17 @@ impl Drop for Connection<'_> {
             return;
         };
         let is_closed = link.is_closed();
-        let suspect = Suspect(Some(link));
+        let unchecked = UncheckedConnection(Some(link));
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
         if self.has_lost_statements {
             // The driver would keep using the lost statements, so the connection is closed.
             telemetry::closed();
-            self.server.borrower.sweep(HAS_STATEMENTS);
+            self.server.borrower.check_idle(HAS_STATEMENTS);
         } else if !is_closed {
             let left = self.server.limit().saturating_sub(self.last_sent.elapsed());
-            runtime.spawn(suspect.check(self.server.clone(), left, self.has_failed));
+            runtime.spawn(unchecked.check(self.server.clone(), left, self.has_failed));
         }
     }
 }
@@ -179,9 +179,9 @@ fn found_transaction(error: Error) -> Error {
 }
 
 /// A connection that may be in a transaction. Dropping it closes it.
-struct Suspect(Option<Box<dyn Link>>);
+struct UncheckedConnection(Option<Box<dyn Link>>);
 
-impl Suspect {
+impl UncheckedConnection {
     /// Returns the connection to the pool if it responds and accepts writes.
     ///
     /// The connection keeps its pool slot until the server has ended the statement, which takes at
@@ -193,17 +193,17 @@ impl Suspect {
         };
         let works = {
             let mut works = pin!(accepts_writes(link, has_failed));
-            let mut response = timeout(CHECK, &mut works).await;
+            let mut response = timeout(CHECK_TIMEOUT, &mut works).await;
             if response.is_err() {
-                server.suspect_silence();
+                server.report_unresponsive();
                 response = timeout(left, works).await;
             }
-            response.inspect_err(|_| server.suspect_silence())
+            response.inspect_err(|_| server.report_unresponsive())
         };
         match works {
             Ok(Ok(())) => return drop(self.0.take()),
             Ok(Err(error)) if error.is(&SqlState::RAISE_EXCEPTION) => {
-                server.borrower.sweep(ACCEPTS_WRITES);
+                server.borrower.check_idle(ACCEPTS_WRITES);
             }
             Ok(Err(_)) | Err(_) => {}
         }
@@ -211,7 +211,7 @@ impl Suspect {
     }
 }
 
-impl Drop for Suspect {
+impl Drop for UncheckedConnection {
     fn drop(&mut self) {
         if let Some(link) = self.0.take() {
             link.close();
@@ -227,7 +227,7 @@ async fn accepts_writes(link: &mut dyn Link, has_failed: bool) -> Result<(), Err
     let first = if has_failed {
         roll_back.clone()
     } else {
-        format!("{SILENTLY}; {roll_back}")
+        format!("{SUPPRESS_WARNINGS}; {roll_back}")
     };
     if link.batch(&first).await.is_ok() {
         return Ok(());

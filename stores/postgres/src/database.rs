@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::driver::{Borrower, Reserve};
-use crate::lookout::Lookout;
+use crate::poller::Poller;
 use crate::server::{Server, Stall, Supply};
 use crate::{Driver, Error, Tables, migrations};
 
@@ -19,7 +19,7 @@ pub struct Database<P = deadpool_postgres::Pool> {
     /// The connection that all leases of this value and of its clones share.
     reserve: Arc<Reserve>,
     stall: Stall,
-    lookout: Arc<Lookout>,
+    poller: Arc<Poller>,
     time_limit: Duration,
     is_prepared: bool,
     is_shared: bool,
@@ -36,7 +36,7 @@ impl<P: Driver> Database<P> {
             reserve: Reserve::new(Arc::clone(&borrower)),
             borrower,
             stall: Stall::default(),
-            lookout: Arc::default(),
+            poller: Arc::default(),
             time_limit: Duration::from_secs(5),
             is_prepared: false,
             is_shared: false,
@@ -110,7 +110,7 @@ impl<P: Driver> Database<P> {
         let mut server = Server::new(
             Arc::clone(&self.borrower),
             Arc::clone(&self.stall),
-            Arc::clone(&self.lookout),
+            Arc::clone(&self.poller),
             self.time_limit,
         );
         server.is_prepared = self.is_prepared;

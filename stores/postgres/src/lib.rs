@@ -51,13 +51,12 @@ mod connection;
 mod database;
 mod driver;
 mod error;
-mod group;
 mod idempotency;
 mod lease;
-mod lookout;
 mod migrations;
 mod operation;
 pub mod outbox;
+mod poller;
 #[cfg(feature = "replication")]
 pub mod register;
 pub mod replicas;
@@ -67,6 +66,7 @@ mod server;
 mod settings;
 mod tables;
 mod telemetry;
+mod write_batch;
 
 #[cfg(any(doc, doctest))]
 #[cfg_attr(

@@ -11,8 +11,8 @@ use tokio_postgres::error::SqlState;
 
 use crate::connection::Connection;
 use crate::driver::{BEGIN, Borrower, Link, Parameter, RESPONDS, Reserve, Row};
-use crate::lookout::Lookout;
 use crate::operation::{Operation, PoolTime};
+use crate::poller::Poller;
 use crate::{Error, settings};
 
 /// The longest pause before a statement is sent again.
@@ -39,10 +39,10 @@ pub(crate) struct Server {
     pub(crate) pool_time: Option<PoolTime>,
     limit: Duration,
     /// Keeps the extended timeout of connection attempts at least as long as the user's time limit.
-    _patience: Option<Arc<Duration>>,
+    _extended_timeout: Option<Arc<Duration>>,
     begin: Arc<str>,
     stall: Stall,
-    pub(crate) lookout: Arc<Lookout>,
+    pub(crate) poller: Arc<Poller>,
 }
 
 /// The way in which operations get their connections.
@@ -74,11 +74,11 @@ impl Server {
     pub(crate) fn new(
         borrower: Arc<Borrower>,
         stall: Stall,
-        lookout: Arc<Lookout>,
+        poller: Arc<Poller>,
         limit: Duration,
     ) -> Self {
         Self {
-            _patience: borrower.extend_patience(limit),
+            _extended_timeout: borrower.raise_extended_timeout(limit),
             borrower,
             supply: Supply::Pool,
             is_prepared: false,
@@ -89,7 +89,7 @@ impl Server {
             limit,
             begin: begin(limit, &[]),
             stall,
-            lookout,
+            poller,
         }
     }
 
@@ -237,9 +237,9 @@ impl Server {
 
     /// Records that a connection did not respond. The next operations check for stalled commits
     /// before they write, and the idle connections get a health check.
-    pub(crate) fn suspect_silence(&self) {
+    pub(crate) fn report_unresponsive(&self) {
         *self.may_be_stalled() = true;
-        self.borrower.sweep(RESPONDS);
+        self.borrower.check_idle(RESPONDS);
     }
 
     /// Checks out a connection. Returns `Stalled` if earlier commits are stuck waiting for a

@@ -12,13 +12,13 @@ const LOCK_WAIT: Duration = Duration::from_millis(500);
 
 /// Allows the planner only index scans in the order of the index. The few remaining sorts get a
 /// huge estimated cost, which would trigger JIT compilation, so that is off too.
-pub(crate) const PLANS: &str = "set_config('enable_seqscan', 'off', true), \
+pub(crate) const INDEX_SCANS_ONLY: &str = "set_config('enable_seqscan', 'off', true), \
     set_config('enable_bitmapscan', 'off', true), \
     set_config('enable_sort', 'off', true), \
     set_config('jit', 'off', true)";
 
 /// The commit does not wait until it is on the disk.
-pub(crate) const QUICK: &str = "set_config('synchronous_commit', 'off', true)";
+pub(crate) const ASYNC_COMMIT: &str = "set_config('synchronous_commit', 'off', true)";
 
 /// The commit waits until it is on the disk. A stronger setting is kept.
 #[cfg(any(feature = "saga", feature = "replication"))]

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_quoted_wherever_they_stand() {
+    fn every_table_name_in_a_statement_is_quoted() {
         let sql = "SELECT l.token FROM mainstay.leases l, mainstay.outbox_rows";
         let tables = Tables::new("My \"own\"", "a.").unwrap();
         let expected =

@@ -25,7 +25,7 @@ enum Leases {
 const SHORT_UNIT: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_meet_the_contract_behind_a_pooler() {
+async fn keys_and_leases_meet_the_contract_behind_a_pooler() {
     Box::pin(behind_a_pooler(Leases::Long)).await;
 }
 
@@ -35,7 +35,7 @@ async fn both_meet_the_contract_with_short_leases_behind_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_meet_the_contract_at_each_isolation_level() {
+async fn keys_and_leases_meet_the_contract_at_each_isolation_level() {
     Box::pin(at_each_isolation_level(Leases::Long)).await;
 }
 

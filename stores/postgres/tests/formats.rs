@@ -88,7 +88,7 @@ async fn tokens_continue_from_the_first_release() {
 
 /// The migrations of a release never change, so they create its tables and functions.
 #[tokio::test]
-async fn rows_and_calls_of_the_second_tables_work() {
+async fn rows_and_calls_of_schema_version_2_work() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };

@@ -112,7 +112,7 @@ async fn fence_limits_only_its_transaction() {
 }
 
 #[tokio::test]
-async fn tokens_end_where_the_column_does() {
+async fn tokens_are_exhausted_at_the_largest_bigint() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };

@@ -18,7 +18,7 @@ pub async fn check<L: SagaLog<Error = E>, E: Into<BoxError>>(log: &L) -> Result<
     let mut rules = Vec::new();
     revisions(log, &mut rules).await.map_err(Into::into)?;
     claims(log, &mut rules).await.map_err(Into::into)?;
-    endings(log, &mut rules).await.map_err(Into::into)?;
+    final_statuses(log, &mut rules).await.map_err(Into::into)?;
     first_broken(rules)
 }
 
@@ -114,7 +114,7 @@ async fn claims<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> 
     Ok(())
 }
 
-async fn endings<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> {
+async fn final_statuses<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Error> {
     let name = "conformance.endings";
     let all = [Status::Stuck, Status::Done, Status::Undone, Status::Running];
     for (id, status) in ["a", "b", "c", "d"].into_iter().zip(all) {

@@ -273,8 +273,8 @@ pub struct Backlog {
 /// # Errors
 /// Returns an error unless the name has 1 to 63 ASCII letters, digits, `_`, `.` and `-`.
 pub fn check_name(field: &'static str, name: &str) -> Result<(), ConfigError> {
-    let is_wrong = |letter: char| !letter.is_ascii_alphanumeric() && !"_.-".contains(letter);
-    if name.is_empty() || name.len() > 63 || name.contains(is_wrong) {
+    let is_invalid = |letter: char| !letter.is_ascii_alphanumeric() && !"_.-".contains(letter);
+    if name.is_empty() || name.len() > 63 || name.contains(is_invalid) {
         let allowed = "1 to 63 ASCII letters, digits, `_`, `.` and `-`";
         return Err(ConfigError::new(field, name.escape_debug(), allowed));
     }

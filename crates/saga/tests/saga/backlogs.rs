@@ -53,7 +53,7 @@ async fn time_to_end(sagas: &Sagas, id: &str) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_sagas_pass_a_backlog_whose_attempts_hang() {
+async fn other_sagas_overtake_a_backlog_whose_attempts_hang() {
     for (concurrency, has_failed) in [(16, false), (16, true), (128, false), (128, true)] {
         let (shop, most) = (Shop::default(), Arc::default());
         let config = SagaConfig::default().concurrency(concurrency);
@@ -114,7 +114,7 @@ async fn other_sagas_pass_a_backlog_whose_attempts_hang() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn staged_saga_passes_the_sagas_of_retry_all() {
+async fn staged_saga_overtakes_the_sagas_of_retry_all() {
     let (shop, config) = (Shop::default(), SagaConfig::default().concurrency(16));
     let sagas = gated(&shop, secs(59), config, &Arc::default());
     let mut record = sagas.prepare("0", vec!["fails".into()]).unwrap();
@@ -132,7 +132,7 @@ async fn staged_saga_passes_the_sagas_of_retry_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn awaited_saga_passes_a_flood_of_starts_that_hang() {
+async fn awaited_saga_overtakes_a_flood_of_starts_that_hang() {
     let (shop, began) = (Shop::default(), Instant::now());
     let config = SagaConfig::default().concurrency(4);
     let sagas = gated(&shop, secs(59), config, &Arc::default());
@@ -149,7 +149,7 @@ async fn awaited_saga_passes_a_flood_of_starts_that_hang() {
 
 /// Two runners of different names share a process, and one saga crashes it.
 #[tokio::test(start_paused = true)]
-async fn saga_that_ends_its_process_is_stuck_alone() {
+async fn only_the_saga_that_crashes_its_process_gets_stuck() {
     for (neighbours, lasts) in [(1, 50), (30, 400), (60, 2000)] {
         let (log, crash) = (MemoryLog::new(), Arc::new(Notify::new()));
         let crashes = Arc::new(Mutex::new(0));

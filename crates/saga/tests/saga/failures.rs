@@ -161,7 +161,7 @@ async fn invalid_and_unknown_ids_are_errors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_declarations_and_settings_name_their_field() {
+async fn invalid_declarations_and_settings_name_their_field() {
     let wrong = |saga, config| Runner::new(saga, MemoryLog::new(), config).unwrap_err();
     let (shop, config) = (Shop::default(), SagaConfig::default);
     let run = async |_, state: State| Ok::<_, StepError>(state);

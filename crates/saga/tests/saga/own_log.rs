@@ -49,7 +49,7 @@ log!(Counting {
 });
 
 #[tokio::test(start_paused = true)]
-async fn log_with_only_the_required_methods_runs_and_is_steered() {
+async fn minimal_log_runs_sagas_and_operator_commands() {
     log::check(&Required(MemoryLog::new())).await.unwrap();
     assert!(log::check_all(&Required(MemoryLog::new())).await.is_err());
     let shop = Shop::new([("ship", Fail); 3]);

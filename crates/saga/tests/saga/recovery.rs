@@ -63,7 +63,7 @@ async fn shutdown_ends_the_attempt_and_hands_the_saga_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lone_replica_answers_its_caller_and_hands_the_rest_over() {
+async fn shutdown_ends_an_awaited_saga_and_hands_the_rest_over() {
     let shop = Shop::new([("charge", Take(9)), ("ship", Take(3)), ("ship", Decline)]);
     let (sagas, began) = (shop.idle(SagaConfig::default()), Instant::now());
     sagas.start("left", State::new()).await.unwrap();
@@ -94,7 +94,7 @@ async fn run_continues_after_an_earlier_run_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn saga_that_ends_ten_runners_is_stuck() {
+async fn saga_that_crashes_ten_runners_is_stuck() {
     let shop = Shop::new(repeat_n(("reserve", Take(59)), 10));
     let sagas = shop.idle(SagaConfig::default());
     let record = sagas.prepare("7", State::new()).unwrap();
@@ -126,7 +126,7 @@ async fn same_id_starts_one_saga() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn order_of_a_map_does_not_make_another_input() {
+async fn input_with_reordered_map_entries_is_the_same_input() {
     let saga = Saga::new("maps", 1).then("keep", async |_, state| Ok(state));
     let sagas = Runner::new(saga, MemoryLog::new(), SagaConfig::default()).unwrap();
     for _ in 0..2 {

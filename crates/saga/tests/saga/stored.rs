@@ -27,7 +27,7 @@ async fn log_in_memory_conforms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sample_continues_with_the_keys_of_its_release() {
+async fn saga_of_an_old_release_continues_with_the_same_keys() {
     let shop = Shop::default();
     let ended = open(&shop, SAMPLE.as_bytes()).await;
     assert_eq!(ended, "undone at charge: no funds");

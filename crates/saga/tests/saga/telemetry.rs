@@ -28,7 +28,7 @@ async fn page(router: &Router) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_saga_is_on_the_page_and_in_the_gauge() {
+async fn stuck_saga_is_on_the_status_page_and_in_the_gauge() {
     let recorder = DebuggingRecorder::new();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let values = || {

@@ -24,52 +24,54 @@ use tokio::time::{Instant, Sleep, sleep};
 use crate::Error;
 use crate::operation::{Connecting, PoolWatch};
 
-use super::{Link, RESPONDS, SILENCE, Source, Usage};
+use super::{Link, RESPONDS, RESPONSE_TIMEOUT, Source, Usage};
 
 /// The size that is assumed for a pool of unknown size. It is twice the default size of the pools
 /// of `sqlx` and `bb8`.
-const PLACES: usize = 20;
+const ASSUMED_POOL_SIZE: usize = 20;
 /// How long a connection attempt, or the pool's health check, may make no progress. It is five
 /// times a slow attempt. A stalled attempt keeps its pool slot for this long, and a busy pool must
 /// still recover within 10 s.
-const LOGIN: Duration = Duration::from_millis(2_500);
+const STALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The extended timeout of a connection attempt, if the pool has no shorter timeout. It is just
 /// above the common `connect_timeout` of 10 s. A longer `Database::time_limit` replaces it.
-const PATIENT: Duration = Duration::from_secs(12);
+const EXTENDED_TIMEOUT: Duration = Duration::from_secs(12);
 /// How often an attempt with the extended timeout checks whether another attempt has succeeded.
-const RECHECK: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A pool, and the state that its checkouts share.
 pub(crate) struct Borrower {
     pub(super) pool: Arc<dyn Source>,
     /// Limits the checkouts that continue without their callers to the size of the pool.
-    orphans: Arc<Semaphore>,
+    background_permits: Arc<Semaphore>,
     /// Held by the one connection attempt that has the extended timeout.
-    patient: Arc<tokio::sync::Mutex<()>>,
+    extension_lock: Arc<tokio::sync::Mutex<()>>,
     /// The time limits of the pool's current users. The longest one is the extended timeout.
     limits: Mutex<Vec<Weak<Duration>>>,
-    last_login: Mutex<Option<Login>>,
-    pub(super) sweeping: Arc<tokio::sync::Mutex<()>>,
+    last_connected: Mutex<Option<Connected>>,
+    pub(super) idle_check_lock: Arc<tokio::sync::Mutex<()>>,
     pub(crate) watch: PoolWatch,
 }
 
 /// The time at which a connection attempt succeeded, with or without the extended timeout.
 #[derive(Clone, Copy)]
-enum Login {
+enum Connected {
     Quick(Instant),
-    Patient(Instant),
+    Extended(Instant),
 }
 
 impl Borrower {
     pub(crate) fn new(pool: Arc<dyn Source>) -> Arc<Self> {
-        let places = pool.size().unwrap_or(PLACES);
+        let pool_size = pool.size().unwrap_or(ASSUMED_POOL_SIZE);
         Arc::new(Self {
             pool,
-            orphans: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))),
-            patient: Arc::default(),
+            background_permits: Arc::new(Semaphore::new(
+                pool_size.clamp(1, Semaphore::MAX_PERMITS),
+            )),
+            extension_lock: Arc::default(),
             limits: Mutex::default(),
-            last_login: Mutex::default(),
-            sweeping: Arc::default(),
+            last_connected: Mutex::default(),
+            idle_check_lock: Arc::default(),
             watch: PoolWatch::default(),
         })
     }
@@ -79,8 +81,8 @@ impl Borrower {
     }
 
     /// Raises the extended timeout to at least `limit`, until the result is dropped.
-    pub(crate) fn extend_patience(&self, limit: Duration) -> Option<Arc<Duration>> {
-        let limit = (limit > PATIENT).then(|| Arc::new(limit))?;
+    pub(crate) fn raise_extended_timeout(&self, limit: Duration) -> Option<Arc<Duration>> {
+        let limit = (limit > EXTENDED_TIMEOUT).then(|| Arc::new(limit))?;
         let mut limits = self.limits();
         limits.retain(|each| each.strong_count() > 0);
         limits.push(Arc::downgrade(&limit));
@@ -96,66 +98,66 @@ impl Borrower {
         .await
     }
 
-    /// Waits for a connection of any type. `ask` must check it out of the same pool.
+    /// Waits for a connection of any type. `check_out` must check it out of the same pool.
     pub(crate) async fn lend_with<T: Send + 'static>(
         self: &Arc<Self>,
-        ask: impl Fn() -> BoxFuture<'static, Result<T, Error>>,
+        check_out: impl Fn() -> BoxFuture<'static, Result<T, Error>>,
     ) -> Result<T, Error> {
         loop {
-            let mut request = Attended(Some(Request::new(Arc::clone(self), ask())));
-            if let Some(lent) = poll_fn(|cx| request.poll(cx)).await {
+            let mut checkout = CheckoutGuard(Some(Checkout::new(Arc::clone(self), check_out())));
+            if let Some(lent) = poll_fn(|cx| checkout.poll(cx)).await {
                 return lent;
             }
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn extended_timeout(&self) -> Duration {
         let longest = self.limits().iter().filter_map(Weak::upgrade).max();
-        longest.map_or(PATIENT, |limit| *limit)
+        longest.map_or(EXTENDED_TIMEOUT, |limit| *limit)
     }
 
     fn limits(&self) -> MutexGuard<'_, Vec<Weak<Duration>>> {
         self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn last_login(&self) -> MutexGuard<'_, Option<Login>> {
-        self.last_login
+    fn last_connected(&self) -> MutexGuard<'_, Option<Connected>> {
+        self.last_connected
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A checkout whose caller is waiting. On drop, a connection attempt continues in its own task.
-struct Attended<T: Send + 'static>(Option<Request<T>>);
+struct CheckoutGuard<T: Send + 'static>(Option<Checkout<T>>);
 
-impl<T: Send + 'static> Attended<T> {
+impl<T: Send + 'static> CheckoutGuard<T> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
         // Taken out, so that the checkout does not continue if a hook of the pool panics.
-        let Some(mut request) = self.0.take() else {
+        let Some(mut checkout) = self.0.take() else {
             unreachable!("a future is not polled after completion");
         };
-        let polled = request.poll(cx);
+        let polled = checkout.poll(cx);
         if polled.is_pending() {
-            self.0 = Some(request);
+            self.0 = Some(checkout);
         }
         polled
     }
 }
 
-impl<T: Send + 'static> Drop for Attended<T> {
+impl<T: Send + 'static> Drop for CheckoutGuard<T> {
     fn drop(&mut self) {
-        let (Some(mut request), Ok(runtime)) = (self.0.take(), Handle::try_current()) else {
+        let (Some(mut checkout), Ok(runtime)) = (self.0.take(), Handle::try_current()) else {
             return;
         };
-        match request.stage {
+        match checkout.stage {
             Stage::New | Stage::Queued => return,
-            Stage::Unknown => request.stage = Stage::Placed { may_log_in: true },
-            Stage::Placed { .. } => {}
+            Stage::Unknown => checkout.stage = Stage::HasSlot { may_connect: true },
+            Stage::HasSlot { .. } => {}
         }
-        if let Ok(permit) = Arc::clone(&request.borrower.orphans).try_acquire_owned() {
+        if let Ok(permit) = Arc::clone(&checkout.borrower.background_permits).try_acquire_owned() {
             runtime.spawn(async move {
                 // Dropping the connection returns it to the pool.
-                drop(poll_fn(|cx| request.poll(cx)).await);
+                drop(poll_fn(|cx| checkout.poll(cx)).await);
                 drop(permit);
             });
         }
@@ -166,20 +168,20 @@ impl<T: Send + 'static> Drop for Attended<T> {
 ///
 /// No pool reports whether a checkout is still queued. But the future is woken when it gets a slot,
 /// and then at each step of connecting. So a stall is timed from the last wake-up.
-struct Request<T> {
+struct Checkout<T> {
     borrower: Arc<Borrower>,
     future: BoxFuture<'static, Result<T, Error>>,
     wakes: Arc<Wakes>,
     stage: Stage,
     /// The time of the last wake-up.
     progress: Instant,
-    silence: Pin<Box<Sleep>>,
+    stall_timer: Pin<Box<Sleep>>,
     /// True if this checkout has made the pool grow.
-    is_login: bool,
-    /// True if this checkout has stalled for longer than [`LOGIN`], and may keep waiting.
-    is_patient: bool,
-    patience: Duration,
-    patient: Option<OwnedMutexGuard<()>>,
+    has_grown_pool: bool,
+    /// True if this checkout has stalled for longer than [`STALL_TIMEOUT`], and may keep waiting.
+    is_extended: bool,
+    extended_timeout: Duration,
+    extension_lock: Option<OwnedMutexGuard<()>>,
     connecting: Option<Connecting>,
 }
 
@@ -190,16 +192,16 @@ enum Stage {
     Queued,
     /// The pool is a custom type, so a stall cannot be distinguished from a wait for a slot.
     Unknown,
-    /// Waits for the server. `may_log_in` is false if the pool had an idle connection to check.
-    Placed {
-        may_log_in: bool,
+    /// Waits for the server. `may_connect` is false if the pool had an idle connection to check.
+    HasSlot {
+        may_connect: bool,
     },
 }
 
-impl<T: 'static> Request<T> {
+impl<T: 'static> Checkout<T> {
     fn new(borrower: Arc<Borrower>, future: BoxFuture<'static, Result<T, Error>>) -> Self {
         Self {
-            patience: borrower.patience(),
+            extended_timeout: borrower.extended_timeout(),
             borrower,
             // A yield forced by tokio's cooperative budget would look like progress.
             future: Box::pin(unconstrained(future)),
@@ -209,10 +211,10 @@ impl<T: 'static> Request<T> {
             }),
             stage: Stage::New,
             progress: Instant::now(),
-            silence: Box::pin(sleep(LOGIN)),
-            is_login: false,
-            is_patient: false,
-            patient: None,
+            stall_timer: Box::pin(sleep(STALL_TIMEOUT)),
+            has_grown_pool: false,
+            is_extended: false,
+            extension_lock: None,
             connecting: None,
         }
     }
@@ -226,16 +228,16 @@ impl<T: 'static> Request<T> {
                 return Poll::Ready(Some(lent));
             }
         }
-        let Stage::Placed { may_log_in } = self.stage else {
+        let Stage::HasSlot { may_connect } = self.stage else {
             return Poll::Pending;
         };
-        while self.silence.as_mut().poll(cx).is_ready() {
-            if !(may_log_in && self.stays_patient()) {
+        while self.stall_timer.as_mut().poll(cx).is_ready() {
+            if !(may_connect && self.may_keep_waiting()) {
                 // The pool's health check may have hung on a dead connection.
-                self.borrower.sweep(RESPONDS);
+                self.borrower.check_idle(RESPONDS);
                 return Poll::Ready(None);
             }
-            self.silence.set(sleep(RECHECK));
+            self.stall_timer.set(sleep(RECHECK_INTERVAL));
         }
         Poll::Pending
     }
@@ -248,20 +250,20 @@ impl<T: 'static> Request<T> {
         let usage = before.zip(self.borrower.pool.usage());
 
         self.progress = Instant::now();
-        self.is_login |= usage.is_some_and(|(before, after)| after.size > before.size);
+        self.has_grown_pool |= usage.is_some_and(|(before, after)| after.size > before.size);
         match polled {
             Poll::Pending => {
                 self.stage = self.stage.next(usage);
-                self.silence.set(sleep(LOGIN));
-                if matches!(self.stage, Stage::Placed { .. }) && self.connecting.is_none() {
+                self.stall_timer.set(sleep(STALL_TIMEOUT));
+                if matches!(self.stage, Stage::HasSlot { .. }) && self.connecting.is_none() {
                     self.connecting = Some(self.borrower.watch.connecting());
                 }
             }
-            Poll::Ready(Ok(_)) if self.is_patient => {
-                *self.borrower.last_login() = Some(Login::Patient(self.progress));
+            Poll::Ready(Ok(_)) if self.is_extended => {
+                *self.borrower.last_connected() = Some(Connected::Extended(self.progress));
             }
-            Poll::Ready(Ok(_)) if self.is_login => {
-                *self.borrower.last_login() = Some(Login::Quick(self.progress));
+            Poll::Ready(Ok(_)) if self.has_grown_pool => {
+                *self.borrower.last_connected() = Some(Connected::Quick(self.progress));
             }
             Poll::Ready(_) => {}
         }
@@ -269,24 +271,28 @@ impl<T: 'static> Request<T> {
     }
 
     /// Returns true if a stalled connection attempt may keep waiting.
-    fn stays_patient(&mut self) -> bool {
-        if self.progress.elapsed() >= self.patience {
+    fn may_keep_waiting(&mut self) -> bool {
+        if self.progress.elapsed() >= self.extended_timeout {
             return false;
         }
-        let last_login = *self.borrower.last_login();
-        match last_login {
+        let last_connected = *self.borrower.last_connected();
+        match last_connected {
             // Another attempt has connected quickly meanwhile, so this one is lost.
-            Some(Login::Quick(ended)) if ended > self.progress => return false,
+            Some(Connected::Quick(ended)) if ended > self.progress => return false,
             // An attempt with the extended timeout has just succeeded, so this one gets it too.
             // Otherwise the pool would refill by one slow connection at a time.
-            Some(Login::Patient(ended)) if ended.elapsed() < SILENCE => self.is_patient = true,
-            _ if self.is_patient => {}
+            Some(Connected::Extended(ended)) if ended.elapsed() < RESPONSE_TIMEOUT => {
+                self.is_extended = true;
+            }
+            _ if self.is_extended => {}
             _ => {
-                self.patient = Arc::clone(&self.borrower.patient).try_lock_owned().ok();
-                self.is_patient = self.patient.is_some();
+                self.extension_lock = Arc::clone(&self.borrower.extension_lock)
+                    .try_lock_owned()
+                    .ok();
+                self.is_extended = self.extension_lock.is_some();
             }
         }
-        self.is_patient
+        self.is_extended
     }
 }
 
@@ -294,11 +300,11 @@ impl Stage {
     /// Returns the stage after a poll, from the use of the pool before and after that poll.
     const fn next(self, usage: Option<(Usage, Usage)>) -> Self {
         match (self, usage) {
-            (Self::Placed { .. }, _) => self,
+            (Self::HasSlot { .. }, _) => self,
             (_, None) => Self::Unknown,
             (Self::New, Some((before, after))) if after.free >= before.free => Self::Queued,
-            (_, Some((before, _))) => Self::Placed {
-                may_log_in: before.idle == 0,
+            (_, Some((before, _))) => Self::HasSlot {
+                may_connect: before.idle == 0,
             },
         }
     }
@@ -312,7 +318,7 @@ struct Wakes {
 
 impl Wake for Wakes {
     fn wake(self: Arc<Self>) {
-        // Ordering: pairs with the swap in `Request::poll`.
+        // Ordering: pairs with the swap in `Checkout::poll`.
         self.is_woken.store(true, Ordering::Release);
         self.task.wake();
     }

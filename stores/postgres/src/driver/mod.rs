@@ -1,6 +1,7 @@
 //! The drivers, behind two traits. All other modules work with any of them.
 
 mod borrower;
+mod health_check;
 mod pool;
 mod reserve;
 mod row;
@@ -8,7 +9,6 @@ mod row;
 pub(crate) mod sqlx_0_8;
 #[cfg(feature = "sqlx-0_9")]
 pub(crate) mod sqlx_0_9;
-mod sweep;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +19,14 @@ use tokio_postgres::types::{ToSql, Type};
 use crate::Error;
 
 pub(crate) use borrower::Borrower;
+pub(crate) use health_check::{ACCEPTS_WRITES, HAS_STATEMENTS, RESPONDS};
 pub use pool::{Borrowed, Pool};
 pub(crate) use reserve::Reserve;
 pub(crate) use row::Row;
-pub(crate) use sweep::{ACCEPTS_WRITES, HAS_STATEMENTS, RESPONDS};
 
 /// The longest wait for a connection attempt or a health check, before the connection counts as
 /// dead. It is ten times a slow attempt, and leaves time to recover within 10 s.
-pub(crate) const SILENCE: Duration = Duration::from_secs(5);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Begins a transaction, and fails if the connection is inside one that has run a query. The server
 /// rejects `NOT DEFERRABLE` there, so our commit never commits a user's unfinished work.
@@ -75,7 +75,7 @@ pub(crate) trait Link: Send + 'static {
     fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
 
     /// Returns false if the driver may have leaked a transaction, which a failed poll would abort.
-    fn can_look(&self) -> bool;
+    fn can_poll(&self) -> bool;
 
     /// Runs the parts of `request` in order, and returns the first error.
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>>;

@@ -210,7 +210,7 @@ impl<B: Borrowed> Link for B {
         })
     }
 
-    fn can_look(&self) -> bool {
+    fn can_poll(&self) -> bool {
         true
     }
 

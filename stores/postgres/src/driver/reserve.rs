@@ -12,10 +12,10 @@ use tokio::time::{sleep, timeout};
 use crate::Error;
 use crate::server::within;
 
-use super::{Borrower, Link, Request, Row, SILENCE};
+use super::{Borrower, Link, RESPONSE_TIMEOUT, Request, Row};
 
 /// How long an operation waits for the reserve before it also asks the pool.
-const PATIENCE: Duration = Duration::from_millis(20);
+const RESERVE_WAIT: Duration = Duration::from_millis(20);
 /// How long an empty reserve waits for the pool before it opens a connection itself.
 const POOL_WAIT: Duration = Duration::from_millis(100);
 
@@ -46,7 +46,7 @@ impl Reserve {
     pub(crate) async fn lend(&self) -> Result<Box<dyn Link>, Error> {
         // Another lease may be using the reserve, and waiting for a lock.
         let pooled = async {
-            sleep(PATIENCE).await;
+            sleep(RESERVE_WAIT).await;
             self.pool.lend().await
         };
         let slot = tokio::select! {
@@ -95,13 +95,13 @@ async fn fill(
     let is_full = pool.pool().usage().is_some_and(|usage| usage.free == 0);
     let pooled = pool.lend();
     let lent = match pool.pool().open() {
-        None => within(SILENCE, pooled).await?,
+        None => within(RESPONSE_TIMEOUT, pooled).await?,
         Some(open) => match timeout(POOL_WAIT, pooled).await {
             Ok(Ok(lent)) => lent,
             // The pool has failed to connect, and a second attempt would only double the work.
             Ok(Err(error)) if !is_full => return Err(error),
             Ok(Err(_)) | Err(_) => {
-                let opened = within(SILENCE, open).await?;
+                let opened = within(RESPONSE_TIMEOUT, open).await?;
                 if slot.successor.is_empty() {
                     slot.successor.spawn(successor(Arc::clone(&pool)));
                 }
@@ -150,8 +150,8 @@ impl Link for Reserved {
         self.link().last_text(sql)
     }
 
-    fn can_look(&self) -> bool {
-        self.0.link.as_ref().is_some_and(|link| link.can_look())
+    fn can_poll(&self) -> bool {
+        self.0.link.as_ref().is_some_and(|link| link.can_poll())
     }
 
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {

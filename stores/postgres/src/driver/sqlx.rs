@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_postgres::types::{self, FromSql, Type};
 
 use crate::driver::{
-    Driver, Link, Parameter, Request, Row, SILENCE, Source, SqlxTransaction, Usage,
+    Driver, Link, Parameter, RESPONSE_TIMEOUT, Request, Row, Source, SqlxTransaction, Usage,
 };
 use crate::{Error, telemetry};
 
@@ -59,7 +59,7 @@ impl Drop for Pooled {
     fn drop(&mut self) {
         if let (Some(mut connection), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
             let returning = connection.return_to_pool();
-            runtime.spawn(async { timeout(SILENCE, returning).await });
+            runtime.spawn(async { timeout(RESPONSE_TIMEOUT, returning).await });
         }
     }
 }
@@ -132,7 +132,7 @@ impl Link for Lent {
         })
     }
 
-    fn can_look(&self) -> bool {
+    fn can_poll(&self) -> bool {
         !LEAKS_TRANSACTIONS
     }
 

@@ -14,7 +14,7 @@ use super::PostgresStore;
 /// The number of keys that one statement removes.
 const BATCH: u32 = 1_000;
 /// The shortest pause between two rounds.
-const SHORTEST: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 impl<P: Driver> PostgresStore<P> {
     /// Removes up to 1000 expired keys, the oldest first, and returns their number. If it returns
@@ -57,7 +57,7 @@ impl<P: Driver> PostgresStore<P> {
             let mut has_failed = false;
             loop {
                 // Spread out, because replicas often start together.
-                sleep(rng.duration(SHORTEST..=interval.saturating_mul(2))).await;
+                sleep(rng.duration(PAUSE_MIN..=interval.saturating_mul(2))).await;
                 let mut removed = store.remove_expired().await;
                 while removed
                     .as_ref()

@@ -22,7 +22,7 @@ pub(super) struct Entry {
 enum State {
     Done(Stored),
     InFlight { lease_left: Duration },
-    Lapsed,
+    LeaseExpired,
 }
 
 /// How to proceed with a claim to a known key.
@@ -41,7 +41,7 @@ impl Entry {
             Some(left) if left > 0.0 => State::InFlight {
                 lease_left: Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX),
             },
-            Some(_) => State::Lapsed,
+            Some(_) => State::LeaseExpired,
             None => {
                 let record: Option<&[u8]> = row.get("record")?;
                 let reason: Option<&str> = row.get("tombstone")?;
@@ -72,8 +72,8 @@ impl Entry {
             (State::Done(stored), _) => Next::Respond(Claimed::Done(stored)),
             _ if is_owner => Next::Take,
             (State::InFlight { lease_left }, _) => Next::Respond(Claimed::InFlight { lease_left }),
-            (State::Lapsed, OnLeaseExpired::TakeOver) => Next::Take,
-            (State::Lapsed, OnLeaseExpired::Indeterminate) => {
+            (State::LeaseExpired, OnLeaseExpired::TakeOver) => Next::Take,
+            (State::LeaseExpired, OnLeaseExpired::Indeterminate) => {
                 let attempt = self.attempt;
                 Next::Respond(Claimed::OutcomeUnknown { attempt })
             }

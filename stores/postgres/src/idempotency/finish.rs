@@ -8,7 +8,7 @@ use crate::server::{micros, millis};
 use crate::{Call, Driver, Error};
 
 use super::store::{columns, owner};
-use super::{PostgresStore, offers};
+use super::{PostgresStore, pending_results};
 
 impl<P: Driver> PostgresStore<P> {
     /// Finishes a key in a transaction of its handler, at any isolation level. The handler's rows
@@ -78,7 +78,7 @@ impl<P: Driver> PostgresStore<P> {
     /// Returns the statement of [`finish_in`](Self::finish_in), for a transaction of any other
     /// driver. From now on, only a transaction can store a success for `claim`.
     pub fn finish_call(&self, claim: &Claim, result: Stored) -> Call {
-        offers::remember(claim, &result);
+        pending_results::remember(claim, &result);
         let (record, tombstone) = columns(&result);
         let arguments = [
             Argument::Bytes(Some(claim.key.as_bytes().to_vec())),

@@ -1,13 +1,13 @@
 //! Idempotency keys in a table.
 
 mod cleanup;
-mod doubts;
 mod entry;
 mod finish;
-mod offers;
+mod pending_results;
 mod recent;
 mod statements;
 mod store;
+mod unconfirmed;
 mod updates;
 
 pub use store::PostgresStore;

@@ -12,7 +12,7 @@
 //!   `DELETE` alone neither sees nor waits for an insert that waits for a standby.
 
 use crate::Tables;
-use crate::group::Groups;
+use crate::write_batch::WriteBatcher;
 
 /// The statements, with the names of the tables.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Statements {
     pub(super) renew: String,
     pub(super) end_lease: String,
     pub(super) finish: String,
-    pub(super) finish_many: Groups,
+    pub(super) finish_many: WriteBatcher,
     pub(super) finish_missing: String,
     pub(super) finish_in: String,
     pub(super) abandon: String,
@@ -43,7 +43,7 @@ impl Statements {
             renew: tables.sql(RENEW),
             end_lease: tables.sql(END_LEASE),
             finish: tables.sql(FINISH),
-            finish_many: Groups::new("finish", tables.sql(FINISH_MANY)),
+            finish_many: WriteBatcher::new("finish", tables.sql(FINISH_MANY)),
             finish_missing: tables.sql(FINISH_MISSING),
             finish_in: tables.sql("mainstay.finish"),
             abandon: tables.sql(ABANDON),

@@ -11,18 +11,18 @@ use tokio_postgres::types::Type;
 
 use crate::connection::Connection;
 use crate::driver::Parameter;
-use crate::group::Value;
 use crate::server::{Server, micros};
-use crate::settings::PLANS;
+use crate::settings::INDEX_SCANS_ONLY;
+use crate::write_batch::Value;
 use crate::{Database, Driver, Error};
 
 use super::entry::{Entry, Next};
 use super::statements::{AWAIT_CLAIMS, Statements};
 use super::updates::Updates;
-use super::{doubts, offers};
+use super::{pending_results, unconfirmed};
 
 /// The most attempts of an operation while other operations keep changing the key.
-const TRIES: usize = 30;
+const ATTEMPTS_MAX: usize = 30;
 
 /// Stores idempotency keys in PostgreSQL, for all replicas of a service.
 ///
@@ -44,7 +44,7 @@ impl<P: Driver> PostgresStore<P> {
         let server = database.server();
         Self {
             // A statement that was prepared for a small table would go on reading all of it.
-            server: server.with(server.limit(), &[PLANS]),
+            server: server.with(server.limit(), &[INDEX_SCANS_ONLY]),
             statements: Arc::new(Statements::new(&database.tables)),
             claim_time: Arc::default(),
             updates: Arc::default(),
@@ -111,10 +111,10 @@ impl<P: Driver> PostgresStore<P> {
             (&takes_over as _, Type::BOOL),
         ];
         let [first @ .., _] = &parameters;
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let inserted = connection.query(&self.statements.insert, first).await?;
             if !inserted.is_empty() {
-                doubts::commit(&mut connection, claim).await?;
+                unconfirmed::commit(&mut connection, claim).await?;
                 return Ok(Claimed::Acquired { attempt: 1 });
             }
             let found = self.find_to_replay(&mut connection, &claim.key).await?;
@@ -122,7 +122,7 @@ impl<P: Driver> PostgresStore<P> {
                 return Ok(response);
             }
             let taken = connection.query(&self.statements.take, &parameters).await?;
-            doubts::commit(&mut connection, claim).await?;
+            unconfirmed::commit(&mut connection, claim).await?;
             if let Some(row) = taken.first() {
                 let attempt = row.get::<i64>("attempt")?.unsigned_abs();
                 return Ok(Claimed::Acquired { attempt });
@@ -148,7 +148,7 @@ impl<P: Driver> PostgresStore<P> {
             (&claim.fingerprint.as_bytes().as_slice() as _, Type::BYTEA),
         ];
         let [known @ .., _] = &parameters;
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let finished = connection.query_and_commit(&self.statements.finish, known);
             if !finished.await?.is_empty() {
                 return Ok(Fenced::Applied);
@@ -202,7 +202,7 @@ impl<P: Driver> PostgresStore<P> {
         (statement, parameters): (&str, &[Parameter<'_>]),
         finished: Fenced,
     ) -> Result<Fenced, Error> {
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let updated = connection.query_and_commit(statement, parameters).await?;
             if !updated.is_empty() {
                 return Ok(Fenced::Applied);
@@ -234,7 +234,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     }
 
     fn may_have_granted(&self, claim: &Claim) -> bool {
-        doubts::contains(claim)
+        unconfirmed::contains(claim)
     }
 
     fn time_queued(&self, claim: &Claim) -> Duration {
@@ -271,26 +271,26 @@ impl<P: Driver> Store for PostgresStore<P> {
         let mut server = for_layer(&self.server);
         let update = self.updates.begin(claim);
         server.pool_time = Some(update.pool_time.clone());
-        let response = if offers::needs_commit(claim, &result) {
+        let response = if pending_results::needs_commit(claim, &result) {
             let run = |connection| self.confirm_on(connection, claim);
             server.run("finish", run).await?
         } else {
-            let groups = &self.statements.finish_many;
+            let batcher = &self.statements.finish_many;
             let values = finish_values(claim, &result);
             let alone = |connection| self.finish_on(connection, claim, &result);
-            groups
+            batcher
                 .write(&server, values, |_| Fenced::Applied, alone)
                 .await?
         };
         // After any other response, the layer may send the result again.
         if response == Fenced::Applied {
-            offers::forget(claim);
+            pending_results::forget(claim);
         }
         Ok(response)
     }
 
     async fn release(&self, claim: &Claim) -> Result<Fenced, Error> {
-        offers::forget(claim);
+        pending_results::forget(claim);
         let owner = owner(claim);
         let parameters = [
             (&claim.key.as_bytes().as_slice() as _, Type::BYTEA),
@@ -312,7 +312,7 @@ impl<P: Driver> Store for PostgresStore<P> {
     async fn purge(&self, key: &StoreKey) -> Result<bool, Error> {
         let purged = self.server.run("purge", |mut connection| async move {
             let parameters = [(&key.as_bytes().as_slice() as _, Type::BYTEA)];
-            for _ in 0..TRIES {
+            for _ in 0..ATTEMPTS_MAX {
                 let purged = connection.query_and_commit(&self.statements.purge, &parameters);
                 if let Some(row) = purged.await?.first() {
                     return row.get("was_known");

@@ -14,7 +14,7 @@ use crate::{Database, Driver, Error};
 use super::statements::Statements;
 
 /// The most attempts to send a release.
-const RELEASES: usize = 3;
+const RELEASE_ATTEMPTS: usize = 3;
 
 #[derive(Clone, Debug)]
 pub(super) struct LeaseRow {
@@ -101,7 +101,7 @@ impl LeaseRow {
     }
 
     async fn is_free_on(&self, mut connection: Connection<'_>) -> Result<bool, Error> {
-        if !connection.may_find(&self.statements.is_free).await? {
+        if !connection.poll_condition(&self.statements.is_free).await? {
             return Ok(false);
         }
         let found = self.find(&mut connection).await?;
@@ -128,7 +128,7 @@ impl LeaseRow {
             (&&*self.name, Type::TEXT),
             (&holder.as_slice(), Type::BYTEA),
         ];
-        for _ in 0..RELEASES {
+        for _ in 0..RELEASE_ATTEMPTS {
             let release = &self.statements.release;
             let released = self.server.query("release_lease", release, &parameters);
             if released.await.is_ok() {

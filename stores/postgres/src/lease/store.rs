@@ -115,7 +115,7 @@ impl<P: Driver> PostgresLease<P> {
             return Ok(Err(AcquireError::Taken { leader, retry }));
         }
         // Another node was faster, or a transaction of the last term has not ended.
-        let (leader, retry) = (None, self.soon());
+        let (leader, retry) = (None, self.short_pause());
         Ok(Err(match self.unblock(found.token).await {
             Ok(()) => AcquireError::Taken { leader, retry },
             Err(error) => {
@@ -150,14 +150,14 @@ impl<P: Driver> PostgresLease<P> {
     }
 
     /// Returns a random wait of up to a twentieth of the ttl.
-    fn soon(&self) -> Duration {
+    fn short_pause(&self) -> Duration {
         let most = self.timing.ttl().checked_div(20).unwrap_or_default();
         Rng::thread().duration(most.checked_div(4).unwrap_or_default()..=most)
     }
 
     /// Returns the wait after a failure. It is longer, because each attempt may have to connect.
-    fn later(&self) -> Duration {
-        self.soon().saturating_mul(5)
+    fn pause_after_failure(&self) -> Duration {
+        self.short_pause().saturating_mul(5)
     }
 }
 
@@ -214,7 +214,7 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
                 }
                 self.is_failing = true;
                 Err(AcquireError::Unavailable {
-                    retry: self.later(),
+                    retry: self.pause_after_failure(),
                     source: Some(shared(error)),
                 })
             }
@@ -274,9 +274,9 @@ impl<P: Driver> LeaseStore for PostgresLease<P> {
     async fn freed(&mut self) {
         loop {
             let pause = if self.is_failing {
-                self.later()
+                self.pause_after_failure()
             } else {
-                self.soon()
+                self.short_pause()
             };
             sleep(pause).await;
             let is_free = self.row.is_free().await;

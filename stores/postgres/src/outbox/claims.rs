@@ -11,21 +11,21 @@ use tokio_postgres::types::Type;
 use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
 use crate::server::Server;
-use crate::settings::{PLANS, QUICK};
+use crate::settings::{ASYNC_COMMIT, INDEX_SCANS_ONLY};
 use crate::{Error, Tables};
 
-use super::policy::Verdict;
+use super::policy::Decision;
 use super::statements::Statements;
 use super::{Delivery, Message};
 
 /// The number of new messages whose keys are added to the queues at once.
-const ARRIVALS: i64 = 1000;
+const ARRIVALS_MAX: i64 = 1000;
 /// The number of messages of a key that are claimed at once. Each claim costs three statements.
-const MESSAGES: i64 = 16;
+const CLAIM_MESSAGES_MAX: i64 = 16;
 /// No further message is added to a claim that has this many bytes.
-const BYTES: i64 = 64 * 1024;
+const CLAIM_BYTES_MAX: i64 = 64 * 1024;
 /// A larger payload is read by a statement of its own, so that it cannot make a claim time out.
-const LARGE: i64 = 256 * 1024;
+const INLINE_PAYLOAD_MAX: i64 = 256 * 1024;
 /// The states of messages in the database.
 const WAITING: i16 = 0;
 const SET_ASIDE: i16 = 2;
@@ -36,13 +36,13 @@ pub(super) struct Queues {
     pub(super) server: Server,
     /// The same server for frequent statements, whose commits do not wait for the disk. If a crash
     /// undoes them, messages are delivered again, in the same order.
-    quick: Server,
+    async_commit: Server,
     pub(super) statements: Arc<Statements>,
 }
 
 /// A claimed queue.
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(super) struct QueueClaim {
     pub(super) key: Vec<u8>,
     /// The end of the lease, by the server's clock. It identifies the claim.
     lease: SystemTime,
@@ -70,19 +70,19 @@ pub(super) enum Content {
 
 /// The result of delivering the messages of one claim.
 #[derive(Clone, Debug)]
-pub(super) struct Settled {
-    pub(super) claim: Claim,
+pub(super) struct ClaimResult {
+    pub(super) claim: QueueClaim,
     /// The number of messages that were delivered, from the first.
     pub(super) delivered: usize,
     /// The failure that ended the claim.
     pub(super) failed: Option<Failed>,
 }
 
-impl Settled {
+impl ClaimResult {
     /// Returns true if the service did not try to deliver any message.
     pub(super) fn is_rejected(&self) -> bool {
-        let verdict = self.failed.as_ref().map(|failed| failed.verdict);
-        self.delivered == 0 && matches!(verdict, Some(Verdict::Rejected { .. }))
+        let decision = self.failed.as_ref().map(|failed| failed.decision);
+        self.delivered == 0 && matches!(decision, Some(Decision::Rejected { .. }))
     }
 }
 
@@ -91,7 +91,7 @@ impl Settled {
 pub(super) struct Failed {
     pub(super) id: String,
     pub(super) attempt: u32,
-    pub(super) verdict: Verdict,
+    pub(super) decision: Decision,
     /// True if the service has requested a delay before the next attempt.
     pub(super) has_pushback: bool,
     pub(super) error: String,
@@ -100,8 +100,8 @@ pub(super) struct Failed {
 impl Queues {
     pub(super) fn new(server: &Server, tables: &Tables, name: Option<&str>) -> Self {
         Self {
-            server: server.with(server.limit(), &[PLANS]),
-            quick: server.with(server.limit(), &[PLANS, QUICK]),
+            server: server.with(server.limit(), &[INDEX_SCANS_ONLY]),
+            async_commit: server.with(server.limit(), &[INDEX_SCANS_ONLY, ASYNC_COMMIT]),
             statements: Arc::new(Statements::new(tables, name)),
         }
     }
@@ -113,21 +113,21 @@ impl Queues {
         limit: usize,
         lease: Duration,
         is_idle: bool,
-    ) -> Result<Vec<(Claim, Vec<Claimed>)>, Error> {
+    ) -> Result<Vec<(QueueClaim, Vec<Claimed>)>, Error> {
         let parameters: &[Parameter<'_>] = &[
             (&i64::try_from(limit).unwrap_or(i64::MAX), Type::INT8),
             (&lease.as_secs_f64(), Type::FLOAT8),
-            (&MESSAGES, Type::INT8),
-            (&BYTES, Type::INT8),
-            (&LARGE, Type::INT8),
+            (&CLAIM_MESSAGES_MAX, Type::INT8),
+            (&CLAIM_BYTES_MAX, Type::INT8),
+            (&INLINE_PAYLOAD_MAX, Type::INT8),
         ];
         let claim = |connection| self.claim_on(connection, parameters, is_idle);
-        let rows = self.quick.run("outbox_claim", claim).await?;
-        let mut claims: Vec<(Claim, Vec<Claimed>)> = Vec::new();
+        let rows = self.async_commit.run("outbox_claim", claim).await?;
+        let mut claims: Vec<(QueueClaim, Vec<Claimed>)> = Vec::new();
         for row in rows {
             let key: Vec<u8> = row.get("key")?;
             if claims.last().is_none_or(|(claim, _)| claim.key != key) {
-                let claim = Claim {
+                let claim = QueueClaim {
                     key,
                     lease: row.get("due")?,
                     numbers: Vec::new(),
@@ -152,10 +152,10 @@ impl Queues {
         parameters: &[Parameter<'_>],
         is_idle: bool,
     ) -> Result<Vec<Row>, Error> {
-        if is_idle && !connection.may_find(&self.statements.is_due).await? {
+        if is_idle && !connection.poll_condition(&self.statements.is_due).await? {
             return Ok(Vec::new());
         }
-        let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS, Type::INT8)];
+        let arrivals: [Parameter<'_>; 1] = [(&ARRIVALS_MAX, Type::INT8)];
         connection.query(&self.statements.admit, &arrivals).await?;
         // Committed only after the response, so that a cancelled claim takes no queue.
         let rows = connection.query(&self.statements.claim, parameters).await?;
@@ -165,12 +165,12 @@ impl Queues {
 
     /// Waits for the next poll of a saga runner or an election. Returns true if a message may be
     /// due. Without shared connections it never returns, because that poll may see other rows.
-    pub(super) async fn ride(&self) -> bool {
+    pub(super) async fn join_next_poll(&self) -> bool {
         if !self.server.is_shared {
             return std::future::pending().await;
         }
         let condition = Arc::clone(&self.statements.is_due);
-        self.server.lookout.ride(condition).await
+        self.server.poller.join_next_poll(condition).await
     }
 
     /// Returns the payload of a message.
@@ -186,15 +186,17 @@ impl Queues {
     }
 
     /// Records results and releases the queues. It is safe to retry.
-    pub(super) async fn settle(&self, results: &[Settled]) -> Result<(), Error> {
+    pub(super) async fn store_results(&self, results: &[ClaimResult]) -> Result<(), Error> {
         if results.is_empty() {
             return Ok(());
         }
-        let done = results.iter().filter(|settled| settled.failed.is_none());
-        let done: Vec<_> = done.map(|settled| &settled.claim).collect();
-        let delivered = results.iter().flat_map(|settled| {
-            let numbers = settled.claim.numbers.iter();
-            numbers.take(settled.delivered).copied()
+        let done = results
+            .iter()
+            .filter(|claim_result| claim_result.failed.is_none());
+        let done: Vec<_> = done.map(|claim_result| &claim_result.claim).collect();
+        let delivered = results.iter().flat_map(|claim_result| {
+            let numbers = claim_result.claim.numbers.iter();
+            numbers.take(claim_result.delivered).copied()
         });
         let delivered: Vec<i64> = delivered.collect();
         let (keys, leases) = columns(&done);
@@ -204,7 +206,7 @@ impl Queues {
             (&delivered, Type::INT8_ARRAY),
         ];
         let finish = &self.statements.finish;
-        self.quick
+        self.async_commit
             .query("outbox_finish", finish, &parameters)
             .await?;
         match self.release(results, str::to_owned).await {
@@ -217,24 +219,28 @@ impl Queues {
     }
 
     /// Records failed attempts. `stored` converts the texts of their errors.
-    async fn release(&self, results: &[Settled], stored: fn(&str) -> String) -> Result<(), Error> {
+    async fn release(
+        &self,
+        results: &[ClaimResult],
+        stored: fn(&str) -> String,
+    ) -> Result<(), Error> {
         let (mut claims, mut numbers, mut states) = (Vec::new(), Vec::new(), Vec::new());
         let (mut attempts, mut errors, mut delays) = (Vec::new(), Vec::new(), Vec::new());
-        for settled in results {
-            let Some(failed) = &settled.failed else {
+        for claim_result in results {
+            let Some(failed) = &claim_result.failed else {
                 continue;
             };
-            let (state, error, delay) = match failed.verdict {
-                Verdict::Delivered => (WAITING, None, Some(Duration::ZERO)),
-                Verdict::Rejected { delay } => (WAITING, None, Some(delay)),
-                Verdict::Failed { delay } => (WAITING, Some(&failed.error), Some(delay)),
-                Verdict::SetAside { stops } => {
+            let (state, error, delay) = match failed.decision {
+                Decision::Delivered => (WAITING, None, Some(Duration::ZERO)),
+                Decision::Rejected { delay } => (WAITING, None, Some(delay)),
+                Decision::Failed { delay } => (WAITING, Some(&failed.error), Some(delay)),
+                Decision::SetAside { stops } => {
                     let delay = (!stops).then_some(Duration::ZERO);
                     (SET_ASIDE, Some(&failed.error), delay)
                 }
             };
-            claims.push(&settled.claim);
-            numbers.push(settled.claim.numbers.get(settled.delivered));
+            claims.push(&claim_result.claim);
+            numbers.push(claim_result.claim.numbers.get(claim_result.delivered));
             states.push(state);
             attempts.push(i32::try_from(failed.attempt).unwrap_or(i32::MAX));
             errors.push(error.map(|error| stored(error)));
@@ -261,12 +267,12 @@ impl Queues {
     }
 
     /// Ends the backoff of these message keys. It is safe to retry.
-    pub(super) async fn hasten(&self, keys: &[Vec<u8>]) -> Result<(), Error> {
+    pub(super) async fn end_backoff(&self, keys: &[Vec<u8>]) -> Result<(), Error> {
         let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         let parameters: [Parameter<'_>; 1] = [(&keys, Type::BYTEA_ARRAY)];
-        let hasten = &self.statements.hasten;
-        self.quick
-            .query("outbox_release", hasten, &parameters)
+        let end_backoff = &self.statements.end_backoff;
+        self.async_commit
+            .query("outbox_release", end_backoff, &parameters)
             .await?;
         Ok(())
     }
@@ -300,7 +306,7 @@ impl Queues {
 }
 
 /// Returns the keys and leases of claims.
-fn columns<'a>(claims: &[&'a Claim]) -> (Vec<&'a [u8]>, Vec<SystemTime>) {
+fn columns<'a>(claims: &[&'a QueueClaim]) -> (Vec<&'a [u8]>, Vec<SystemTime>) {
     let claims = claims.iter().map(|claim| (&*claim.key, claim.lease));
     claims.unzip()
 }

@@ -12,19 +12,19 @@ use tracing::{Instrument as _, field::Empty};
 use crate::Error;
 
 use super::Delivery;
-use super::claims::{Claim, Claimed, Content, Queues};
+use super::claims::{Claimed, Content, QueueClaim, Queues};
 
 /// A claim whose deliveries have ended.
 pub(super) struct Ended<E> {
-    pub(super) claim: Claim,
+    pub(super) claim: QueueClaim,
     pub(super) began: Instant,
     pub(super) delivered: usize,
     /// The message id, the attempt number and the error of the delivery that failed.
-    pub(super) failed: Option<(String, u32, Unsent<E>)>,
+    pub(super) failed: Option<(String, u32, DeliveryError<E>)>,
 }
 
 /// Why a delivery failed.
-pub(super) enum Unsent<E> {
+pub(super) enum DeliveryError<E> {
     Error(E),
     /// The row is not a valid message.
     Invalid(&'static str),
@@ -34,7 +34,7 @@ pub(super) enum Unsent<E> {
     TimedOut,
 }
 
-impl<E> Unsent<E> {
+impl<E> DeliveryError<E> {
     /// Returns the `error.type` of the delivery's span.
     const fn label(&self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl<E> Unsent<E> {
 pub(super) async fn deliver<S>(
     service: S,
     queues: Queues,
-    claim: Claim,
+    claim: QueueClaim,
     messages: Vec<Claimed>,
     began: Instant,
     lease: Duration,
@@ -77,10 +77,10 @@ where
         };
         match sent {
             Ok(()) => delivered = delivered.saturating_add(1),
-            Err(unsent) => {
+            Err(failure) => {
                 span.record("otel.status_code", "error");
-                span.record("error.type", unsent.label());
-                failed = Some((id, attempt, unsent));
+                span.record("error.type", failure.label());
+                failed = Some((id, attempt, failure));
                 break;
             }
         }
@@ -116,7 +116,7 @@ async fn send<S>(
     queues: &Queues,
     message: Claimed,
     limit: Duration,
-) -> Result<(), Unsent<S::Error>>
+) -> Result<(), DeliveryError<S::Error>>
 where
     S: Service<Delivery, Response = ()>,
 {
@@ -125,18 +125,18 @@ where
     let call = async {
         match message.content {
             Content::Whole => {}
-            Content::Invalid(reason) => return Err(Unsent::Invalid(reason)),
+            Content::Invalid(reason) => return Err(DeliveryError::Invalid(reason)),
             Content::Large { number } => {
                 let payload = queues.payload(number).await;
-                delivery.message.payload = payload.map_err(Unsent::Unread)?;
+                delivery.message.payload = payload.map_err(DeliveryError::Unread)?;
             }
         }
         let call = deadline.scope(async { service.oneshot(delivery).await });
-        call.await.map_err(Unsent::Error)
+        call.await.map_err(DeliveryError::Error)
     };
     match timeout(limit, AssertUnwindSafe(call).catch_unwind()).await {
         Ok(Ok(result)) => result,
-        Ok(Err(_panic)) => Err(Unsent::Panic),
-        Err(_elapsed) => Err(Unsent::TimedOut),
+        Ok(Err(_panic)) => Err(DeliveryError::Panic),
+        Err(_elapsed) => Err(DeliveryError::TimedOut),
     }
 }

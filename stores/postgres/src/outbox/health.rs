@@ -11,11 +11,11 @@ use std::collections::{HashMap, HashSet};
 
 use tokio::time::Instant;
 
-use super::claims::{Failed, Settled};
-use super::policy::Verdict;
+use super::claims::{ClaimResult, Failed};
+use super::policy::Decision;
 
 /// The number of failed messages that are remembered. A forgotten one gets further attempts.
-const REMEMBERED: usize = 65_536;
+const TRACKED_MAX: usize = 65_536;
 
 /// The recent results of a relay's service.
 #[derive(Debug, Default)]
@@ -55,29 +55,29 @@ impl Health {
     }
 
     /// Records the result of a claim that has begun at `began`.
-    pub(super) fn record(&mut self, settled: &Settled, began: Instant) {
-        let key = &settled.claim.key;
+    pub(super) fn record(&mut self, claim_result: &ClaimResult, began: Instant) {
+        let key = &claim_result.claim.key;
         self.backlog.remove(key);
-        match &settled.failed {
-            None if settled.delivered > 0 => {
+        match &claim_result.failed {
+            None if claim_result.delivered > 0 => {
                 self.last_delivery = self.last_delivery.max(Some(began));
                 self.failing = Failing::None;
                 if !self.backlog.is_empty() {
                     self.recovered_at = Some(Instant::now());
                     self.overdue.extend(self.backlog.drain());
-                    self.overdue.truncate(REMEMBERED);
+                    self.overdue.truncate(TRACKED_MAX);
                 }
             }
             None => {}
-            Some(failed) => match failed.verdict {
-                Verdict::Failed { .. } => {
+            Some(failed) => match failed.decision {
+                Decision::Failed { .. } => {
                     self.record_failure(&failed.id, began);
-                    if self.is_backlog(failed, began) && self.backlog.len() < REMEMBERED {
+                    if self.is_backlog(failed, began) && self.backlog.len() < TRACKED_MAX {
                         self.backlog.insert(key.clone());
                     }
                 }
-                Verdict::SetAside { .. } => _ = self.first_failures.remove(&failed.id),
-                Verdict::Delivered | Verdict::Rejected { .. } => {}
+                Decision::SetAside { .. } => _ = self.first_failures.remove(&failed.id),
+                Decision::Delivered | Decision::Rejected { .. } => {}
             },
         }
     }
@@ -91,7 +91,7 @@ impl Health {
     }
 
     fn record_failure(&mut self, id: &str, began: Instant) {
-        if self.first_failures.len() >= REMEMBERED {
+        if self.first_failures.len() >= TRACKED_MAX {
             self.first_failures.clear();
         }
         self.first_failures.entry(id.to_owned()).or_insert(began);

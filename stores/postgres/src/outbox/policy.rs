@@ -16,7 +16,7 @@ const LONGEST_PUSHBACK: Duration = Duration::from_secs(86_400);
 
 /// The next step of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Decision {
     /// It was delivered.
     Delivered,
     /// The service did not try to deliver it. It waits, and the attempt does not count.
@@ -35,39 +35,39 @@ pub(super) fn decide(
     outcome: Outcome,
     is_outage: bool,
     rng: &Rng,
-) -> Verdict {
+) -> Decision {
     match outcome {
-        Outcome::Success => Verdict::Delivered,
+        Outcome::Success => Decision::Delivered,
         Outcome::Failure(failure) => {
             let pushback = failure.requested_pushback();
-            let is_hopeless = !failure.is_transient() || pushback == Pushback::Never;
+            let is_permanent = !failure.is_transient() || pushback == Pushback::Never;
             let attempts = config.attempts.get();
-            if is_hopeless || attempts == 1 || attempt >= attempts && !is_outage {
+            if is_permanent || attempts == 1 || attempt >= attempts && !is_outage {
                 return set_aside(config);
             }
             let asked = match pushback {
                 Pushback::After(delay) => delay.min(LONGEST_PUSHBACK),
                 _ => Duration::ZERO,
             };
-            let delay = draw(config, attempt, rng).max(asked);
-            Verdict::Failed { delay }
+            let delay = random_backoff(config, attempt, rng).max(asked);
+            Decision::Failed { delay }
         }
         // `Ignored`: the service did not try to deliver the message.
-        _ => Verdict::Rejected {
-            delay: draw(config, 1, rng),
+        _ => Decision::Rejected {
+            delay: random_backoff(config, 1, rng),
         },
     }
 }
 
 /// Returns the decision for a message that gets no further attempts.
-pub(super) fn set_aside(config: &RelayConfig) -> Verdict {
-    Verdict::SetAside {
+pub(super) fn set_aside(config: &RelayConfig) -> Decision {
+    Decision::SetAside {
         stops: config.poisoned == Poisoned::StopKey,
     }
 }
 
 /// Returns the backoff after attempt number `attempt`, with jitter.
-fn draw(config: &RelayConfig, attempt: u32, rng: &Rng) -> Duration {
+fn random_backoff(config: &RelayConfig, attempt: u32, rng: &Rng) -> Duration {
     let growth = 2_u32.saturating_pow(attempt.saturating_sub(1));
     let delay = config.base_delay.saturating_mul(growth);
     let delay = delay.min(config.max_delay);
@@ -84,7 +84,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn after(attempt: u32, failure: Failure) -> Verdict {
+    fn after(attempt: u32, failure: Failure) -> Decision {
         let config = RelayConfig::default().attempts(NonZeroU32::new(9).unwrap());
         decide(
             &config,
@@ -99,7 +99,7 @@ mod tests {
     fn waits_double_up_to_max_delay_o2() {
         for (attempt, longest) in [(1, 1), (2, 2), (8, 128)] {
             for _ in 0..100 {
-                let Verdict::Failed { delay } = after(attempt, Failure::transient()) else {
+                let Decision::Failed { delay } = after(attempt, Failure::transient()) else {
                     panic!("attempt {attempt} was the last");
                 };
                 let range = longest * SECOND / 2..=longest * SECOND;
@@ -108,14 +108,14 @@ mod tests {
         }
         let config = RelayConfig::default();
         for attempt in [10, 33, u32::MAX] {
-            let delay = draw(&config, attempt, &Rng::thread());
+            let delay = random_backoff(&config, attempt, &Rng::thread());
             assert!((150 * SECOND..=300 * SECOND).contains(&delay), "{delay:?}");
         }
     }
 
     #[test]
-    fn last_attempt_or_hopeless_failure_sets_aside_o1() {
-        let aside = Verdict::SetAside { stops: true };
+    fn last_attempt_or_permanent_failure_sets_aside_o1() {
+        let aside = Decision::SetAside { stops: true };
         for attempt in [9, 10, u32::MAX] {
             assert_eq!(after(attempt, Failure::transient()), aside);
         }
@@ -123,7 +123,7 @@ mod tests {
         let never = Failure::transient().with_pushback(Pushback::Never);
         assert_eq!(after(1, never), aside);
         let skips = RelayConfig::default().poisoned(Poisoned::SkipMessage);
-        assert_eq!(set_aside(&skips), Verdict::SetAside { stops: false });
+        assert_eq!(set_aside(&skips), Decision::SetAside { stops: false });
     }
 
     #[test]
@@ -131,21 +131,21 @@ mod tests {
         let failed = Outcome::Failure(Failure::transient());
         let config = RelayConfig::default();
         for attempt in [19, 20, u32::MAX] {
-            let verdict = decide(&config, attempt, failed, true, &Rng::thread());
-            assert!(matches!(verdict, Verdict::Failed { .. }), "{verdict:?}");
+            let decision = decide(&config, attempt, failed, true, &Rng::thread());
+            assert!(matches!(decision, Decision::Failed { .. }), "{decision:?}");
         }
         let config = config.attempts(NonZeroU32::MIN);
-        let verdict = decide(&config, 1, failed, true, &Rng::thread());
-        assert_eq!(verdict, Verdict::SetAside { stops: true });
+        let decision = decide(&config, 1, failed, true, &Rng::thread());
+        assert_eq!(decision, Decision::SetAside { stops: true });
     }
 
     #[test]
     fn rejection_never_sets_aside_o1() {
         for attempt in [1, 20, u32::MAX] {
             let config = RelayConfig::default();
-            let verdict = decide(&config, attempt, Outcome::Ignored, false, &Rng::thread());
-            let Verdict::Rejected { delay } = verdict else {
-                panic!("{verdict:?}");
+            let decision = decide(&config, attempt, Outcome::Ignored, false, &Rng::thread());
+            let Decision::Rejected { delay } = decision else {
+                panic!("{decision:?}");
             };
             assert!(delay <= SECOND);
         }
@@ -155,8 +155,8 @@ mod tests {
     fn wait_that_the_service_asked_for_is_kept() {
         let asked = |wait| Failure::transient().with_pushback(Pushback::After(wait));
         let delay = 50 * SECOND;
-        assert_eq!(after(1, asked(delay)), Verdict::Failed { delay });
+        assert_eq!(after(1, asked(delay)), Decision::Failed { delay });
         let delay = LONGEST_PUSHBACK;
-        assert_eq!(after(1, asked(Duration::MAX)), Verdict::Failed { delay });
+        assert_eq!(after(1, asked(Duration::MAX)), Decision::Failed { delay });
     }
 }

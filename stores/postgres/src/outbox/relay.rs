@@ -15,7 +15,7 @@ use super::worker::Worker;
 use super::{Delivery, Outbox, RelayConfig};
 
 /// The time between two rounds of cleanup.
-const UPKEEP: Duration = Duration::from_secs(10);
+const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of messages that one statement deletes.
 const BATCH: u32 = 1000;
 
@@ -86,19 +86,19 @@ impl<S, P: Driver, C> Relay<S, P, C> {
         C: Classify<(), S::Error>,
     {
         self.outbox.measure(&self.telemetry, self.config.poisoned);
-        let upkeep = upkeep(self.outbox.queues.clone(), self.config.retention);
+        let cleanup = cleanup(self.outbox.queues.clone(), self.config.retention);
         tokio::select! {
             () = Worker::new(self).run(shutdown) => {}
-            () = upkeep => {}
+            () = cleanup => {}
         }
     }
 }
 
 /// Deletes old messages, indefinitely.
-async fn upkeep(queues: Queues, retention: Duration) {
+async fn cleanup(queues: Queues, retention: Duration) {
     loop {
         // The worker reports errors, and the next round tries again.
         while let Ok(BATCH..) = queues.clean_up(retention, BATCH).await {}
-        sleep(UPKEEP).await;
+        sleep(CLEAN_UP_INTERVAL).await;
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The most ids that are remembered. A process may have no relay that removes them.
-const IDS: usize = 1024;
+const IDS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Staged {
@@ -29,7 +29,7 @@ impl Staged {
     /// Records a message whose transaction has not committed yet.
     pub(super) fn expect(&self, id: &str) {
         let mut expected = self.expected();
-        if expected.ids.len() < IDS {
+        if expected.ids.len() < IDS_MAX {
             expected.ids.insert(id.to_owned());
         } else {
             expected.has_others = true;
@@ -89,11 +89,11 @@ mod tests {
     #[test]
     fn message_beyond_the_limit_is_still_expected() {
         let staged = Staged::default();
-        let ids: Vec<_> = (0..=IDS).map(|id| id.to_string()).collect();
+        let ids: Vec<_> = (0..=IDS_MAX).map(|id| id.to_string()).collect();
         for id in &ids {
             staged.expect(id);
         }
-        assert_eq!(staged.expected().ids.len(), IDS);
-        assert!(!staged.claimed(ids[..IDS].iter().map(String::as_str)));
+        assert_eq!(staged.expected().ids.len(), IDS_MAX);
+        assert!(!staged.claimed(ids[..IDS_MAX].iter().map(String::as_str)));
     }
 }

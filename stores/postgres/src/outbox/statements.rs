@@ -43,7 +43,7 @@ pub(super) struct Statements {
     pub(super) payload: String,
     pub(super) finish: String,
     pub(super) release: String,
-    pub(super) hasten: String,
+    pub(super) end_backoff: String,
     pub(super) clean_up: String,
     pub(super) status: String,
     pub(super) list: String,
@@ -74,7 +74,7 @@ impl Statements {
             payload: fill(PAYLOAD),
             finish: fill(FINISH),
             release: fill(RELEASE),
-            hasten: fill(HASTEN),
+            end_backoff: fill(END_BACKOFF),
             clean_up: fill(CLEAN_UP),
             status: fill(STATUS),
             list: fill(LIST),
@@ -196,7 +196,7 @@ WHERE key = ANY (ARRAY(SELECT key FROM held))"#;
 
 /// Makes queues in backoff due now. It skips claimed queues (`lost` above zero) and stopped queues
 /// (`due` is infinite).
-const HASTEN: &str = r#"
+const END_BACKOFF: &str = r#"
 UPDATE mainstay.outbox_queues SET due = least(due, clock_timestamp()) WHERE key = ANY (ARRAY(
     SELECT key FROM mainstay.outbox_queues
     WHERE key = ANY (ARRAY(SELECT convert_from(unnest($1), {encoding}) COLLATE "C"))

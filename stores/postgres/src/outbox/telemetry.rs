@@ -9,8 +9,8 @@ use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, g
 use crate::Error;
 use crate::error::text;
 
-use super::claims::{Failed, Settled};
-use super::policy::Verdict;
+use super::claims::{ClaimResult, Failed};
+use super::policy::Decision;
 
 const DELIVERIES: &str = "mainstay_postgres_outbox_deliveries_total";
 const OLDEST: &str = "mainstay_postgres_outbox_oldest_seconds";
@@ -49,27 +49,27 @@ impl Telemetry {
     }
 
     /// Counts the recorded results of a claim, and logs a failure.
-    pub(super) fn settled(&self, settled: &Settled) {
-        let delivered = settled.delivered.try_into().unwrap_or(u64::MAX);
+    pub(super) fn record_result(&self, claim_result: &ClaimResult) {
+        let delivered = claim_result.delivered.try_into().unwrap_or(u64::MAX);
         self.delivered.increment(delivered);
-        let Some(failed) = &settled.failed else {
+        let Some(failed) = &claim_result.failed else {
             return;
         };
         let Failed {
             id, attempt, error, ..
         } = failed;
         let (name, id, error) = (&*self.name, id.as_str(), error.as_str());
-        match failed.verdict {
-            Verdict::Delivered => {}
-            Verdict::Rejected { .. } => self.rejected.increment(1),
-            Verdict::Failed { delay } => {
+        match failed.decision {
+            Decision::Delivered => {}
+            Decision::Rejected { .. } => self.rejected.increment(1),
+            Decision::Failed { delay } => {
                 self.failed.increment(1);
                 tracing::debug!(
                     target: "mainstay", layer = "outbox", name, id, attempt, error, ?delay,
                     "could not deliver a message"
                 );
             }
-            Verdict::SetAside { stops } => {
+            Decision::SetAside { stops } => {
                 self.set_aside.increment(1);
                 tracing::warn!(
                     target: "mainstay", layer = "outbox", name, id, attempt, error,

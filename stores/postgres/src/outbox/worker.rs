@@ -11,18 +11,18 @@ use tower::{BoxError, Service};
 use crate::error::text;
 use crate::{Driver, Error};
 
-use super::claims::{Claim, Claimed, Failed, Settled};
-use super::deliver::{Ended, Unsent, deliver};
+use super::claims::{ClaimResult, Claimed, Failed, QueueClaim};
+use super::deliver::{DeliveryError, Ended, deliver};
 use super::health::Health;
-use super::policy::{self, Verdict};
+use super::policy::{self, Decision};
 use super::{Delivery, Outbox, Relay};
 
 /// The shortest wait between two polls for messages.
-const SHORTEST: Duration = Duration::from_millis(5);
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest wait after errors of the database, unless `poll_interval` is longer.
-const LONGEST: Duration = Duration::from_secs(2);
+const ERROR_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The most message keys whose backoff one statement ends.
-const HASTENED: usize = 1000;
+const END_BACKOFF_KEYS_MAX: usize = 1000;
 
 pub(super) struct Worker<S: Service<Delivery>, P, C> {
     relay: Relay<S, P, C>,
@@ -30,12 +30,12 @@ pub(super) struct Worker<S: Service<Delivery>, P, C> {
     /// The running deliveries, each with the result of [`Health::is_outage`] at its start.
     running: JoinSet<(Ended<S::Error>, bool)>,
     /// Results that are not in the database yet.
-    results: Vec<Settled>,
+    results: Vec<ClaimResult>,
     /// The wait until the next poll for messages.
     pause: Duration,
     /// The last claim took exactly the messages that this process had staged, so no other message
     /// is expected.
-    is_quiet: bool,
+    has_claimed_all_staged: bool,
     /// No message is claimed before this instant: the service has just rejected all of them.
     resume: Instant,
     /// The number of rejections since `counted_from`, which is at most a `poll_interval` ago.
@@ -60,8 +60,8 @@ where
             rng: Rng::thread(),
             running: JoinSet::new(),
             results: Vec::new(),
-            pause: SHORTEST,
-            is_quiet: false,
+            pause: POLL_PAUSE_MIN,
+            has_claimed_all_staged: false,
             resume: Instant::now(),
             rejections: 0,
             counted_from: Instant::now(),
@@ -78,23 +78,25 @@ where
             let longest = self.relay.config.poll_interval;
             let was_down = self.is_down;
             self.pause = match self.report(cycle) {
-                Some(_) if self.is_quiet => longest,
+                Some(_) if self.has_claimed_all_staged => longest,
                 Some(0) => self.pause.saturating_mul(2).min(longest),
-                Some(_) => SHORTEST.min(longest),
+                Some(_) => POLL_PAUSE_MIN.min(longest),
                 None if was_down => self.longer_pause(),
                 None => longest,
             };
             // Neither a result nor a new message shortens the pause after an error.
             let is_up = !self.is_down;
-            let rests = is_up && self.pause == longest && !self.has_work();
+            let is_waiting = is_up && self.pause == longest && !self.has_work();
             is_idle = false;
             tokio::select! {
                 biased;
                 () = &mut shutdown => break,
                 Some(ended) = self.running.join_next(), if is_up => self.record(ended),
-                () = self.relay.outbox.staged.wake.notified(), if is_up => self.look_often(),
-                may_be_due = rest(&self.relay.outbox, longest), if rests => is_idle = !may_be_due,
-                () = sleep(self.pause), if !rests => {}
+                () = self.relay.outbox.staged.wake.notified(), if is_up => self.poll_soon(),
+                may_be_due = idle_wait(&self.relay.outbox, longest), if is_waiting => {
+                    is_idle = !may_be_due;
+                }
+                () = sleep(self.pause), if !is_waiting => {}
             }
         }
         // All deliveries end before their lease does.
@@ -106,16 +108,16 @@ where
         !self.running.is_empty() || !self.results.is_empty() || !self.health.overdue.is_empty()
     }
 
-    fn look_often(&mut self) {
-        self.pause = SHORTEST;
-        self.is_quiet = false;
+    fn poll_soon(&mut self) {
+        self.pause = POLL_PAUSE_MIN;
+        self.has_claimed_all_staged = false;
     }
 
     /// Returns the pause after another database error. Several such pauses fit into a lease, so
     /// results can still be recorded before it expires.
     fn longer_pause(&self) -> Duration {
         let config = &self.relay.config;
-        let longest = LONGEST.min(config.lease.div_f64(8.0));
+        let longest = ERROR_PAUSE_MAX.min(config.lease.div_f64(8.0));
         let doubled = self.pause.saturating_mul(2);
         doubled.min(longest).max(config.poll_interval)
     }
@@ -126,8 +128,8 @@ where
             if let Some(ended) = self.running.join_next().await {
                 self.record(ended);
             }
-            let settled = self.settle().await;
-            if self.report(settled).is_none() {
+            let stored = self.store_results().await;
+            if self.report(stored).is_none() {
                 sleep(self.relay.config.poll_interval).await;
             }
         }
@@ -138,8 +140,8 @@ where
         if let Some(ended) = self.running.try_join_next() {
             self.record(ended);
         }
-        self.settle().await?;
-        self.hasten().await?;
+        self.store_results().await?;
+        self.end_backoff().await?;
         let config = &self.relay.config;
         let free = config.concurrency.get().saturating_sub(self.running.len());
         if free == 0 || Instant::now() < self.resume {
@@ -155,7 +157,7 @@ where
                 .iter()
                 .flat_map(|(_, messages)| messages)
                 .map(|message| message.delivery.id());
-            self.is_quiet = outbox.staged.claimed(ids);
+            self.has_claimed_all_staged = outbox.staged.claimed(ids);
         }
         for (claim, messages) in claims {
             self.start(claim, messages, began);
@@ -163,18 +165,18 @@ where
         Ok(count)
     }
 
-    fn start(&mut self, claim: Claim, messages: Vec<Claimed>, began: Instant) {
+    fn start(&mut self, claim: QueueClaim, messages: Vec<Claimed>, began: Instant) {
         let config = &self.relay.config;
         let is_lost = claim.lost >= config.attempts.get();
         if let Some(first) = messages.first().filter(|_| is_lost) {
             let failed = Failed {
                 id: first.delivery.id.clone(),
                 attempt: first.delivery.attempt.saturating_sub(1),
-                verdict: policy::set_aside(config),
+                decision: policy::set_aside(config),
                 has_pushback: false,
                 error: "each relay that tried it ended or lost its lease".to_owned(),
             };
-            return self.results.push(Settled {
+            return self.results.push(ClaimResult {
                 claim,
                 delivered: 0,
                 failed: Some(failed),
@@ -196,12 +198,12 @@ where
             // Tasks neither panic nor are cancelled.
             if let Ok((ended, is_outage)) = ended {
                 let began = ended.began;
-                let settled = self.decide(ended, is_outage);
-                self.health.record(&settled, began);
-                if settled.failed.is_some() {
+                let claim_result = self.decide(ended, is_outage);
+                self.health.record(&claim_result, began);
+                if claim_result.failed.is_some() {
                     self.expect_retry();
                 }
-                self.results.push(settled);
+                self.results.push(claim_result);
             }
             next = self.running.try_join_next();
         }
@@ -210,51 +212,55 @@ where
     /// A failed message may be due again long before the next poll.
     fn expect_retry(&mut self) {
         self.relay.outbox.staged.expect_others();
-        if self.is_quiet {
-            self.look_often();
+        if self.has_claimed_all_staged {
+            self.poll_soon();
         }
     }
 
-    fn decide(&self, ended: Ended<S::Error>, is_outage: bool) -> Settled {
+    fn decide(&self, ended: Ended<S::Error>, is_outage: bool) -> ClaimResult {
         let Ended {
             claim,
             delivered,
             failed,
             ..
         } = ended;
-        let Some((id, attempt, unsent)) = failed else {
-            return Settled {
+        let Some((id, attempt, failure)) = failed else {
+            return ClaimResult {
                 claim,
                 delivered,
                 failed: None,
             };
         };
         let transient = Outcome::Failure(Failure::transient());
-        let (outcome, error) = match unsent {
-            Unsent::Error(error) => {
+        let (outcome, error) = match failure {
+            DeliveryError::Error(error) => {
                 let outcome = self.relay.classifier.classify(Err(&error));
                 (outcome, text(&*error.into()))
             }
-            Unsent::Invalid(reason) => (Outcome::Failure(Failure::permanent()), reason.to_owned()),
-            Unsent::Unread(error) => (transient, text(&error)),
-            Unsent::Panic => (transient, "the service panicked".to_owned()),
-            Unsent::TimedOut => (transient, "no response within half of the lease".to_owned()),
+            DeliveryError::Invalid(reason) => {
+                (Outcome::Failure(Failure::permanent()), reason.to_owned())
+            }
+            DeliveryError::Unread(error) => (transient, text(&error)),
+            DeliveryError::Panic => (transient, "the service panicked".to_owned()),
+            DeliveryError::TimedOut => {
+                (transient, "no response within half of the lease".to_owned())
+            }
         };
         let pushback = outcome.failure().map(Failure::requested_pushback);
         let config = &self.relay.config;
         match policy::decide(config, attempt, outcome, is_outage, &self.rng) {
-            Verdict::Delivered => Settled {
+            Decision::Delivered => ClaimResult {
                 claim,
                 delivered: delivered.saturating_add(1),
                 failed: None,
             },
-            verdict => Settled {
+            decision => ClaimResult {
                 claim,
                 delivered,
                 failed: Some(Failed {
                     id,
                     attempt,
-                    verdict,
+                    decision,
                     has_pushback: matches!(pushback, Some(Pushback::After(_))),
                     error,
                 }),
@@ -263,11 +269,15 @@ where
     }
 
     /// Writes the results to the database.
-    async fn settle(&mut self) -> Result<(), Error> {
-        self.relay.outbox.queues.settle(&self.results).await?;
+    async fn store_results(&mut self) -> Result<(), Error> {
+        self.relay
+            .outbox
+            .queues
+            .store_results(&self.results)
+            .await?;
         self.pause_after_rejections();
-        for settled in self.results.drain(..) {
-            self.relay.telemetry.settled(&settled);
+        for claim_result in self.results.drain(..) {
+            self.relay.telemetry.record_result(&claim_result);
         }
         Ok(())
     }
@@ -276,7 +286,7 @@ where
     /// and must not delay the others.
     fn pause_after_rejections(&mut self) {
         let (config, now) = (&self.relay.config, Instant::now());
-        if self.results.is_empty() || !self.results.iter().all(Settled::is_rejected) {
+        if self.results.is_empty() || !self.results.iter().all(ClaimResult::is_rejected) {
             return;
         }
         if now.duration_since(self.counted_from) >= config.poll_interval {
@@ -290,11 +300,11 @@ where
     }
 
     /// Ends the backoff of one batch of messages that failed during an outage that is now over.
-    async fn hasten(&mut self) -> Result<(), Error> {
+    async fn end_backoff(&mut self) -> Result<(), Error> {
         let overdue = &mut self.health.overdue;
-        let (kept, last) = overdue.split_at(overdue.len().saturating_sub(HASTENED));
+        let (kept, last) = overdue.split_at(overdue.len().saturating_sub(END_BACKOFF_KEYS_MAX));
         if !last.is_empty() {
-            self.relay.outbox.queues.hasten(last).await?;
+            self.relay.outbox.queues.end_backoff(last).await?;
             overdue.truncate(kept.len());
         }
         Ok(())
@@ -315,13 +325,13 @@ where
 
 /// Waits while the polls of other callers find no message. Returns true if such a poll may have
 /// found a message, and false if there was no poll in the second half of an `interval`.
-async fn rest<P: Driver>(outbox: &Outbox<P>, interval: Duration) -> bool {
+async fn idle_wait<P: Driver>(outbox: &Outbox<P>, interval: Duration) -> bool {
     // Only sleeps in the first half, because each added condition makes a poll more expensive.
     let half = interval.div_f64(2.0);
     loop {
         sleep(half).await;
         outbox.staged.forget();
-        match timeout(half, outbox.queues.ride()).await {
+        match timeout(half, outbox.queues.join_next_poll()).await {
             Ok(false) => {}
             Ok(true) => return true,
             Err(_) => return false,

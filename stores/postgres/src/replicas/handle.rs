@@ -23,7 +23,7 @@ use super::status::Status;
 use super::telemetry;
 
 /// How long the check after a closure may take.
-const LAST_CHECK: Duration = Duration::from_secs(1);
+const FINAL_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first and the longest pause between searches for a replica, while all of the primary's read
 /// slots are in use.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -44,11 +44,11 @@ pub struct Replicas<P = deadpool_postgres::Pool> {
 /// The server for a read.
 enum Route<C: 'static> {
     Replica(Loan<C>),
-    Primary(Detour),
+    Primary(PrimaryRead),
 }
 
 /// A read that uses the primary: the reason, and its permit for one of the read slots.
-struct Detour(Reason, OwnedSemaphorePermit);
+struct PrimaryRead(Reason, OwnedSemaphorePermit);
 
 impl<P: ReplicaDriver> Replicas<P> {
     /// Uses one pool for the primary, and one for each replica. Without replicas, the primary
@@ -102,18 +102,19 @@ impl<P: ReplicaDriver> Replicas<P> {
         read: impl AsyncFnOnce(&mut P::Client) -> Result<T, E> + Clone,
     ) -> Result<T, Error> {
         let mut started = Instant::now();
-        let detour = match self.route(*seen, &mut started).await? {
-            Route::Primary(detour) => detour,
+        let primary_read = match self.route(*seen, &mut started).await? {
+            Route::Primary(primary_read) => primary_read,
             Route::Replica(loan) => match self.on_replica(loan, seen, read.clone()).await {
                 Ok(result) => return result,
                 Err(reason) => {
                     started = Instant::now();
                     let slot = async { Ok(self.primary.read_slot().await) };
-                    Detour(reason, within(self.time_limit, slot).await?)
+                    PrimaryRead(reason, within(self.time_limit, slot).await?)
                 }
             },
         };
-        self.on_primary(seen, Some(detour), started, read).await
+        self.on_primary(seen, Some(primary_read), started, read)
+            .await
     }
 
     /// Returns a suitable replica. If there is none, waits for a read slot on the primary or for a
@@ -141,7 +142,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         let first = async {
             tokio::select! {
                 biased;
-                slot = self.primary.read_slot() => Ok(Route::Primary(Detour(reason, slot))),
+                slot = self.primary.read_slot() => Ok(Route::Primary(PrimaryRead(reason, slot))),
                 loan = replica => Ok(Route::Replica(loan)),
             }
         };
@@ -187,16 +188,20 @@ impl<P: ReplicaDriver> Replicas<P> {
         Ok(result)
     }
 
-    /// Runs a write, or a read if `detour` is set. The time limit counts from `started`.
+    /// Runs a write, or a read if `primary_read` is set. The time limit counts from `started`.
     async fn on_primary<T, E: Into<Error>>(
         &self,
         seen: &mut Position,
-        detour: Option<Detour>,
+        primary_read: Option<PrimaryRead>,
         started: Instant,
         closure: impl AsyncFnOnce(&mut P::Client) -> Result<T, E>,
     ) -> Result<T, Error> {
         let left = || self.time_limit.saturating_sub(started.elapsed());
-        let name = if detour.is_some() { "read" } else { "write" };
+        let name = if primary_read.is_some() {
+            "read"
+        } else {
+            "write"
+        };
         let operation = self.primary.operation(name);
         let timed_out = |_| {
             operation.timed_out();
@@ -204,7 +209,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         };
         let connected = timeout(left(), self.primary.connect(*seen, &operation)).await;
         let (mut loan, before) = connected.map_err(timed_out)??;
-        if let Some(Detour(reason, slot)) = detour {
+        if let Some(PrimaryRead(reason, slot)) = primary_read {
             loan.slot = Some(slot);
             let is_outside = seen.is_outside(before.history);
             telemetry::primary_read(if is_outside { Reason::Timeline } else { reason });
@@ -239,7 +244,7 @@ async fn run<C, T, E: Into<Error>>(
 ) -> Result<(Result<T, Error>, Result<Status, Error>), Elapsed> {
     let result = timeout(limit, async { closure(loan.client().await).await }).await?;
     let result = result.map_err(Into::into);
-    Ok((result, within(LAST_CHECK, loan.status()).await))
+    Ok((result, within(FINAL_CHECK_TIMEOUT, loan.status()).await))
 }
 
 /// Returns a reason if a read that failed on a replica may succeed on the primary. That excludes a

@@ -16,20 +16,20 @@ use super::status::{Progress, Status};
 /// The longest time between two samples of the primary's position, while there are calls.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The fewest samples within `max_lag`. The limit can be too strict by up to one interval.
-const MARKS_IN_LIMIT: u32 = 8;
+const SAMPLES_PER_MAX_LAG: u32 = 8;
 /// The most samples that are kept: over an hour. A longer lag is underestimated.
-const MARKS: usize = 4096;
+const SAMPLES_MAX: usize = 4096;
 
 /// The recent positions of the primary.
 #[derive(Debug)]
-pub(super) struct Marks {
+pub(super) struct Samples {
     max_lag: Duration,
     history: History,
     /// Oldest first. Each time is from before its query.
     recent: VecDeque<(Instant, Progress)>,
 }
 
-impl Marks {
+impl Samples {
     pub(super) fn new(max_lag: Duration) -> Self {
         Self {
             max_lag,
@@ -45,7 +45,7 @@ impl Marks {
             self.recent.clear();
         }
         if self.is_due(asked) {
-            if self.recent.len() == MARKS {
+            if self.recent.len() == SAMPLES_MAX {
                 self.recent.pop_front();
             }
             self.recent.push_back((asked, primary.progress));
@@ -53,7 +53,7 @@ impl Marks {
     }
 
     pub(super) fn interval(&self) -> Duration {
-        let part = self.max_lag.checked_div(MARKS_IN_LIMIT);
+        let part = self.max_lag.checked_div(SAMPLES_PER_MAX_LAG);
         part.unwrap_or(INTERVAL).min(INTERVAL)
     }
 
@@ -73,7 +73,7 @@ impl Marks {
         let replayed = replica.progress.lsn;
         let had = self
             .recent
-            .partition_point(|(_, mark)| mark.lsn <= replayed);
+            .partition_point(|(_, sample)| sample.lsn <= replayed);
         let lacked = self.recent.get(had);
         let lag = lacked.map_or(Duration::ZERO, |(at, _)| now.duration_since(*at));
         (replica.position.history == self.history).then_some(lag)
@@ -121,42 +121,42 @@ mod tests {
 
     #[test]
     fn stuck_replica_is_fresh_until_the_limit() {
-        let (mut marks, start) = (Marks::new(SECOND * 10), Instant::now());
+        let (mut samples, start) = (Samples::new(SECOND * 10), Instant::now());
         for second in 0..5000 {
             let now = start + SECOND * second;
-            marks.record(primary(1, 800 + u64::from(second) * 64, 100 + second), now);
-            assert_eq!(marks.is_fresh(replica(800, 100), now), second <= 10);
-            assert_eq!(marks.is_lagging(replica(800, 100), now), second > 11);
-            let lag = marks.lag(replica(800, 100), now).unwrap();
+            samples.record(primary(1, 800 + u64::from(second) * 64, 100 + second), now);
+            assert_eq!(samples.is_fresh(replica(800, 100), now), second <= 10);
+            assert_eq!(samples.is_lagging(replica(800, 100), now), second > 11);
+            let lag = samples.lag(replica(800, 100), now).unwrap();
             assert_eq!(lag, SECOND * second.saturating_sub(1).min(4095));
         }
     }
 
     #[test]
     fn replica_of_an_idle_or_lost_primary_stays_fresh() {
-        let (mut marks, start) = (Marks::new(SECOND), Instant::now());
-        marks.record(primary(1, 800, 5000), start);
+        let (mut samples, start) = (Samples::new(SECOND), Instant::now());
+        samples.record(primary(1, 800, 5000), start);
         for now in [start, start + SECOND * 600] {
-            assert!(marks.is_fresh(replica(800, 0), now), "invariant 2");
-            assert!(!marks.is_fresh(replica(799, 0), now), "invariant 1");
-            assert_eq!(marks.is_outdated(now), now > start);
+            assert!(samples.is_fresh(replica(800, 0), now), "invariant 2");
+            assert!(!samples.is_fresh(replica(799, 0), now), "invariant 1");
+            assert_eq!(samples.is_outdated(now), now > start);
         }
     }
 
     #[test]
     fn first_position_is_not_needed_after_a_recent_commit() {
-        let (mut marks, now) = (Marks::new(SECOND * 10), Instant::now());
-        marks.record(primary(1, 900, 100), now);
-        assert!(marks.is_fresh(replica(800, 90), now));
-        assert!(!marks.is_fresh(replica(800, 89), now));
+        let (mut samples, now) = (Samples::new(SECOND * 10), Instant::now());
+        samples.record(primary(1, 900, 100), now);
+        assert!(samples.is_fresh(replica(800, 90), now));
+        assert!(!samples.is_fresh(replica(800, 89), now));
     }
 
     #[test]
     fn positions_of_another_timeline_are_forgotten() {
-        let (mut marks, now) = (Marks::new(SECOND), Instant::now());
-        marks.record(primary(2, 900, 100), now);
-        assert_eq!(marks.lag(replica(800, 0), now), None);
-        marks.record(primary(1, 800, 100), now);
-        assert_eq!(marks.lag(replica(800, 0), now), Some(Duration::ZERO));
+        let (mut samples, now) = (Samples::new(SECOND), Instant::now());
+        samples.record(primary(2, 900, 100), now);
+        assert_eq!(samples.lag(replica(800, 0), now), None);
+        samples.record(primary(1, 800, 100), now);
+        assert_eq!(samples.lag(replica(800, 0), now), Some(Duration::ZERO));
     }
 }

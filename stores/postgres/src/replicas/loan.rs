@@ -13,8 +13,8 @@ use tokio_postgres::error::SqlState;
 use crate::Error;
 use crate::driver::Borrower;
 
+use super::cancelled::{CancelledStatements, WATCH_CONNECTION};
 use super::driver::{Lent, ReplicaDriver};
-use super::orphans::{Orphans, WATCH_CONNECTION};
 use super::status::{QUERY, Status};
 
 /// How long a cancelled statement may take to end by itself.
@@ -23,7 +23,7 @@ const GRACE: Duration = Duration::from_millis(100);
 /// The pool of one server.
 pub(super) struct Lender<P> {
     pub(super) borrower: Arc<Borrower>,
-    orphans: Arc<Orphans>,
+    cancelled: Arc<CancelledStatements>,
     pool: P,
 }
 
@@ -31,7 +31,7 @@ impl<P: ReplicaDriver> Lender<P> {
     pub(super) fn new(pool: P) -> Self {
         let source = pool.clone().erase().0;
         Self {
-            orphans: Arc::new(Orphans::new(Arc::clone(&source))),
+            cancelled: Arc::new(CancelledStatements::new(Arc::clone(&source))),
             borrower: Borrower::new(source),
             pool,
         }
@@ -45,9 +45,9 @@ impl<P: ReplicaDriver> Lender<P> {
         Ok(Loan {
             lent: Some(lent.await?),
             state: State::Idle,
-            watch: Watch::Unsupported,
+            disconnect_check: DisconnectCheck::Unsupported,
             slot: None,
-            orphans: Arc::clone(&self.orphans),
+            cancelled: Arc::clone(&self.cancelled),
         })
     }
 }
@@ -57,10 +57,10 @@ pub(super) struct Loan<C: 'static> {
     /// `None` only while this is dropped.
     lent: Option<Box<dyn Lent<C>>>,
     state: State,
-    watch: Watch,
+    disconnect_check: DisconnectCheck,
     /// The permit of a read on the primary. It is held as long as the read's statement runs.
     pub(super) slot: Option<OwnedSemaphorePermit>,
-    orphans: Arc<Orphans>,
+    cancelled: Arc<CancelledStatements>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,12 +68,12 @@ enum State {
     Idle,
     /// A statement of a closure may be running.
     InUse,
-    Unfit,
+    MustClose,
 }
 
 /// The session's check for a closed connection: `client_connection_check_interval`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Watch {
+enum DisconnectCheck {
     On,
     Off,
     Unsupported,
@@ -83,20 +83,20 @@ impl<C> Loan<C> {
     /// Checks the server. After an error, the connection will be closed.
     pub(super) async fn status(&mut self) -> Result<Status, Error> {
         if self.state == State::Idle {
-            self.state = State::Unfit;
+            self.state = State::MustClose;
         }
         let text = self.lent().text(QUERY).await;
-        self.state = State::Unfit;
+        self.state = State::MustClose;
         let text = match text {
             Err(error) if error.is(&SqlState::IN_FAILED_SQL_TRANSACTION) => String::new(),
             text => text?,
         };
         let (interval, status) = text.split_once(' ').ok_or(Error::OpenTransaction)?;
         let status = Status::parse(status).ok_or(Error::OpenTransaction)?;
-        self.watch = match interval {
-            "none" => Watch::Unsupported,
-            "0" => Watch::Off,
-            _ => Watch::On,
+        self.disconnect_check = match interval {
+            "none" => DisconnectCheck::Unsupported,
+            "0" => DisconnectCheck::Off,
+            _ => DisconnectCheck::On,
         };
         self.state = State::Idle;
         Ok(status)
@@ -105,11 +105,11 @@ impl<C> Loan<C> {
     /// Returns the connection for a closure. A status check must have succeeded first.
     pub(super) async fn client(&mut self) -> &mut C {
         self.state = State::InUse;
-        if self.watch == Watch::Off {
+        if self.disconnect_check == DisconnectCheck::Off {
             // If the connection is broken, the closure gets that error.
             let interval = self.lent().text(WATCH_CONNECTION).await;
             if interval.is_ok_and(|interval| interval != "0") {
-                self.watch = Watch::On;
+                self.disconnect_check = DisconnectCheck::On;
             }
         }
         self.lent().connection()
@@ -117,7 +117,7 @@ impl<C> Loan<C> {
 
     /// Ends a transaction that was open at the checkout. Returns its outcome as text for the log.
     pub(super) async fn end_found_transaction(mut self) -> &'static str {
-        self.state = State::Unfit;
+        self.state = State::MustClose;
         if !self.lent().leaks_transactions() {
             return "is rolled back";
         }
@@ -129,17 +129,20 @@ impl<C> Loan<C> {
 
     /// Closes the connection, so that the pool opens a new one, perhaps to another server.
     pub(super) fn close(mut self) {
-        self.state = State::Unfit;
+        self.state = State::MustClose;
     }
 
     /// Waits for the statement of a cancelled closure, or closes the connection to end it. Until
     /// then, the connection keeps its pool slot. Otherwise each cancelled call would add a running
     /// statement to the server.
-    async fn settle(mut self) {
-        let (orphans, is_watched) = (Arc::clone(&self.orphans), self.watch == Watch::On);
+    async fn finish_cancelled(mut self) {
+        let (cancelled, is_watched) = (
+            Arc::clone(&self.cancelled),
+            self.disconnect_check == DisconnectCheck::On,
+        );
         let mut check = pin!(self.status());
         if timeout(GRACE, &mut check).await.is_err() {
-            select(check, Box::pin(orphans.until_closing(is_watched))).await;
+            select(check, Box::pin(cancelled.until_closing(is_watched))).await;
         }
     }
 
@@ -161,14 +164,14 @@ impl<C> Drop for Loan<C> {
             (State::InUse, Ok(runtime)) => {
                 let loan = Self {
                     lent: Some(lent),
-                    state: State::Unfit,
-                    watch: self.watch,
+                    state: State::MustClose,
+                    disconnect_check: self.disconnect_check,
                     slot: self.slot.take(),
-                    orphans: Arc::clone(&self.orphans),
+                    cancelled: Arc::clone(&self.cancelled),
                 };
-                runtime.spawn(loan.settle());
+                runtime.spawn(loan.finish_cancelled());
             }
-            (State::InUse | State::Unfit, _) => lent.discard(),
+            (State::InUse | State::MustClose, _) => lent.discard(),
         }
     }
 }

@@ -7,12 +7,12 @@
 )]
 #![doc = include_str!("../../docs/replicas.md")]
 
+mod cancelled;
 mod config;
 mod driver;
 mod handle;
 mod lag;
 mod loan;
-mod orphans;
 mod policy;
 mod position;
 mod primary;

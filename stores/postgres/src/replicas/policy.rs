@@ -11,28 +11,28 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::lag::Marks;
+use super::lag::Samples;
 use super::position::{History, Position};
 use super::status::{Role, Status};
 
 /// How long a replica gets no reads after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time for a check of a replica, including a new connection.
-pub(super) const CHECK: Duration = Duration::from_secs(10);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long servers on an earlier timeline than the last known primary are rejected as primary.
 /// This expires, because an operator may return to an earlier timeline on purpose.
-const MEMORY: Duration = Duration::from_secs(60);
+const TIMELINE_TTL: Duration = Duration::from_secs(60);
 /// How long reads wait for the primary's position, if no recent one is known.
 const SAMPLE_WAIT: Duration = Duration::from_secs(1);
 /// After a failed query for the primary's position, reads do not wait for one for this long. It
 /// includes the time of the next attempt.
-const SAMPLE_FAILURE: Duration = CHECK.saturating_mul(2);
+const NO_WAIT_AFTER_FAILURE: Duration = CHECK_TIMEOUT.saturating_mul(2);
 
 /// The results of the last checks of all servers.
 #[derive(Debug)]
 pub(super) struct Policy {
     primary: Option<(History, Instant)>,
-    marks: Marks,
+    samples: Samples,
     /// The start of a query for the primary's position that has not ended.
     sampling: Option<Instant>,
     /// The end of the last such query, if it has failed.
@@ -75,7 +75,7 @@ impl Policy {
     pub(super) fn new(replicas: usize, max_lag: Duration) -> Self {
         Self {
             primary: None,
-            marks: Marks::new(max_lag),
+            samples: Samples::new(max_lag),
             sampling: None,
             sample_failed: None,
             replicas: vec![Replica::default(); replicas],
@@ -87,14 +87,14 @@ impl Policy {
     pub(super) fn admit_primary(&mut self, status: Status, seen: Position, now: Instant) -> bool {
         let history = status.position.history;
         let is_replaced = self.primary.is_some_and(|(known, checked)| {
-            history.is_before(known) && now.duration_since(checked) < MEMORY
+            history.is_before(known) && now.duration_since(checked) < TIMELINE_TTL
         });
         let is_genuine = |replica: &Replica| replica.history == Some(seen.history);
         let is_behind = history.is_before(seen.history) && self.replicas.iter().any(is_genuine);
         let is_primary = status.role == Role::Primary && !is_replaced && !is_behind;
         if is_primary {
             self.primary = Some((history, now));
-            self.marks.record(status, now);
+            self.samples.record(status, now);
         }
         is_primary
     }
@@ -103,9 +103,9 @@ impl Policy {
     pub(super) fn starts_sample(&mut self, now: Instant) -> bool {
         let is_within =
             |time: Option<Instant>, span| time.is_some_and(|at| now.duration_since(at) < span);
-        let starts = self.marks.is_due(now)
-            && !is_within(self.sampling, CHECK)
-            && !is_within(self.sample_failed, self.marks.interval());
+        let starts = self.samples.is_due(now)
+            && !is_within(self.sampling, CHECK_TIMEOUT)
+            && !is_within(self.sample_failed, self.samples.interval());
         if starts {
             self.sampling = Some(now);
         }
@@ -114,8 +114,9 @@ impl Policy {
 
     /// Returns the time until which a read waits for the primary's position, if it waits.
     pub(super) fn sample_awaited_until(&self, now: Instant) -> Option<Instant> {
-        let is_recent = |failed| now.duration_since(failed) < SAMPLE_FAILURE;
-        let is_awaited = self.marks.is_outdated(now) && !self.sample_failed.is_some_and(is_recent);
+        let is_recent = |failed| now.duration_since(failed) < NO_WAIT_AFTER_FAILURE;
+        let is_awaited =
+            self.samples.is_outdated(now) && !self.sample_failed.is_some_and(is_recent);
         let end = self.sampling?.checked_add(SAMPLE_WAIT)?;
         (is_awaited && now < end).then_some(end)
     }
@@ -149,21 +150,21 @@ impl Policy {
         now: Instant,
     ) -> Result<(), Reason> {
         match self.admit_replica(status, seen) {
-            Ok(()) | Err(Reason::Behind) if self.marks.is_lagging(status, now) => {
+            Ok(()) | Err(Reason::Behind) if self.samples.is_lagging(status, now) => {
                 Err(Reason::Lagging)
             }
-            Ok(()) if !self.marks.is_fresh(status, now) => Err(Reason::Behind),
+            Ok(()) if !self.samples.is_fresh(status, now) => Err(Reason::Behind),
             admitted => admitted,
         }
     }
 
     /// Returns true if the primary's position was sampled within `max_lag`.
     pub(super) fn knows_lag(&self, now: Instant) -> bool {
-        !self.marks.is_outdated(now)
+        !self.samples.is_outdated(now)
     }
 
     pub(super) fn lag(&self, status: Status, now: Instant) -> Option<Duration> {
-        let lag = self.marks.lag(status, now);
+        let lag = self.samples.lag(status, now);
         lag.filter(|_| status.role == Role::Replica)
     }
 
@@ -184,14 +185,14 @@ impl Policy {
     pub(super) fn overdue(&mut self, index: usize, now: Instant) -> bool {
         let is_first = !self.is_paused(index, now);
         if let Some(replica) = self.replicas.get_mut(index).filter(|_| is_first) {
-            replica.pause = Some((now, CHECK));
+            replica.pause = Some((now, CHECK_TIMEOUT));
         }
         is_first
     }
 
     /// Returns true if no check has ended since the replica became overdue at `since`.
     pub(super) fn is_overdue(&self, index: usize, since: Instant) -> bool {
-        self.replicas.get(index).and_then(|replica| replica.pause) == Some((since, CHECK))
+        self.replicas.get(index).and_then(|replica| replica.pause) == Some((since, CHECK_TIMEOUT))
     }
 
     /// Records the end of a check. Returns the replica's health if that has changed.
@@ -204,7 +205,7 @@ impl Policy {
         let health = match status.filter(|status| status.role == Role::Replica) {
             None => Health::Fails,
             Some(status) if self.is_foreign(status) => Health::Foreign,
-            Some(status) if self.marks.is_lagging(status, now) => Health::Lags,
+            Some(status) if self.samples.is_lagging(status, now) => Health::Lags,
             Some(_) => Health::Serves,
         };
         let Some(replica) = self.replicas.get_mut(index) else {
@@ -230,7 +231,8 @@ mod tests {
 
     #[test]
     fn replica_needs_the_history_and_the_lsn() {
-        let admit = |status| Policy::new(1, MEMORY).admit_replica(status, primary(2).position);
+        let admit =
+            |status| Policy::new(1, TIMELINE_TTL).admit_replica(status, primary(2).position);
         assert_eq!(admit(replica(7, 2, 799)), Err(Reason::Behind));
         assert_eq!(admit(replica(7, 2, 800)), Ok(()));
         assert_eq!(admit(replica(7, 2, u64::MAX)), Ok(()));
@@ -241,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn replica_that_was_left_behind_serves_no_new_user() {
-        let (mut policy, new) = (Policy::new(1, MEMORY), Position::default());
+    fn replica_of_an_old_timeline_serves_no_new_user() {
+        let (mut policy, new) = (Policy::new(1, TIMELINE_TTL), Position::default());
         let unknown = policy.admit_replica(replica(7, 2, 1), new);
         assert_eq!(unknown, Err(Reason::Unavailable), "invariant 5");
         assert!(policy.admit_primary(primary(2), new, Instant::now()));
@@ -255,7 +257,7 @@ mod tests {
 
     #[test]
     fn later_timeline_counts_only_if_a_server_has_it() {
-        let (mut policy, now) = (Policy::new(1, MEMORY), Instant::now());
+        let (mut policy, now) = (Policy::new(1, TIMELINE_TTL), Instant::now());
         let seen = primary(2).position;
         assert!(policy.admit_primary(primary(1), seen, now), "invariant 3");
         policy.checked(0, Some(primary(2)), now);
@@ -267,10 +269,14 @@ mod tests {
 
     #[test]
     fn earlier_primary_is_accepted_again_after_a_minute() {
-        let (mut policy, now, new) = (Policy::new(0, MEMORY), Instant::now(), Position::default());
+        let (mut policy, now, new) = (
+            Policy::new(0, TIMELINE_TTL),
+            Instant::now(),
+            Position::default(),
+        );
         assert!(policy.admit_primary(primary(2), new, now));
-        assert!(!policy.admit_primary(primary(1), new, now + MEMORY / 2));
-        assert!(policy.admit_primary(primary(1), new, now + MEMORY));
+        assert!(!policy.admit_primary(primary(1), new, now + TIMELINE_TTL / 2));
+        assert!(policy.admit_primary(primary(1), new, now + TIMELINE_TTL));
     }
 
     #[test]
@@ -279,22 +285,22 @@ mod tests {
         assert!(policy.starts_sample(now) && !policy.starts_sample(now + PAUSE));
         assert_eq!(policy.sample_awaited_until(now), Some(now + SAMPLE_WAIT));
         assert_eq!(policy.sample_awaited_until(now + SAMPLE_WAIT), None);
-        let failed = now + CHECK;
+        let failed = now + CHECK_TIMEOUT;
         assert!(policy.sampled(false, failed) && !policy.starts_sample(failed));
         assert!(policy.starts_sample(failed + PAUSE));
         assert_eq!(policy.sample_awaited_until(failed + PAUSE), None);
-        let later = failed + SAMPLE_FAILURE;
+        let later = failed + NO_WAIT_AFTER_FAILURE;
         assert!(policy.starts_sample(later), "invariant 4");
         assert!(policy.sample_awaited_until(later).is_some());
     }
 
     #[test]
     fn pause_ends_with_a_good_check_or_by_itself() {
-        let (mut policy, now) = (Policy::new(2, MEMORY), Instant::now());
+        let (mut policy, now) = (Policy::new(2, TIMELINE_TTL), Instant::now());
         assert!(policy.overdue(0, now) && !policy.overdue(0, now + PAUSE));
         assert!(policy.is_overdue(0, now));
         assert!(policy.is_paused(0, now + PAUSE) && !policy.is_paused(1, now));
-        assert!(!policy.is_paused(0, now + CHECK), "invariant 4");
+        assert!(!policy.is_paused(0, now + CHECK_TIMEOUT), "invariant 4");
         assert_eq!(policy.checked(0, None, now), Some(Health::Fails));
         assert_eq!(policy.checked(0, None, now), None);
         assert!(!policy.is_overdue(0, now));

@@ -86,8 +86,12 @@ impl History {
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let History { cluster, timeline } = self.history;
-        let mark = if self.needs_primary { "-p" } else { "" };
-        write!(f, "1-{cluster:016x}-{timeline:08x}-{:016x}{mark}", self.lsn)
+        let suffix = if self.needs_primary { "-p" } else { "" };
+        write!(
+            f,
+            "1-{cluster:016x}-{timeline:08x}-{:016x}{suffix}",
+            self.lsn
+        )
     }
 }
 

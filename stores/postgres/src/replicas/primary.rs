@@ -6,13 +6,13 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Error;
-use crate::driver::{ACCEPTS_WRITES, RESPONDS, SILENCE};
+use crate::driver::{ACCEPTS_WRITES, RESPONDS, RESPONSE_TIMEOUT};
 use crate::operation::{Operation, PoolTime};
 use crate::server::within;
 
 use super::driver::ReplicaDriver;
 use super::loan::{Lender, Loan};
-use super::policy::CHECK;
+use super::policy::CHECK_TIMEOUT;
 use super::position::Position;
 use super::search::Search;
 use super::status::Status;
@@ -70,11 +70,11 @@ impl<P: ReplicaDriver> Primary<P> {
         while tried < CONNECTIONS {
             let mut loan = operation.in_pool(self.pool.lend()).await?;
             let asked = Instant::now();
-            let Ok(status) = timeout(SILENCE, loan.status()).await else {
+            let Ok(status) = timeout(RESPONSE_TIMEOUT, loan.status()).await else {
                 // An unresponsive connection does not count as a try, because the hang may end
                 // before the caller's timeout.
                 loan.close();
-                self.pool.borrower.sweep(RESPONDS);
+                self.pool.borrower.check_idle(RESPONDS);
                 continue;
             };
             tried = tried.saturating_add(1);
@@ -83,7 +83,7 @@ impl<P: ReplicaDriver> Primary<P> {
                     return Ok((loan, status.position));
                 }
                 Ok(_) => {
-                    self.pool.borrower.sweep(ACCEPTS_WRITES);
+                    self.pool.borrower.check_idle(ACCEPTS_WRITES);
                     Error::NotPrimary
                 }
                 Err(Error::OpenTransaction) => {
@@ -120,7 +120,7 @@ impl<P: ReplicaDriver> Primary<P> {
 
     async fn take_sample(self: Arc<Self>) {
         let operation = self.operation("sample");
-        let result = within(CHECK, self.connect(Position::default(), &operation)).await;
+        let result = within(CHECK_TIMEOUT, self.connect(Position::default(), &operation)).await;
         let (error, now) = (result.err(), Instant::now());
         let has_begun_to_fail = self.search.policy().sampled(error.is_none(), now);
         self.sampled.notify_waiters();

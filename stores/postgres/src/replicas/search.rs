@@ -27,11 +27,11 @@ use super::telemetry;
 /// The pause before the second check of a replica. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 /// How long a check waits for a reply before it closes the connection, unless the wait is longer.
-const REPLY: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The least time that a probe gives each connection.
-const PROBE: Duration = Duration::from_millis(250);
+const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// How long a probe tries further connections.
-const PROBING: Duration = Duration::from_secs(5);
+const PROBE_DURATION: Duration = Duration::from_secs(5);
 
 /// The pools of the replicas, and the results of their checks.
 pub(super) struct Search<P> {
@@ -79,14 +79,14 @@ impl<P: ReplicaDriver> Search<P> {
         let mut untried = order(self.turn.fetch_add(1, Relaxed), count);
         // All replicas have been tried before half of the wait is over.
         let shares = u32::try_from(count.saturating_mul(2)).ok()?;
-        let patience = self.wait.checked_div(shares)?;
+        let stagger = self.wait.checked_div(shares)?;
         let longest_pause = self.wait.checked_div(5)?;
         let mut checks = FuturesUnordered::new();
         loop {
             if let Some(index) = untried.next() {
                 checks.push(self.check_after(Duration::ZERO, index));
             }
-            let Ok(checked) = timeout(patience, checks.next()).await else {
+            let Ok(checked) = timeout(stagger, checks.next()).await else {
                 continue;
             };
             let (index, pause, Some((loan, status))) = checked? else {
@@ -118,7 +118,7 @@ impl<P: ReplicaDriver> Search<P> {
         }
         // The check outlives the read, because its result decides whether the replica is paused.
         let check = Box::pin(Arc::clone(self).check(index));
-        (index, pause, Outliving(Some(check)).await)
+        (index, pause, SpawnOnDrop(Some(check)).await)
     }
 
     async fn check(self: Arc<Self>, index: usize) -> Option<(Loan<P::Client>, Status)> {
@@ -131,7 +131,7 @@ impl<P: ReplicaDriver> Search<P> {
         };
         let mut check = pin!(async {
             let mut loan = lent?;
-            let status = within(self.wait.max(REPLY), loan.status()).await?;
+            let status = within(self.wait.max(REPLY_TIMEOUT), loan.status()).await?;
             Ok((loan, status))
         });
         let remaining = self.wait.saturating_sub(began.elapsed());
@@ -157,7 +157,10 @@ impl<P: ReplicaDriver> Search<P> {
     /// Tries one connection after the other while a check is overdue, and closes the unresponsive
     /// ones. A firewall may have dropped all idle connections to a healthy replica.
     async fn probe(self: Arc<Self>, index: usize, since: Instant) -> Option<()> {
-        let (pool, limit) = (self.pools.get(index)?, self.wait.clamp(PROBE, REPLY));
+        let (pool, limit) = (
+            self.pools.get(index)?,
+            self.wait.clamp(PROBE_TIMEOUT_MIN, REPLY_TIMEOUT),
+        );
         let is_needed = || self.policy().is_overdue(index, since).then_some(());
         loop {
             // A pool may test a connection before it lends it, so this can hang too.
@@ -168,7 +171,7 @@ impl<P: ReplicaDriver> Search<P> {
                 Err(error) => Err(error),
             };
             is_needed()?;
-            if !matches!(checked, Err(Error::TimedOut(_))) || since.elapsed() >= PROBING {
+            if !matches!(checked, Err(Error::TimedOut(_))) || since.elapsed() >= PROBE_DURATION {
                 return self.record(index, checked).map(drop);
             }
         }
@@ -203,9 +206,9 @@ impl<P: ReplicaDriver> Search<P> {
 
 /// A future that runs in its caller's task, so that the pool's hooks see that caller. If it is
 /// dropped, it continues in a task of its own, and no caller gets its result.
-struct Outliving<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+struct SpawnOnDrop<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
-impl<T: Send + 'static> Future for Outliving<T> {
+impl<T: Send + 'static> Future for SpawnOnDrop<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
@@ -221,7 +224,7 @@ impl<T: Send + 'static> Future for Outliving<T> {
     }
 }
 
-impl<T: Send + 'static> Drop for Outliving<T> {
+impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
     fn drop(&mut self) {
         if let (Some(future), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
             runtime.spawn(future);

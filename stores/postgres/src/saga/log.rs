@@ -11,15 +11,15 @@ use tokio_postgres::types::Type;
 use crate::call::Argument;
 use crate::connection::Connection;
 use crate::driver::{Parameter, Row};
-use crate::group::{Groups, Value, Written};
 use crate::server::{Server, Supply, micros};
+use crate::write_batch::{Value, WriteBatcher, Written};
 use crate::{Call, Database, Driver, Error};
 
 use super::statements::{Statements, configure, duration};
 
 /// A write that takes longer may have waited for a standby until an operator cancelled the wait.
 /// It is above the round trip to a standby on the same continent.
-const SLOW: Duration = Duration::from_millis(100);
+const SLOW_COMMIT: Duration = Duration::from_millis(100);
 
 /// The log for a [`Runner`](mainstay_saga::Runner). All replicas share it.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ struct Committed {
 }
 
 /// The sagas that a claim takes, and their lease.
-struct Wanted<'a> {
+struct ClaimRequest<'a> {
     name: &'a str,
     version: u32,
     lease: Duration,
@@ -122,7 +122,7 @@ impl PostgresLog {
     /// Writes a whole record, in a batch or with the statement `alone`. Returns the written row.
     async fn write(
         &self,
-        groups: &Groups,
+        batcher: &WriteBatcher,
         alone: &str,
         record: &Record,
         due_in: Duration,
@@ -133,7 +133,9 @@ impl PostgresLog {
             took: written.took,
         };
         let alone = |connection| write_on(connection, alone, record, due_in);
-        let committed = groups.write(&self.server, values, confirmed, alone).await?;
+        let committed = batcher
+            .write(&self.server, values, confirmed, alone)
+            .await?;
         Ok(self.durable(committed).await?.pop())
     }
 
@@ -141,7 +143,11 @@ impl PostgresLog {
     /// server reports a commit that its synchronous standby lacks. So a second commit follows a
     /// slow one.
     async fn durable(&self, committed: Committed) -> Result<Vec<Row>, Error> {
-        if let Some(row) = committed.rows.first().filter(|_| committed.took >= SLOW) {
+        if let Some(row) = committed
+            .rows
+            .first()
+            .filter(|_| committed.took >= SLOW_COMMIT)
+        {
             self.confirm(row).await?;
         }
         Ok(committed.rows)
@@ -170,15 +176,15 @@ impl PostgresLog {
     async fn take(
         &self,
         sql: &str,
-        wanted: Wanted<'_>,
+        request: ClaimRequest<'_>,
         among: Option<Parameter<'_>>,
         condition: Option<&str>,
     ) -> Result<Vec<Record>, Error> {
-        let version = i64::from(wanted.version);
-        let lease = micros(wanted.lease);
-        let limit = i64::from(wanted.limit);
+        let version = i64::from(request.version);
+        let lease = micros(request.lease);
+        let limit = i64::from(request.limit);
         let mut parameters: Vec<Parameter<'_>> = vec![
-            (&wanted.name, Type::TEXT),
+            (&request.name, Type::TEXT),
             (&version, Type::INT8),
             (&lease, Type::INT8),
             (&limit, Type::INT8),
@@ -252,7 +258,7 @@ impl SagaLog for PostgresLog {
         lease: Duration,
         limit: u32,
     ) -> Result<Vec<Record>, Error> {
-        let wanted = Wanted {
+        let request = ClaimRequest {
             name,
             version,
             lease,
@@ -261,7 +267,7 @@ impl SagaLog for PostgresLog {
         let is_idle = *self.is_idle();
         let condition = is_idle.then(|| self.statements.is_due(name, version));
         let sql = &self.statements.claim;
-        let records = self.take(sql, wanted, None, condition.as_deref()).await?;
+        let records = self.take(sql, request, None, condition.as_deref()).await?;
         *self.is_idle() = records.is_empty();
         Ok(records)
     }
@@ -281,14 +287,14 @@ impl SagaLog for PostgresLog {
             Lane::New => 4,
             _ => return self.claim(name, version, lease, limit).await,
         };
-        let wanted = Wanted {
+        let request = ClaimRequest {
             name,
             version,
             lease,
             limit,
         };
         let among: Parameter<'_> = (&number, Type::INT4);
-        self.take(&self.statements.claim_lane, wanted, Some(among), None)
+        self.take(&self.statements.claim_lane, request, Some(among), None)
             .await
     }
 
@@ -300,14 +306,14 @@ impl SagaLog for PostgresLog {
         limit: u32,
         ids: &[String],
     ) -> Result<Vec<Record>, Error> {
-        let wanted = Wanted {
+        let request = ClaimRequest {
             name,
             version,
             lease,
             limit,
         };
         let among: Parameter<'_> = (&ids, Type::TEXT_ARRAY);
-        self.take(&self.statements.claim_ids, wanted, Some(among), None)
+        self.take(&self.statements.claim_ids, request, Some(among), None)
             .await
     }
 
@@ -426,7 +432,7 @@ async fn claim_on(
     parameters: &[Parameter<'_>],
 ) -> Result<Committed, Error> {
     match condition {
-        Some(condition) if !connection.may_find(condition).await? => Ok(Committed::default()),
+        Some(condition) if !connection.poll_condition(condition).await? => Ok(Committed::default()),
         _ => commit(connection, sql, parameters).await,
     }
 }

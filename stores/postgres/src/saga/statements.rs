@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use crate::Tables;
-use crate::group::Groups;
 use crate::server::Server;
-use crate::settings::{DURABLE, PLANS};
+use crate::settings::{DURABLE, INDEX_SCANS_ONLY};
 use crate::tables::literal;
+use crate::write_batch::WriteBatcher;
 
 const COLUMNS: &str = "name, id, version, fingerprint, revision, status, claims, step, reason";
 const STANDBY: &str = "current_setting('synchronous_standby_names') <> '' AS has_standby";
@@ -18,7 +18,7 @@ const STANDBY: &str = "current_setting('synchronous_standby_names') <> '' AS has
 /// Returns the server with the settings of these statements. A step must not run before its record
 /// is on the disk.
 pub(super) fn configure(server: &Server) -> Server {
-    server.with(server.limit(), &[PLANS, DURABLE])
+    server.with(server.limit(), &[INDEX_SCANS_ONLY, DURABLE])
 }
 
 /// Reads a number of seconds. Negative ones become zero.
@@ -33,9 +33,9 @@ pub(super) struct Statements {
     /// The name of the table.
     sagas: String,
     pub(super) create: String,
-    pub(super) create_many: Groups,
+    pub(super) create_many: WriteBatcher,
     pub(super) save: String,
-    pub(super) save_many: Groups,
+    pub(super) save_many: WriteBatcher,
     pub(super) confirm: String,
     pub(super) renew: String,
     pub(super) claim: String,
@@ -64,9 +64,9 @@ impl Statements {
             stage: fill("mainstay.stage_saga"),
             sagas: fill("mainstay.sagas"),
             create: fill(CREATE),
-            create_many: Groups::new("saga_create", fill(CREATE_MANY)),
+            create_many: WriteBatcher::new("saga_create", fill(CREATE_MANY)),
             save: fill(SAVE),
-            save_many: Groups::new("saga_save", fill(SAVE_MANY)),
+            save_many: WriteBatcher::new("saga_save", fill(SAVE_MANY)),
             confirm: fill(CONFIRM),
             renew: fill(RENEW),
             claim: claim(OLDEST),

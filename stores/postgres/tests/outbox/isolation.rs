@@ -222,7 +222,7 @@ async fn deliveries_before_an_outage_set_nothing_aside() {
 }
 
 #[tokio::test]
-async fn statement_of_the_page_keeps_backslashes() {
+async fn documented_statement_keeps_backslashes() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };

@@ -14,7 +14,7 @@ use super::{Fixture, Received, a_while, eventually, quick};
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
-async fn first_delivery_ends_the_waits_of_an_outage() {
+async fn first_delivery_after_an_outage_ends_the_backoff() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };
@@ -70,7 +70,7 @@ async fn first_delivery_ends_the_waits_of_an_outage() {
 }
 
 #[tokio::test]
-async fn new_messages_do_not_hurry_a_relay_that_fails() {
+async fn new_messages_do_not_shorten_a_failing_relays_backoff() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };

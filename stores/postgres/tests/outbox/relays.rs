@@ -142,7 +142,7 @@ async fn relays_work_behind_a_transaction_pooler() {
 
 /// Another relay adds an arrival to the queue after the result's statement has read the messages.
 #[tokio::test]
-async fn message_that_arrives_during_the_result_is_delivered() {
+async fn message_staged_while_a_result_is_stored_is_delivered() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };

@@ -135,7 +135,7 @@ async fn rejections_of_layers_are_not_attempts() {
 /// An attempt counts when it begins, because a relay that crashes cannot count it. Other messages
 /// of the same claim do not use up their attempts.
 #[tokio::test]
-async fn only_the_message_that_ends_relays_is_set_aside() {
+async fn only_the_message_that_crashes_relays_is_set_aside() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };

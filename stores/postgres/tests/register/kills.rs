@@ -21,7 +21,7 @@ use crate::transport;
 
 /// The operations on each key. Our checker takes at most 128.
 const PER_KEY: u64 = 40;
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The program of a replica. It does nothing unless the test below starts it.
 #[tokio::test]
@@ -92,7 +92,7 @@ impl Run {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        let reached = timeout(PATIENCE, reached).await;
+        let reached = timeout(WAIT_MAX, reached).await;
         reached.expect("the register works while a majority runs");
     }
 
@@ -171,7 +171,7 @@ async fn history_of_killed_processes_is_linearizable() {
                 }
             }
         };
-        let value = timeout(PATIENCE, read).await.expect("all replicas run");
+        let value = timeout(WAIT_MAX, read).await.expect("all replicas run");
         history.push((called, Some(run.step()), Event::Read(value)));
         assert!(holds(history), "{history:?}");
     }

@@ -67,15 +67,15 @@ async fn replica_that_does_not_respond_costs_only_the_wait() {
 
     replica.engine.server.kill();
     falls_back().await;
-    let patient = replicas(&primary, &[&replica], LONG);
-    assert_eq!(timeout(SOON, read(&patient, seen)).await, Ok(Primary(1)));
+    let long_wait = replicas(&primary, &[&replica], LONG);
+    assert_eq!(timeout(SOON, read(&long_wait, seen)).await, Ok(Primary(1)));
     replica.engine.server.restart().await;
     recovers().await;
 }
 
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
-async fn reads_stay_right_in_unusual_calls() {
+async fn reads_stay_correct_after_failed_and_cancelled_calls() {
     let Some(primary) = Node::primary().await else {
         return;
     };
@@ -88,14 +88,14 @@ async fn reads_stay_right_in_unusual_calls() {
     interrupted_read_runs_on_the_primary(&primary, &replica).await;
     super::drivers::sqlx_survives_faults(&primary, &replica).await;
     routes::read_that_needs_the_primary_runs_there(&primary, &replica).await;
-    orphans::given_up_statements_end(&primary, &replica).await;
+    orphans::cancelled_statements_end(&primary, &replica).await;
     orphans::wait_for_a_standby_is_not_ended(&primary).await;
     replicas_serve_without_the_primary(primary, &replica).await;
 }
 
 async fn forged_position_is_replaced(primary: &Node, replica: &Node) {
     let db = replicas(primary, &[replica], SHORT);
-    let patient = replicas(primary, &[replica], LONG);
+    let long_wait = replicas(primary, &[replica], LONG);
     let genuine = write(&db, 1).await;
     let (cluster, last) = (part(genuine, 1), u64::MAX);
     let forged = [
@@ -110,7 +110,7 @@ async fn forged_position_is_replaced(primary: &Node, replica: &Node) {
         assert_eq!(try_read(&db, &mut seen).await.unwrap(), Primary(1));
         // The commit flushes any record that the server has added.
         primary.run("UPDATE notes SET n = n").await;
-        assert_eq!(read(&patient, seen).await, Replica(1));
+        assert_eq!(read(&long_wait, seen).await, Replica(1));
     }
     let many = join_all((0..200).map(|n| read(&db, forged[n % forged.len()]))).await;
     assert_eq!(many, [Primary(1); 200]);
@@ -123,9 +123,9 @@ async fn failed_write_keeps_its_commit_visible(primary: &Node, replica: &Node) {
     assert!(execute(&db, &mut seen, &sql).await.is_err());
     let recorder = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&recorder);
-    let patient = replicas(primary, &[replica], LONG);
+    let long_wait = replicas(primary, &[replica], LONG);
     let mut other_tab = Position::default();
-    let stale = try_read(&patient, &mut other_tab).await;
+    let stale = try_read(&long_wait, &mut other_tab).await;
     assert_eq!(stale.unwrap(), Replica(1));
     eventually(async || {
         assert_eq!(read(&db, other_tab.merge(seen)).await, Primary(2));
@@ -254,6 +254,6 @@ async fn replicas_serve_without_the_primary(mut primary: Node, replica: &Node) {
     let mut ahead = write(&db, 8).await;
     primary.engine.server.kill();
     assert!(try_read(&db, &mut ahead).await.is_err());
-    let patient = replicas(&primary, &[replica], LONG);
-    assert_eq!(read(&patient, replayed).await, Replica(7));
+    let long_wait = replicas(&primary, &[replica], LONG);
+    assert_eq!(read(&long_wait, replayed).await, Replica(7));
 }

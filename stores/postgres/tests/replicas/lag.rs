@@ -19,7 +19,7 @@ const MAX_LAG: Duration = Duration::from_millis(500);
 
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
-async fn visitors_get_recent_data_and_writes_keep_room() {
+async fn new_users_get_recent_data_and_writes_get_connections() {
     let Some((primary, replica)) = Node::pair().await else {
         return;
     };

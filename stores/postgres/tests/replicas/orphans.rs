@@ -32,7 +32,7 @@ async fn cancel<T>(node: &Node, call: impl Future<Output = Result<T, Error>>) {
 }
 
 /// Each pool has one connection, which the statement holds.
-pub(super) async fn given_up_statements_end(primary: &Node, replica: &Node) {
+pub(super) async fn cancelled_statements_end(primary: &Node, replica: &Node) {
     let addresses = [primary.address(), replica.address()];
     let [one, another] = addresses.map(|address| pool(config(address), 1));
     let db = Replicas::new(one.clone(), [another], waiting(LONG)).unwrap();

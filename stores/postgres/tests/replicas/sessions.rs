@@ -17,7 +17,7 @@ const SAVE: &str = "UPDATE counters SET n = n + 1 WHERE id = $1 RETURNING n";
 const LOAD: &str = "SELECT array_agg(n ORDER BY id), pg_is_in_recovery() FROM counters";
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Tally {
+struct Counts {
     reads: usize,
     missed: usize,
     went_back: usize,
@@ -32,7 +32,7 @@ struct Crowd {
     has_positions: bool,
     /// The value of each counter after its last confirmed write.
     confirmed: RefCell<[i32; USERS]>,
-    tally: RefCell<Tally>,
+    counts: RefCell<Counts>,
 }
 
 /// The state of the test, for all users.
@@ -80,19 +80,19 @@ impl Crowd {
             let counters: Vec<i32> = row.get(0);
             // A replica can show a commit before it has returned, and so before the primary does.
             let goes_back = |user: usize| counters[user] < newest[user].min(confirmed[user]);
-            let mut tally = self.tally.borrow_mut();
-            tally.reads += 1;
-            tally.missed += usize::from(counters[id] < confirmed[id]);
-            tally.went_back += usize::from((0..USERS).any(goes_back));
-            tally.healthy += usize::from(is_healthy);
-            tally.by_replicas += usize::from(is_healthy && row.get(1));
+            let mut counts = self.counts.borrow_mut();
+            counts.reads += 1;
+            counts.missed += usize::from(counters[id] < confirmed[id]);
+            counts.went_back += usize::from((0..USERS).any(goes_back));
+            counts.healthy += usize::from(is_healthy);
+            counts.by_replicas += usize::from(is_healthy && row.get(1));
             newest = std::array::from_fn(|user| newest[user].max(counters[user]));
         }
     }
 
     async fn reads(&self, more: usize) {
-        let goal = self.tally.borrow().reads + more;
-        while self.tally.borrow().reads < goal {
+        let goal = self.counts.borrow().reads + more;
+        while self.counts.borrow().reads < goal {
             sleep(Duration::from_millis(10)).await;
         }
     }
@@ -117,7 +117,7 @@ async fn across_a_promotion(reads: usize, settings: ReplicasConfig) {
             db: Replicas::new(primary, [quick, delayed.pool()], settings.clone()).unwrap(),
             has_positions,
             confirmed: RefCell::default(),
-            tally: RefCell::default(),
+            counts: RefCell::default(),
         }
     });
     let stage = Stage::default();
@@ -145,7 +145,7 @@ async fn across_a_promotion(reads: usize, settings: ReplicasConfig) {
     };
     let _servers = tokio::join!(join_all(users), operator);
 
-    let (with, without) = (crowd.tally.take(), control.tally.take());
+    let (with, without) = (crowd.counts.take(), control.counts.take());
     println!("with positions: {with:?}\nwithout: {without:?}");
     assert_eq!((with.missed, with.went_back), (0, 0), "{with:?}");
     assert!(with.by_replicas * 100 >= with.healthy * 95, "{with:?}");

@@ -10,7 +10,7 @@ use super::{
 
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
-async fn four_traps_on_one_timeline() {
+async fn four_position_mistakes_on_one_timeline_are_avoided() {
     let Some((primary, replica)) = Node::pair().await else {
         return;
     };
@@ -28,11 +28,11 @@ async fn four_traps_on_one_timeline() {
 }
 
 async fn read_without_a_position_misses_the_write(primary: &Node, replica: &Node) {
-    let patient = replicas(primary, &[replica], LONG);
+    let long_wait = replicas(primary, &[replica], LONG);
     let quick = replicas(primary, &[replica], SHORT);
     replica.pause_replay().await;
     let seen = write(&quick, 1).await;
-    assert_eq!(read(&patient, Position::default()).await, Replica(0));
+    assert_eq!(read(&long_wait, Position::default()).await, Replica(0));
 
     let mut reader = Position::PRIMARY;
     assert_eq!(try_read(&quick, &mut reader).await.unwrap(), Primary(1));
@@ -41,7 +41,7 @@ async fn read_without_a_position_misses_the_write(primary: &Node, replica: &Node
         assert_eq!(read(&quick, seen).await, Primary(1));
         replica.resume_replay().await;
     };
-    assert_eq!(tokio::join!(read(&patient, seen), resume).0, Replica(1));
+    assert_eq!(tokio::join!(read(&long_wait, seen), resume).0, Replica(1));
 }
 
 async fn written_position_misses_an_asynchronous_commit(primary: &Node, replica: &Node) {
@@ -118,7 +118,7 @@ async fn position_inside_the_transaction_is_too_early(primary: &Node, replica: &
 }
 
 #[tokio::test]
-async fn three_traps_of_a_promotion() {
+async fn three_position_mistakes_at_a_promotion_are_avoided() {
     let Some((old, new)) = Node::pair().await else {
         return;
     };

@@ -20,7 +20,7 @@ fn saga() -> Saga<i32> {
 }
 
 #[tokio::test]
-async fn takeover_and_new_sagas_pass_a_backlog() {
+async fn takeover_and_new_sagas_overtake_a_backlog() {
     let Some((postgres, database)) = server(&[]).await else {
         return;
     };

@@ -37,7 +37,7 @@ async fn log_conforms_with_each_driver_and_behind_a_pooler() {
 }
 
 #[tokio::test]
-async fn tables_are_optional_and_the_sample_opens() {
+async fn saga_tables_are_optional_and_sample_rows_are_read() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };

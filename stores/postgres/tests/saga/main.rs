@@ -2,11 +2,11 @@
 
 mod backlog;
 mod barrier;
+mod batches;
 mod cost;
-mod groups;
+mod idle_polls;
 mod kills;
 mod log;
-mod looks;
 #[path = "../support/mod.rs"]
 mod support;
 mod trouble;

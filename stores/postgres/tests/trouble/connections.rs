@@ -19,11 +19,11 @@ async fn give_up<P: Driver>(store: &PostgresStore<P>, admin: &Client, rows: &str
     let mut most = 0;
     for _ in 0..20 {
         let claims = [(); 4].map(|()| claim());
-        let patience = Duration::from_millis(150);
+        let time_limit = Duration::from_millis(150);
         let sent = claims
             .iter()
-            .map(|claim| timeout(patience, store.claim(claim)));
-        let (ended, ()) = tokio::join!(join_all(sent), sleep(patience));
+            .map(|claim| timeout(time_limit, store.claim(claim)));
+        let (ended, ()) = tokio::join!(join_all(sent), sleep(time_limit));
         assert!(!ended.iter().any(|ended| matches!(ended, Ok(Ok(_)))));
         most = most.max(count(admin, rows).await);
     }

@@ -24,12 +24,12 @@ use super::{claim, count, eventually, sqlx_pool, stall};
 
 const IMPATIENT: Duration = Duration::from_millis(50);
 
-async fn is_served<P: Driver>(store: &PostgresStore<P>, patience: Duration) -> bool {
-    matches!(timeout(patience, store.claim(&claim())).await, Ok(Ok(_)))
+async fn is_served<P: Driver>(store: &PostgresStore<P>, time_limit: Duration) -> bool {
+    matches!(timeout(time_limit, store.claim(&claim())).await, Ok(Ok(_)))
 }
 
 #[tokio::test]
-async fn login_outlasts_its_caller_and_joins_the_pool() {
+async fn connection_attempt_outlasts_its_caller_and_joins_the_pool() {
     async fn check(pool: impl Driver, route: &Route) {
         let store = PostgresStore::new(&Database::new(pool));
         let logins = route.logins();
@@ -139,7 +139,7 @@ async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
 
 /// The wait is longer than the timeout of a stalled checkout, and the queue never gets shorter.
 #[tokio::test]
-async fn operations_keep_their_place_among_the_users_queries() {
+async fn operations_keep_their_position_in_the_pools_queue() {
     async fn check<F>(pool: impl Driver, query: impl Fn() -> F)
     where
         F: Future<Output = ()>,
@@ -187,9 +187,9 @@ async fn one_silent_connection_replaces_all_idle_ones() {
     async fn check(pool: impl Driver, route: &Route, size: impl Fn() -> usize) {
         let database = Database::new(pool).time_limit(Duration::from_secs(2));
         let store = PostgresStore::new(&database);
-        let patience = Duration::from_secs(30);
+        let time_limit = Duration::from_secs(30);
         while size() < 6 {
-            join_all((0..6).map(|_| is_served(&store, patience))).await;
+            join_all((0..6).map(|_| is_served(&store, time_limit))).await;
         }
         // `sqlx` tests the connections that return.
         sleep(Duration::from_millis(200)).await;
@@ -197,7 +197,7 @@ async fn one_silent_connection_replaces_all_idle_ones() {
         assert!(!is_served(&store, IMPATIENT).await);
         route.set(Weather::Clear);
         eventually(async || size() == 0).await;
-        assert!(is_served(&store, patience).await);
+        assert!(is_served(&store, time_limit).await);
     }
 
     let Some(postgres) = Postgres::start().await else {
@@ -215,7 +215,7 @@ async fn one_silent_connection_replaces_all_idle_ones() {
 }
 
 #[tokio::test]
-async fn only_a_claim_with_an_unanswered_commit_needs_a_release() {
+async fn only_a_claim_with_an_unconfirmed_commit_needs_a_release() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };

@@ -60,7 +60,7 @@ async fn second_host_is_reached_if_the_first_is_lost() {
 }
 
 #[tokio::test]
-async fn vanished_login_ends_when_another_one_succeeds() {
+async fn stalled_connection_attempt_ends_when_another_succeeds() {
     let Some(postgres) = Postgres::start().await else {
         return;
     };

@@ -57,19 +57,19 @@ async fn one_transaction_commits_for_a_key_at_each_level() {
 
     for level in [ReadCommitted, RepeatableRead, Serializable] {
         let (lease, on_lapse) = (std::time::Duration::ZERO, OnLeaseExpired::TakeOver);
-        let lapsed = Claim {
+        let expired = Claim {
             lease,
             on_lapse,
             ..claim()
         };
-        store.claim(&lapsed).await.unwrap();
+        store.claim(&expired).await.unwrap();
         let late = charge(&mut one, level).await;
-        let taken = store.claim(&duplicate(&lapsed)).await.unwrap();
+        let taken = store.claim(&duplicate(&expired)).await.unwrap();
         assert_eq!(taken, Claimed::Acquired { attempt: 2 });
-        let finished = store.finish_in(&late, &lapsed, record("late")).await;
+        let finished = store.finish_in(&late, &expired, record("late")).await;
         assert!(finished.is_err(), "{level:?}");
         late.commit().await.unwrap();
-        assert_eq!(store.stored(&lapsed).await.unwrap(), None);
+        assert_eq!(store.stored(&expired).await.unwrap(), None);
     }
     assert_eq!(count(&one, "charges").await, 3);
 

@@ -79,9 +79,9 @@ async fn share_keys(old: &Client, database: &Database) {
     // The lease and the retention in the key's row have expired. Only the renewal is valid.
     store.claim(&claim).await.unwrap();
     assert_eq!(store.renew(&claim).await.unwrap(), Fenced::Applied);
-    let lapse = "UPDATE mainstay.idempotency SET lease_until = now(), expires_at = now()";
+    let expire = "UPDATE mainstay.idempotency SET lease_until = now(), expires_at = now()";
     for is_cleanup in [false, true] {
-        old.batch_execute(lapse).await.unwrap();
+        old.batch_execute(expire).await.unwrap();
         let found = store.claim(&super::duplicate(&claim)).await.unwrap();
         assert!(matches!(found, Claimed::InFlight { .. }), "{found:?}");
         if is_cleanup {

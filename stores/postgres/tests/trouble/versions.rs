@@ -145,7 +145,7 @@ async fn connection_lent_inside_a_transaction_is_reported() {
 
 /// A handler has sent `BEGIN` and a debit, and has ended before the credit.
 #[tokio::test]
-async fn half_of_a_users_transaction_is_rolled_back() {
+async fn unfinished_transaction_of_a_user_is_rolled_back() {
     async fn use_next<P: ReplicaDriver>(pool: P, user: &str) {
         let database = Database::new(pool.clone());
         if user == "replicas" {

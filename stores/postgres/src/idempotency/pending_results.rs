@@ -12,21 +12,21 @@ use super::store::columns;
 
 /// The hash of the last result of each execution that is running or has stored nothing. It is
 /// global, because the handler and the layer may each have created their own store.
-static OFFERS: Recent<u64> = Recent::new();
+static PENDING_RESULTS: Recent<u64> = Recent::new();
 
 /// Records that a transaction is to finish the key with `result`.
 pub(super) fn remember(claim: &Claim, result: &Stored) {
-    OFFERS.insert(claim, hash(result));
+    PENDING_RESULTS.insert(claim, hash(result));
 }
 
 pub(super) fn forget(claim: &Claim) {
-    OFFERS.remove(claim);
+    PENDING_RESULTS.remove(claim);
 }
 
 /// Returns true if `result` is valid only after the handler's transaction has committed.
 pub(super) fn needs_commit(claim: &Claim, result: &Stored) -> bool {
-    let offered = OFFERS.get(claim);
-    offered.is_some_and(|offered| is_success(result) || offered == hash(result))
+    let pending = PENDING_RESULTS.get(claim);
+    pending.is_some_and(|pending| is_success(result) || pending == hash(result))
 }
 
 /// Recognises a success in the stored formats of the core. It may differ from the result of the

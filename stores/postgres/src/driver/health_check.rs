@@ -11,7 +11,7 @@ use crate::telemetry;
 use super::{Borrower, Source};
 
 /// The timeout of one health check, and the shortest time between two rounds of checks.
-const SWEEP: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Detects unresponsive connections.
 pub(crate) const RESPONDS: &str = "SELECT 1";
@@ -27,26 +27,26 @@ END $$";
 impl Borrower {
     /// Runs `test` on all idle connections in the background, and closes those that fail. Call it
     /// when one connection has that fault: otherwise each of the others would fail an operation.
-    pub(crate) fn sweep(&self, test: &'static str) {
-        let Ok(sweeping) = Arc::clone(&self.sweeping).try_lock_owned() else {
+    pub(crate) fn check_idle(&self, test: &'static str) {
+        let Ok(idle_check_lock) = Arc::clone(&self.idle_check_lock).try_lock_owned() else {
             return;
         };
         let pool = Arc::clone(&self.pool);
         tokio::spawn(async move {
             let idle = pool.usage().map_or(0, |usage| usage.idle);
             let tests = join_all((0..idle).map(|_| test_idle(&*pool, test)));
-            join(tests, sleep(SWEEP)).await;
-            drop(sweeping);
+            join(tests, sleep(CHECK_TIMEOUT)).await;
+            drop(idle_check_lock);
         });
     }
 }
 
 async fn test_idle(pool: &dyn Source, test: &str) {
     // A pool that tests the connection itself closes it if this future is dropped.
-    let Ok(Ok(mut link)) = timeout(SWEEP, pool.lend()).await else {
+    let Ok(Ok(mut link)) = timeout(CHECK_TIMEOUT, pool.lend()).await else {
         return;
     };
-    let responded = timeout(SWEEP, link.batch(test)).await;
+    let responded = timeout(CHECK_TIMEOUT, link.batch(test)).await;
     if !matches!(responded, Ok(Ok(()))) {
         telemetry::closed();
         link.close();

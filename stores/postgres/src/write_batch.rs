@@ -22,12 +22,12 @@ use crate::driver::{Parameter, Row};
 use crate::server::{Server, within};
 
 /// The most writes in a batch, and the most bytes of each. So a statement has at most 1 MiB.
-const MEMBERS: usize = 64;
-const BYTES: usize = 16 * 1024;
+const WRITES_MAX: usize = 64;
+const WRITE_BYTES_MAX: usize = 16 * 1024;
 /// No write joins an older batch, because that batch's leader may soon time out.
-const OPEN: Duration = Duration::from_millis(100);
+const JOIN_WINDOW: Duration = Duration::from_millis(100);
 /// How long a member waits for the batch's response before it sends its write separately.
-const PATIENCE: Duration = Duration::from_millis(500);
+const MEMBER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A value of a write.
 pub(crate) enum Value {
@@ -47,16 +47,16 @@ pub(crate) struct Written {
 
 /// Forms the batches for one kind of write.
 #[derive(Debug)]
-pub(crate) struct Groups {
+pub(crate) struct WriteBatcher {
     operation: &'static str,
     /// Takes an array for each value. Returns a row for each applied write. The column `place` is
     /// the write's position in the arrays, from 1.
     sql: String,
     /// Only the leader keeps a batch alive. If it is cancelled, the members write separately.
-    newest: Mutex<Weak<Group>>,
+    newest: Mutex<Weak<WriteBatch>>,
 }
 
-struct Group {
+struct WriteBatch {
     began: Instant,
     /// `None` when the leader has its connection.
     members: Mutex<Option<Vec<Member>>>,
@@ -69,12 +69,12 @@ struct Member {
 }
 
 /// The receiving ends of a [`Member`]'s channels.
-struct Seat {
+struct Receivers {
     sent: oneshot::Receiver<()>,
     written: oneshot::Receiver<Written>,
 }
 
-impl Groups {
+impl WriteBatcher {
     pub(crate) fn new(operation: &'static str, sql: String) -> Self {
         Self {
             operation,
@@ -95,29 +95,29 @@ impl Groups {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        if !server.is_shared || values.iter().map(Value::size).sum::<usize>() > BYTES {
+        if !server.is_shared || values.iter().map(Value::size).sum::<usize>() > WRITE_BYTES_MAX {
             return server.run(self.operation, alone).await;
         }
         let operation = server.operation(self.operation);
         let alone = &alone;
         let write = async {
-            let (own_group, seat) = self.join(values);
-            if let Some(group) = &own_group {
+            let (own_batch, receivers) = self.join(values);
+            if let Some(batch) = &own_batch {
                 // Lets other ready tasks join, such as those that the previous batch has just
                 // woken.
                 yield_now().await;
-                let lead = |connection| self.lead(group, connection, alone);
+                let lead = |connection| self.lead(batch, connection, alone);
                 if let Some(result) = server.attempts(&operation, lead).await? {
                     return Ok(result);
                 }
             }
-            let was_sent = operation.in_pool(seat.sent).await.is_ok();
-            if let Ok(Ok(written)) = timeout(PATIENCE, seat.written).await {
+            let was_sent = operation.in_pool(receivers.sent).await.is_ok();
+            if let Ok(Ok(written)) = timeout(MEMBER_TIMEOUT, receivers.written).await {
                 return Ok(confirmed(written));
             }
             match server.attempts(&operation, alone).await {
                 // `Stalled` promises that nothing was sent, but the batch may still commit.
-                Err(Error::Stalled) if was_sent => Err(Error::TimedOut(PATIENCE)),
+                Err(Error::Stalled) if was_sent => Err(Error::TimedOut(MEMBER_TIMEOUT)),
                 result => result,
             }
         };
@@ -127,37 +127,40 @@ impl Groups {
     }
 
     /// Adds a write to the newest batch. Returns a new batch if the caller must lead it.
-    fn join(&self, values: Vec<Value>) -> (Option<Arc<Group>>, Seat) {
-        let (member, seat) = Member::new(values);
+    fn join(&self, values: Vec<Value>) -> (Option<Arc<WriteBatch>>, Receivers) {
+        let (member, receivers) = Member::new(values);
         let now = Instant::now();
         let mut newest = lock(&self.newest);
-        let is_young = |group: &Arc<Group>| now.duration_since(group.began) < OPEN;
-        if let Some(group) = newest.upgrade().filter(is_young) {
-            let mut members = lock(&group.members);
-            if let Some(members) = members.as_mut().filter(|members| members.len() < MEMBERS) {
+        let is_young = |batch: &Arc<WriteBatch>| now.duration_since(batch.began) < JOIN_WINDOW;
+        if let Some(batch) = newest.upgrade().filter(is_young) {
+            let mut members = lock(&batch.members);
+            if let Some(members) = members
+                .as_mut()
+                .filter(|members| members.len() < WRITES_MAX)
+            {
                 members.push(member);
-                return (None, seat);
+                return (None, receivers);
             }
         }
-        let group = Arc::new(Group {
+        let batch = Arc::new(WriteBatch {
             began: now,
             members: Mutex::new(Some(vec![member])),
         });
-        *newest = Arc::downgrade(&group);
-        (Some(group), seat)
+        *newest = Arc::downgrade(&batch);
+        (Some(batch), receivers)
     }
 
     /// Closes a batch and writes it. Returns the result of `alone` if no other write has joined.
     async fn lead<'a, T, F>(
         &self,
-        group: &Group,
+        batch: &WriteBatch,
         connection: Connection<'a>,
         alone: &impl Fn(Connection<'a>) -> F,
     ) -> Result<Option<T>, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let mut members = lock(&group.members).take().unwrap_or_default();
+        let mut members = lock(&batch.members).take().unwrap_or_default();
         members.retain(|member| !member.written.is_closed());
         if members.len() <= 1 {
             return alone(connection).await.map(Some);
@@ -196,7 +199,7 @@ impl Groups {
 }
 
 impl Member {
-    fn new(values: Vec<Value>) -> (Self, Seat) {
+    fn new(values: Vec<Value>) -> (Self, Receivers) {
         let (notice, sent) = oneshot::channel();
         let (reply, written) = oneshot::channel();
         let member = Self {
@@ -204,7 +207,7 @@ impl Member {
             sent: notice,
             written: reply,
         };
-        (member, Seat { sent, written })
+        (member, Receivers { sent, written })
     }
 }
 

@@ -7,12 +7,12 @@ use serde_json::value::RawValue;
 
 use crate::Cause;
 use crate::log::{Record, Status, UNDO};
-use crate::policy::{Next, Outcome, Policy, Write, step_back, turn};
+use crate::policy::{Next, Outcome, Policy, Write, start_undo, step_back};
 use crate::progress::{Progress, State};
 
 /// An action that applies only to the revision that the operator saw.
 #[derive(Clone, Debug)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     Happened(State),
     NoEffect,
     Undo,
@@ -20,7 +20,7 @@ pub(crate) enum Verb {
     SettleUndone(String),
 }
 
-impl Verb {
+impl Command {
     /// Returns the name of the runner's method.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
@@ -35,7 +35,12 @@ impl Verb {
 impl Policy {
     /// Returns the write for an action, or the reason why it is not allowed. `version` is that of
     /// these steps.
-    pub(crate) fn steer(&self, record: Record, version: u32, verb: Verb) -> Result<Write, String> {
+    pub(crate) fn apply_command(
+        &self,
+        record: Record,
+        version: u32,
+        command: Command,
+    ) -> Result<Write, String> {
         match record.status {
             Status::Done | Status::Undone => return Err("the saga has ended".to_owned()),
             Status::Running if record.claims > 0 => {
@@ -49,16 +54,16 @@ impl Policy {
             stored if stored == version => self.read(&record),
             stored => Err(format!("the saga has version {stored}; use its runner")),
         };
-        let (progress, next) = match verb {
-            Verb::Happened(state) => self.happened(read()?, state),
-            Verb::NoEffect => self.no_effect(read()?),
-            Verb::Undo => self.undo(read()?)?,
-            Verb::SettleDone(state) => {
+        let (progress, next) = match command {
+            Command::Happened(state) => self.happened(read()?, state),
+            Command::NoEffect => self.no_effect(read()?),
+            Command::Undo => self.undo(read()?)?,
+            Command::SettleDone(state) => {
                 let mut progress = read_or_new(&record);
                 (progress.undoing, progress.state) = (None, state);
                 (progress, Next::End(Status::Done))
             }
-            Verb::SettleUndone(reason) => {
+            Command::SettleUndone(reason) => {
                 let (mut progress, step) = (read_or_new(&record), record.step.clone());
                 progress.undoing = Some(Cause { step, reason });
                 (progress, Next::End(Status::Undone))
@@ -87,7 +92,7 @@ impl Policy {
             step_back(&mut progress)
         } else if progress.step() <= self.undoable {
             let reason = "an operator confirmed that the step has no effect";
-            turn(&mut progress, reason.to_owned())
+            start_undo(&mut progress, reason.to_owned())
         } else {
             Next::Continue
         };
@@ -102,7 +107,7 @@ impl Policy {
         }
         if progress.undoing.is_none() {
             progress.unsure = true;
-            turn(&mut progress, "an operator undid the saga".to_owned());
+            start_undo(&mut progress, "an operator undid the saga".to_owned());
         }
         Ok((progress, Next::Continue))
     }

@@ -8,7 +8,7 @@ use crate::connection::Connection;
 use super::recent::Recent;
 
 /// The layer looks a claim up within seconds of its commit, long before the entry is evicted.
-static DOUBTS: Recent<()> = Recent::new();
+static UNCONFIRMED: Recent<()> = Recent::new();
 
 /// Commits a claim, and remembers the claim if the commit fails or is dropped.
 pub(super) async fn commit(connection: &mut Connection<'_>, claim: &Claim) -> Result<(), Error> {
@@ -19,7 +19,7 @@ pub(super) async fn commit(connection: &mut Connection<'_>, claim: &Claim) -> Re
 }
 
 pub(super) fn contains(claim: &Claim) -> bool {
-    DOUBTS.get(claim).is_some()
+    UNCONFIRMED.get(claim).is_some()
 }
 
 struct Unconfirmed<'a>(Option<&'a Claim>);
@@ -27,7 +27,7 @@ struct Unconfirmed<'a>(Option<&'a Claim>);
 impl Drop for Unconfirmed<'_> {
     fn drop(&mut self) {
         if let Some(claim) = self.0 {
-            DOUBTS.insert(claim, ());
+            UNCONFIRMED.insert(claim, ());
         }
     }
 }

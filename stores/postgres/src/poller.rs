@@ -10,81 +10,85 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::settings::{self, PLANS};
+use crate::settings::{self, INDEX_SCANS_ONLY};
 
 /// True if a poll cannot be trusted, so that the usual transaction must run:
 ///
 /// - The connection came from the pool with an open transaction. Our `BEGIN` then reports that.
 /// - The server is read-only. Its rows may be old, and a write makes us close the connection.
 /// - The session is serializable. A read could then make a user's transaction fail.
-const UNUSUAL: &str = "now() <> statement_timestamp() \
+const NEEDS_TRANSACTION: &str = "now() <> statement_timestamp() \
     OR current_setting('transaction_read_only') = 'on' \
     OR current_setting('transaction_isolation') = 'serializable'";
 
 /// Collects conditions to add to the next poll on this database. That poll uses another caller's
 /// connection, so subscribing needs `shared_connections`.
 #[derive(Default)]
-pub(crate) struct Lookout {
-    riders: Mutex<Vec<Rider>>,
+pub(crate) struct Poller {
+    subscribers: Mutex<Vec<Subscriber>>,
 }
 
-struct Rider {
+struct Subscriber {
     condition: Arc<str>,
     found: oneshot::Sender<bool>,
 }
 
 /// One poll, for the condition of its caller and for those of the subscribers.
-pub(crate) struct Look {
+pub(crate) struct IdlePoll {
     pub(crate) sql: String,
-    riders: Vec<Rider>,
+    subscribers: Vec<Subscriber>,
 }
 
-impl Lookout {
+impl Poller {
     /// Adds `condition` to the next poll of any caller, and waits for it. Returns true if
     /// `condition` may hold, or if that poll fails.
-    pub(crate) async fn ride(&self, condition: Arc<str>) -> bool {
+    pub(crate) async fn join_next_poll(&self, condition: Arc<str>) -> bool {
         let (found, result) = oneshot::channel();
         {
-            let mut riders = self.riders();
-            riders.retain(Rider::waits);
-            riders.push(Rider { condition, found });
+            let mut subscribers = self.subscribers();
+            subscribers.retain(Subscriber::is_waiting);
+            subscribers.push(Subscriber { condition, found });
         }
         result.await.unwrap_or(true)
     }
 
     /// Begins a poll. It removes the subscribers, so a lock on their tables delays only one poll.
-    pub(crate) fn begin(&self, condition: &str, limit: Duration) -> Look {
-        let mut riders = std::mem::take(&mut *self.riders());
-        riders.retain(Rider::waits);
+    pub(crate) fn begin(&self, condition: &str, limit: Duration) -> IdlePoll {
+        let mut subscribers = std::mem::take(&mut *self.subscribers());
+        subscribers.retain(Subscriber::is_waiting);
         let mut digits = format!("({condition})::int");
-        for rider in &riders {
+        for subscriber in &subscribers {
             // Writing to a string does not fail.
-            write!(digits, " || ({})::int::text", rider.condition).ok();
+            write!(digits, " || ({})::int::text", subscriber.condition).ok();
         }
-        let settings = settings::statement(limit, &[PLANS]);
-        let sql = format!("{settings}; SELECT CASE WHEN {UNUSUAL} THEN '' ELSE '' || {digits} END");
-        Look { sql, riders }
+        let settings = settings::statement(limit, &[INDEX_SCANS_ONLY]);
+        let sql = format!(
+            "{settings}; SELECT CASE WHEN {NEEDS_TRANSACTION} THEN '' ELSE '' || {digits} END"
+        );
+        IdlePoll { sql, subscribers }
     }
 
-    fn riders(&self) -> MutexGuard<'_, Vec<Rider>> {
-        self.riders.lock().unwrap_or_else(PoisonError::into_inner)
+    fn subscribers(&self) -> MutexGuard<'_, Vec<Subscriber>> {
+        self.subscribers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Rider {
-    fn waits(&self) -> bool {
+impl Subscriber {
+    fn is_waiting(&self) -> bool {
         !self.found.is_closed()
     }
 }
 
-impl Look {
+impl IdlePoll {
     /// Sends each subscriber its digit of the result. Returns true if the caller's own condition
     /// may hold, which only the digit 0 rules out.
     pub(crate) fn end(self, digits: &str) -> bool {
         let mut digits = digits.chars();
         let may_hold = digits.next() != Some('0');
-        for rider in self.riders {
-            rider.found.send(digits.next() != Some('0')).ok();
+        for subscriber in self.subscribers {
+            subscriber.found.send(digits.next() != Some('0')).ok();
         }
         may_hold
     }

@@ -38,7 +38,7 @@ async fn add_due_saga(log: &PostgresLog, id: &str) {
 }
 
 #[tokio::test]
-async fn look_finds_work_at_each_level_and_leaves_no_setting() {
+async fn poll_finds_work_at_each_isolation_and_leaves_no_setting() {
     const CHANGED: &str = "pg_settings WHERE setting <> reset_val AND name NOT LIKE '%isolation'";
     let Some((postgres, _)) = server(&[]).await else {
         return;
@@ -61,7 +61,7 @@ async fn look_finds_work_at_each_level_and_leaves_no_setting() {
 }
 
 #[tokio::test]
-async fn look_works_behind_a_pooler() {
+async fn poll_works_behind_a_pooler() {
     let Some((postgres, _)) = server(&[]).await else {
         return;
     };
@@ -75,7 +75,7 @@ async fn look_works_behind_a_pooler() {
 }
 
 #[tokio::test]
-async fn server_ends_a_look_that_waits_for_a_lock() {
+async fn server_ends_a_poll_that_waits_for_a_lock() {
     const WAITING: &str = "pg_stat_activity WHERE wait_event_type = 'Lock'";
     let Some((postgres, _)) = server(&[]).await else {
         return;
@@ -98,7 +98,7 @@ async fn server_ends_a_look_that_waits_for_a_lock() {
 
 /// The session stands for a former primary, whose rows never change.
 #[tokio::test]
-async fn look_does_not_trust_a_read_only_session() {
+async fn poll_does_not_trust_a_read_only_session() {
     let Some((postgres, _)) = server(&[]).await else {
         return;
     };
@@ -112,7 +112,7 @@ async fn look_does_not_trust_a_read_only_session() {
 }
 
 #[tokio::test]
-async fn look_in_half_of_a_users_transaction_rolls_it_back() {
+async fn poll_rolls_back_a_users_unfinished_transaction() {
     let Some((postgres, _)) = server(&[]).await else {
         return;
     };
@@ -133,7 +133,7 @@ async fn look_in_half_of_a_users_transaction_rolls_it_back() {
 }
 
 #[tokio::test]
-async fn looks_of_a_runner_find_the_messages_of_a_resting_relay() {
+async fn polls_of_a_runner_find_the_messages_of_an_idle_relay() {
     let Some((postgres, database)) = server(&[]).await else {
         return;
     };
@@ -180,17 +180,17 @@ async fn dropped_operations_cause_no_warning_of_sqlx() {
     let events = Events::capture();
     // The operations are dropped in each of their round trips.
     for halves in 1..16 {
-        let patience = round_trip * halves / 2;
-        timeout(patience, claim(&log)).await.ok();
+        let time_limit = round_trip * halves / 2;
+        timeout(time_limit, claim(&log)).await.ok();
         claim(&log).await.unwrap();
-        timeout(patience, log.get("checkout", "1")).await.ok();
+        timeout(time_limit, log.get("checkout", "1")).await.ok();
         claim(&log).await.unwrap();
     }
     assert_eq!(events.warnings("transaction"), 0, "{:?}", events.fields());
 }
 
 #[tokio::test]
-async fn failed_look_causes_no_warning_of_sqlx() {
+async fn failed_poll_causes_no_warning_of_sqlx() {
     let Some((postgres, _)) = server(&[]).await else {
         return;
     };

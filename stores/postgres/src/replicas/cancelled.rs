@@ -15,7 +15,7 @@ use crate::driver::{BEGIN, Request, Source};
 use crate::server::within;
 
 /// How long a statement keeps its pool slot if closing the connection would not end it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SLOT_HOLD_TIME: Duration = Duration::from_secs(30);
 /// The timeout of one query for stalled commits, and the pause before the next.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -32,16 +32,19 @@ SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'Sy
     AND query_start < clock_timestamp() - interval '100 ms' LIMIT 1";
 
 /// Handles the cancelled statements of one pool.
-pub(super) struct Orphans {
+pub(super) struct CancelledStatements {
     source: Arc<dyn Source>,
     /// Allows one query for stalled commits at a time, so a busy server gets one extra connection.
-    looking: Mutex<()>,
+    stall_query_lock: Mutex<()>,
 }
 
-impl Orphans {
+impl CancelledStatements {
     pub(super) fn new(source: Arc<dyn Source>) -> Self {
-        let looking = Mutex::new(());
-        Self { source, looking }
+        let stall_query_lock = Mutex::new(());
+        Self {
+            source,
+            stall_query_lock,
+        }
     }
 
     /// Returns when the connection should be closed. `is_watched` is true if its session would
@@ -50,7 +53,7 @@ impl Orphans {
         // A pool of the user's own may keep the socket open until the statement has ended.
         let is_known_pool = self.source.open().is_some();
         if !(is_watched && is_known_pool) {
-            sleep(PATIENCE).await;
+            sleep(SLOT_HOLD_TIME).await;
         }
         while within(PAUSE, self.is_stalled()).await.unwrap_or(false) {
             sleep(PAUSE).await;
@@ -58,7 +61,7 @@ impl Orphans {
     }
 
     async fn is_stalled(&self) -> Result<bool, Error> {
-        let _turn = self.looking.lock().await;
+        let _turn = self.stall_query_lock.lock().await;
         // The pool may be full of such statements.
         let open = self.source.open().unwrap_or_else(|| self.source.lend());
         let request = Request {

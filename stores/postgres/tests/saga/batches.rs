@@ -45,7 +45,7 @@ fn commits(table: &str, rows: &str) -> String {
 }
 
 #[tokio::test]
-async fn sagas_of_a_group_share_commits_and_keep_their_values() {
+async fn sagas_of_a_batch_share_commits_and_keep_their_values() {
     let Some((postgres, database)) = server(&[]).await else {
         return;
     };
@@ -151,7 +151,7 @@ async fn locked_row_and_dropped_leader_stop_no_other_write() {
 
 /// `Error::Stalled` means that nothing was written.
 #[tokio::test]
-async fn member_whose_group_waits_for_a_standby_times_out() {
+async fn write_whose_batch_waits_for_a_standby_times_out() {
     const WAITING: &str = "pg_stat_activity WHERE wait_event = 'SyncRep'";
     let settings = [
         "synchronous_standby_names=absent",
@@ -189,7 +189,7 @@ async fn member_whose_group_waits_for_a_standby_times_out() {
 }
 
 #[tokio::test]
-async fn keys_of_a_group_share_a_commit_and_keep_their_fence() {
+async fn keys_of_a_batch_share_a_commit_and_stay_fenced() {
     let Some((postgres, database)) = server(&[]).await else {
         return;
     };
