@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn setting_out_of_range_is_rejected() {
-        for (wrong, field) in [
+        for (invalid, field) in [
             (with_ttl(Duration::ZERO), "ttl"),
             (with_ttl(Duration::from_nanos(999_999_999)), "ttl"),
             (with_ttl(Duration::MAX), "ttl"),
@@ -138,10 +138,10 @@ mod tests {
             (EtcdConfig::default().address("a b"), "address"),
             (EtcdConfig::default().address("a\nb"), "address"),
         ] {
-            assert_eq!(wrong.validate().unwrap_err().field(), field);
+            assert_eq!(invalid.validate().unwrap_err().field(), field);
         }
-        for right in [with_ttl(1000 * MS), with_ttl(86_400_000 * MS)] {
-            assert!(right.validate().is_ok());
+        for valid in [with_ttl(1000 * MS), with_ttl(86_400_000 * MS)] {
+            assert!(valid.validate().is_ok());
         }
     }
 

@@ -10,7 +10,7 @@ use mainstay::{ConfigError, Name, Rng};
 
 use crate::config::seconds;
 use crate::lock::{Lock, State};
-use crate::record::{Record, raised};
+use crate::record::{Record, offset_above};
 use crate::{Error, EtcdConfig, Fence, Observer};
 
 /// The lease of one resource, granted by etcd.
@@ -27,7 +27,7 @@ pub struct EtcdLease {
     held: Option<Grant>,
     /// The highest token that this node has seen. etcd loses later ones if it is restored from a
     /// backup.
-    high: Option<FencingToken>,
+    highest_token: Option<FencingToken>,
 }
 
 impl EtcdLease {
@@ -53,7 +53,7 @@ impl EtcdLease {
             record,
             lease: None,
             held: None,
-            high: None,
+            highest_token: None,
         })
     }
 
@@ -84,8 +84,8 @@ impl EtcdLease {
         if found.holder.is_some() {
             return Err(self.taken(&found));
         }
-        let floor = floor.max(self.high);
-        let offset = raised(found.offset.value, found.revision, floor);
+        let floor = floor.max(self.highest_token);
+        let offset = offset_above(found.offset.value, found.revision, floor);
         self.record.offset = offset.ok_or(AcquireError::Exhausted)?;
         // With an id that the client chose, each request is safe to retry, and the lease can always
         // be revoked.
@@ -115,7 +115,7 @@ impl EtcdLease {
             .holder
             .as_ref()
             .and_then(|holder| holder.term.as_ref());
-        self.high = self.high.max(term.map(|(token, _)| *token));
+        self.highest_token = self.highest_token.max(term.map(|(token, _)| *token));
         AcquireError::Taken {
             leader: term.map(|(_, record)| record.node),
             retry: self.timing.ttl().checked_div(2).unwrap_or_default(),
@@ -124,7 +124,7 @@ impl EtcdLease {
 
     fn failed(&self, error: Error) -> AcquireError {
         AcquireError::Unavailable {
-            retry: self.lock.requests.patience(),
+            retry: self.lock.requests.hedge_delay(),
             source: Some(Arc::new(error)),
         }
     }
@@ -145,7 +145,7 @@ impl LeaseStore for EtcdLease {
         let requested = self.clock.now();
         let token = self.take(floor).await?;
         let grant = Grant::new(token, requested, &self.timing);
-        self.high = self.high.max(Some(token));
+        self.highest_token = self.highest_token.max(Some(token));
         self.held = Some(grant);
         Ok(grant)
     }

@@ -33,12 +33,12 @@
     )
 )]
 
+mod auth;
 mod config;
 mod error;
 mod fence;
 mod lease;
 mod lock;
-mod login;
 mod observer;
 mod record;
 mod requests;

@@ -76,7 +76,7 @@ impl Lock {
             let read = read.clone();
             async move { client.txn(read).await }
         };
-        self.state(&self.requests.repeat("read", send).await?)
+        self.state(&self.requests.hedged("read", send).await?)
     }
 
     /// Creates an etcd lease with this id. A duplicate request finds the lease of the first one.
@@ -88,7 +88,7 @@ impl Lock {
                 _ => Ok(()),
             }
         };
-        self.requests.repeat("grant", send).await
+        self.requests.hedged("grant", send).await
     }
 
     /// Takes the lock if it is free and if `seen` is still the offset. Returns the resulting state.
@@ -115,7 +115,7 @@ impl Lock {
             let take = take.clone();
             async move { client.txn(take).await }
         };
-        self.state(&self.requests.repeat("take", send).await?)
+        self.state(&self.requests.hedged("take", send).await?)
     }
 
     /// Renews the lease, and returns true if the lock still belongs to this term.
@@ -133,7 +133,7 @@ impl Lock {
                 kept.map(|_| true)
             }
         };
-        self.requests.repeat("renew", send).await
+        self.requests.hedged("renew", send).await
     }
 
     /// Ends the lease. This deletes the lock's key if it belongs to the lease.
@@ -144,7 +144,7 @@ impl Lock {
                 _ => Ok(()),
             }
         };
-        self.requests.repeat("revoke", send).await
+        self.requests.hedged("revoke", send).await
     }
 
     /// Returns all changes of the lock's key after `revision`.
@@ -155,7 +155,7 @@ impl Lock {
             let options = WatchOptions::new().with_start_revision(next);
             async move { client.watch(&*key, Some(options)).await }
         };
-        self.requests.repeat("watch", send).await
+        self.requests.hedged("watch", send).await
     }
 
     /// Applies `txn` if the holder of `token` still has the lock. `Err` contains the offset that

@@ -51,7 +51,7 @@ pub struct Observer {
     recheck: Duration,
     leader: Option<Leader>,
     /// False before the first response.
-    has_looked: bool,
+    has_response: bool,
     /// True from a failed request to the next response.
     is_failing: bool,
     events: Option<WatchStream>,
@@ -77,7 +77,7 @@ impl Observer {
             lock,
             recheck: timing.ttl(),
             leader: None,
-            has_looked: false,
+            has_response: false,
             is_failing: false,
             events: None,
         }
@@ -101,8 +101,8 @@ impl Observer {
                 }
             };
             self.is_failing = false;
-            if !self.has_looked || leader != self.leader {
-                self.has_looked = true;
+            if !self.has_response || leader != self.leader {
+                self.has_response = true;
                 self.leader = leader;
                 return self.leader.as_ref();
             }
@@ -123,7 +123,7 @@ impl Observer {
             let Some(events) = &mut self.events else {
                 let found = self.start().await;
                 if found.is_err() {
-                    sleep(self.lock.requests.patience()).await;
+                    sleep(self.lock.requests.hedge_delay()).await;
                 }
                 return found;
             };

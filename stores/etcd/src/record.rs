@@ -62,7 +62,7 @@ pub(crate) fn token(create_revision: i64, offset: u64) -> Option<FencingToken> {
 
 /// Returns the smallest offset, from `offset`, that puts the tokens of all revisions after
 /// `revision` above `floor`. Returns `None` if it is too large.
-pub(crate) fn raised(offset: u64, revision: i64, floor: Option<FencingToken>) -> Option<u64> {
+pub(crate) fn offset_above(offset: u64, revision: i64, floor: Option<FencingToken>) -> Option<u64> {
     let floor = floor.map_or(0, FencingToken::number);
     let missing = floor.saturating_sub(revision.unsigned_abs());
     Some(offset.max(missing)).filter(|offset| *offset <= LARGEST_OFFSET)
@@ -117,20 +117,20 @@ mod tests {
     fn later_token_is_above_the_floor() {
         let floor = |number| FencingToken::from_number(number);
         for (offset, revision) in [(0, 1), (0, 999), (5, 1000), (0, 1001), (2000, 1)] {
-            let new = raised(offset, revision, floor(1000)).unwrap();
+            let new = offset_above(offset, revision, floor(1000)).unwrap();
             assert!(new >= offset);
             assert!(
                 token(revision + 1, new) > floor(1000),
                 "{offset} {revision}"
             );
-            assert_eq!(raised(offset, revision, None), Some(offset));
+            assert_eq!(offset_above(offset, revision, None), Some(offset));
         }
         assert_eq!(
-            raised(0, 1, floor(LARGEST_OFFSET + 1)),
+            offset_above(0, 1, floor(LARGEST_OFFSET + 1)),
             Some(LARGEST_OFFSET)
         );
-        assert_eq!(raised(0, 1, floor(LARGEST_OFFSET + 2)), None);
-        assert_eq!(raised(0, 1, floor(u64::MAX)), None);
+        assert_eq!(offset_above(0, 1, floor(LARGEST_OFFSET + 2)), None);
+        assert_eq!(offset_above(0, 1, floor(u64::MAX)), None);
         assert!(token(i64::MAX, LARGEST_OFFSET).is_some());
     }
 }

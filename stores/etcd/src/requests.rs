@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::Error;
-use crate::login::{Login, is_timeout};
+use crate::auth::{Authenticator, is_timeout};
 
 const METRIC: &str = "mainstay_etcd_requests_total";
 
@@ -21,11 +21,11 @@ const METRIC: &str = "mainstay_etcd_requests_total";
 #[derive(Clone)]
 pub(crate) struct Requests {
     client: Client,
-    login: Login,
+    auth: Authenticator,
     name: Name,
     ttl: Duration,
     /// The adaptive delay before a hedged request. It replaces a shorter
-    /// [`patience`](Self::patience), so that a slow or failing etcd gets fewer duplicates.
+    /// [`hedge_delay`](Self::hedge_delay), so that a slow or failing etcd gets fewer duplicates.
     backoff: Arc<Mutex<Duration>>,
     /// The longest backoff after a failed request.
     backoff_max: Duration,
@@ -35,10 +35,10 @@ impl Requests {
     pub(crate) fn new(name: Name, client: Client, ttl: Duration) -> Self {
         let text = "Requests to etcd by their outcome. Repetitions are not counted.";
         describe_counter!(METRIC, Unit::Count, text);
-        let login = Login::default();
+        let auth = Authenticator::default();
         Self {
             client,
-            login,
+            auth,
             name,
             ttl,
             backoff: Arc::default(),
@@ -58,13 +58,13 @@ impl Requests {
     }
 
     /// Returns how long to wait for a healthy etcd before a request is sent again.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn hedge_delay(&self) -> Duration {
         self.ttl.checked_div(20).unwrap_or_default()
     }
 
     /// Sends a request that is safe to apply twice, with hedging. If no response arrives soon,
     /// sends it again, possibly to another member of the cluster, and takes the first success.
-    pub(crate) async fn repeat<T, F>(
+    pub(crate) async fn hedged<T, F>(
         &self,
         kind: &'static str,
         request: impl Fn(Client) -> F,
@@ -74,7 +74,7 @@ impl Requests {
         F: Future<Output = Result<T, etcd_client::Error>> + Send + 'static,
     {
         let limit = self.limit();
-        let patience = self.patience().max(*self.backoff());
+        let hedge_delay = self.hedge_delay().max(*self.backoff());
         let mut failure = None;
         let mut running = JoinSet::new();
         let responded = timeout(limit, async {
@@ -82,7 +82,7 @@ impl Requests {
                 let (attempt, sent_at) = (self.send(&request), Instant::now());
                 running.spawn(async move { Ok((attempt.await?, sent_at.elapsed())) });
                 let response = first_response(&mut running, &mut failure);
-                if let Ok(response) = timeout(patience, response).await {
+                if let Ok(response) = timeout(hedge_delay, response).await {
                     return response;
                 }
             }
@@ -100,10 +100,10 @@ impl Requests {
         } else {
             limit
         };
-        let longer = patience.mul_f32(1.5).min(longest);
-        *self.backoff() = longer.max(patience).min(self.backoff_max);
+        let longer = hedge_delay.mul_f32(1.5).min(longest);
+        *self.backoff() = longer.max(hedge_delay).min(self.backoff_max);
         if is_silent || failure.as_ref().is_some_and(is_timeout) {
-            self.login.after_silence(&self.client);
+            self.auth.after_timeout(&self.client);
         }
         Err(failure.map_or(Error::TimedOut(limit), Error::Etcd))
     }
@@ -124,7 +124,7 @@ impl Requests {
             .ok()
             .is_none_or(|result| result.as_ref().is_err_and(is_timeout))
         {
-            self.login.after_silence(&self.client);
+            self.auth.after_timeout(&self.client);
         }
         let result = responded.map_or(Err(Error::TimedOut(self.ttl)), |result| Ok(result?));
         self.count(kind, result.is_ok());
@@ -142,7 +142,7 @@ impl Requests {
     {
         let client = || self.client.clone();
         let (first, again) = (request(client()), request(client()));
-        Box::pin(self.login.clone().around(client(), first, again))
+        Box::pin(self.auth.clone().send_authenticated(client(), first, again))
     }
 
     fn backoff(&self) -> MutexGuard<'_, Duration> {
@@ -208,7 +208,7 @@ mod tests {
                     Ok(())
                 }
             };
-            requests.repeat("read", request).await.ok();
+            requests.hedged("read", request).await.ok();
             attempts.push(*sent.lock().unwrap());
         }
         attempts

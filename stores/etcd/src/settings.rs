@@ -21,25 +21,25 @@ use crate::requests::Requests;
 /// The time between two reads. It bounds the delay of a change that the watch has missed.
 const PERIOD: Duration = Duration::from_secs(1);
 /// A request is sent again after this time, so that two attempts fit into one second.
-const PATIENCE: Duration = Duration::from_millis(400);
+const HEDGE_DELAY: Duration = Duration::from_millis(400);
 /// The longest time between two attempts in an outage. The first success comes within one period.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
 /// The longest pause between two attempts to create the client.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The ttl from which [`Requests`] derives the delay [`PATIENCE`]. A read may then take 2 s.
-const TTL: Duration = PATIENCE.saturating_mul(20);
+/// The ttl from which [`Requests`] derives the delay [`HEDGE_DELAY`]. A read may then take 2 s.
+const TTL: Duration = HEDGE_DELAY.saturating_mul(20);
 /// The limit of a TCP connect. The kernel would send a lost SYN again only after 1 s, then 2 s.
-const CONNECT: Duration = Duration::from_millis(750);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(750);
 /// The idle time before a keep-alive ping, and its timeout. Then the connection is replaced.
-const SILENCE: Duration = Duration::from_secs(1);
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The timeout of the first authentication. Later ones have the same.
-const LOGIN: Duration = Duration::from_secs(5);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The start waits this long for etcd.
-const START: Duration = Duration::from_secs(2);
+const START_WAIT: Duration = Duration::from_secs(2);
 /// A shorter outage is not reported. An election of etcd takes up to 2 s, and may run twice.
 const GRACE: Duration = Duration::from_secs(5);
 /// The pause after etcd has rejected the user. Each check of a password costs etcd about 0.1 s.
-const REJECTED: Duration = Duration::from_secs(10);
+const PAUSE_AFTER_REJECTION: Duration = Duration::from_secs(10);
 
 /// Applies a key in etcd to a registry whenever it changes; needs the feature `settings`.
 ///
@@ -77,8 +77,8 @@ impl SettingsWatch {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
         let options = options
             .unwrap_or_default()
-            .with_connect_timeout(CONNECT)
-            .with_keep_alive(SILENCE, SILENCE)
+            .with_connect_timeout(CONNECT_TIMEOUT)
+            .with_keep_alive(KEEP_ALIVE, KEEP_ALIVE)
             .with_require_leader(true);
         let (started, start) = oneshot::channel();
         let source = Source {
@@ -86,7 +86,7 @@ impl SettingsWatch {
             name: format!("etcd:{key}"),
             key,
             started: Some(started),
-            report_at: Instant::now().checked_add(START),
+            report_at: Instant::now().checked_add(START_WAIT),
         };
         let mut task = JoinSet::new();
         task.spawn(source.run(endpoints, options));
@@ -121,7 +121,7 @@ impl Source {
                 let key = self.key.to_string();
                 async move { client.get(key, None).await }
             };
-            match requests.repeat("read", get).await {
+            match requests.hedged("read", get).await {
                 Ok(found) => {
                     let value = found.kvs().first().map(KeyValue::value);
                     self.report(value.ok_or("the key does not exist"));
@@ -138,10 +138,10 @@ impl Source {
     /// Returns `None` if the endpoints are invalid. Only a client with a password needs etcd here.
     async fn connect(&mut self, endpoints: &[String], options: &ConnectOptions) -> Option<Client> {
         use etcd_client::Error::{InvalidArgs, InvalidUri};
-        let mut pause = PATIENCE;
+        let mut pause = HEDGE_DELAY;
         loop {
             let connect = Box::pin(Client::connect(endpoints, Some(options.clone())));
-            let error = match timeout(LOGIN, connect).await {
+            let error = match timeout(AUTH_TIMEOUT, connect).await {
                 Ok(Ok(client)) => return Some(client),
                 Ok(Err(error @ (InvalidArgs(_) | InvalidUri(_)))) => {
                     let (value, allowed) = (format!("wrong ({error})"), "addresses of etcd");
@@ -150,7 +150,7 @@ impl Source {
                     return None;
                 }
                 Ok(Err(error)) => Error::Etcd(error),
-                Err(_) => Error::TimedOut(LOGIN),
+                Err(_) => Error::TimedOut(AUTH_TIMEOUT),
             };
             self.fail(&error, pause).await;
             pause = pause.saturating_mul(2).min(PAUSE_MAX);
@@ -165,7 +165,12 @@ impl Source {
         if self.report_at.take_if(is_due).is_some() {
             self.report(Err(&error.detail()));
         }
-        sleep(if is_rejected { REJECTED } else { pause }).await;
+        sleep(if is_rejected {
+            PAUSE_AFTER_REJECTION
+        } else {
+            pause
+        })
+        .await;
     }
 
     fn report(&mut self, value: Result<&[u8], &str>) {
@@ -198,6 +203,6 @@ async fn watch(requests: Requests, signals: Arc<Signals>) {
                 signals.changed.notify_one();
             }
         }
-        sleep(PATIENCE).await;
+        sleep(HEDGE_DELAY).await;
     }
 }

@@ -99,7 +99,7 @@ async fn every_node_runs_its_job_in_turn() {
 }
 
 #[test]
-fn page_has_the_tested_code() {
+fn readme_has_the_tested_code() {
     assert!(include_str!("../README.md").contains(include_str!("election/first_page.rs")));
 }
 

@@ -189,7 +189,7 @@ async fn every_request_survives_a_change_of_the_users() {
 
 /// The election logs this chain.
 #[tokio::test]
-async fn full_server_is_named_in_the_causes() {
+async fn error_chain_shows_that_the_server_is_full() {
     let Some(members) = cluster_with(1, &["--quota-backend-bytes=500000"]).await else {
         return;
     };

@@ -223,7 +223,7 @@ async fn changes_apply_while_each_reply_is_late() {
 }
 
 #[tokio::test]
-async fn wrong_value_is_reported_once_and_changes_nothing() {
+async fn invalid_value_is_reported_once_and_changes_nothing() {
     let Some(etcd) = start().await else { return };
     let (recorder, events) = (DebuggingRecorder::new(), Events::capture());
     let _recorder = metrics::set_default_local_recorder(&recorder);
@@ -294,7 +294,7 @@ async fn rejected_value_applies_when_its_stack_is_built() {
 }
 
 #[tokio::test]
-async fn value_that_a_later_stack_rejects_blames_its_key() {
+async fn error_names_the_key_if_a_later_stack_rejects_its_value() {
     let Some(etcd) = start().await else { return };
     let (registry, events) = (Registry::new(), Events::capture());
     put(&etcd, "mail.timeout = '5s'").await;
@@ -370,7 +370,7 @@ async fn value_with_a_lower_revision_applies() {
 }
 
 #[tokio::test]
-async fn stale_member_without_a_leader_turns_nothing_back() {
+async fn lagging_member_without_a_leader_restores_no_old_value() {
     let Some(members) = cluster(3).await else {
         return;
     };
@@ -462,7 +462,7 @@ async fn dropped_watch_leaves_its_settings_and_no_task() {
 }
 
 #[tokio::test]
-async fn wrong_key_or_endpoint_is_an_error() {
+async fn invalid_key_or_endpoint_is_an_error() {
     for (key, endpoints, field) in [
         ("", &["not an address"][..], "key"),
         (KEY, &[], "endpoints"),

@@ -167,7 +167,7 @@ async fn recovers(fault: Fault) {
 }
 
 #[tokio::test]
-async fn lease_and_settings_work_again() {
+async fn lease_and_settings_recover_from_each_fault() {
     let faults = [
         Fault::Hang,
         Fault::BlackHole,
@@ -185,7 +185,7 @@ async fn lease_and_settings_log_in_after_a_restore() {
 
 /// As a balancer does when etcd has crashed.
 #[tokio::test]
-async fn server_that_closes_each_connection_gets_few() {
+async fn server_that_closes_each_connection_gets_few_attempts() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let client = connect([address]).await;

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn default_poll_interval_follows_the_ttl() {
+    fn default_poll_interval_is_derived_from_the_ttl() {
         for (ttl, interval) in [
             (SECOND, 250 * MS),
             (4 * SECOND, SECOND),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_those_of_the_page() {
+    fn lease_durations_match_the_readme() {
         for (ttl, seconds) in [(1, 3), (2, 4), (4, 7), (10, 14), (30, 38)] {
             let settings = resolve(with_ttl(ttl * SECOND)).unwrap();
             assert_eq!(settings.lease_duration(), seconds * SECOND);

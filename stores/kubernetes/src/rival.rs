@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_is_alive_only_after_a_watched_write() {
+    fn holder_is_alive_only_after_an_observed_write() {
         let mut process = Process::new();
         let mut held = lease("a", "go");
         for (second, transitions, is_alive) in [
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_without_a_duration_gets_our_own() {
+    fn missing_lease_duration_defaults_to_our_own() {
         for (seconds, wait) in [
             (None, 14),
             (Some(-1), 14),

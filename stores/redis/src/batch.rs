@@ -21,15 +21,15 @@ use crate::{Connection, Error};
 
 /// How long replicas may take to confirm a batch, in milliseconds. Less than the default response
 /// timeout of the client.
-const CONFIRMATION: u64 = 300;
+const CONFIRM_TIMEOUT_MILLIS: u64 = 300;
 /// The most writes in one batch.
 const BATCH: usize = 512;
 /// The most writes that wait in one lane.
-const WAITING: usize = 4096;
+const QUEUED_MAX: usize = 4096;
 /// The most batches in flight, if a cluster has more lanes.
-const IN_FLIGHT: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 /// The shortest wait for a batch, even if its callers have left. So batches do not pile up.
-const PATIENCE: Duration = Duration::from_secs(1);
+const BATCH_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The writes of one store that replicas must confirm. It has no connection, so that the store is
 /// `Send` whenever its connection is.
@@ -58,7 +58,7 @@ impl Batches {
             slots,
             replicas,
             lanes: Mutex::default(),
-            in_flight: Semaphore::new(IN_FLIGHT),
+            in_flight: Semaphore::new(IN_FLIGHT_MAX),
         }
     }
 
@@ -93,10 +93,10 @@ impl Batches {
             let mut lanes = self.lanes();
             let is_new = !lanes.contains_key(&lane);
             let writes = lanes.entry(lane).or_default();
-            if writes.len() >= WAITING {
+            if writes.len() >= QUEUED_MAX {
                 writes.retain(|write| !write.reply.is_closed());
             }
-            if writes.len() >= WAITING {
+            if writes.len() >= QUEUED_MAX {
                 return Err(Error::Overloaded);
             }
             writes.push_back(Write { command, reply });
@@ -128,10 +128,13 @@ impl Batches {
             pipeline.add_command(command);
             callers.push(reply);
         }
-        pipeline.cmd("WAIT").arg(self.replicas).arg(CONFIRMATION);
+        pipeline
+            .cmd("WAIT")
+            .arg(self.replicas)
+            .arg(CONFIRM_TIMEOUT_MILLIS);
         let mut response = std::pin::pin!(self.exchange(connection, lane, pipeline));
         let response = loop {
-            match timeout(PATIENCE, &mut response).await {
+            match timeout(BATCH_WAIT_MIN, &mut response).await {
                 Ok(response) => break response,
                 Err(_) if callers.iter().all(Reply::is_closed) => return,
                 Err(_) => {}

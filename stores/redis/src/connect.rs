@@ -24,7 +24,7 @@ const SECOND_ATTEMPT: Duration = Duration::from_secs(10);
 /// # Errors
 /// If the address is malformed, or if the server cannot be reached.
 pub async fn connect(server: impl IntoConnectionInfo) -> RedisResult<ConnectionManager> {
-    let client = tuned(server.into_connection_info()?)?;
+    let client = with_tcp_settings(server.into_connection_info()?)?;
     let config = ConnectionManagerConfig::new().set_max_delay(PAUSE);
     // This manager gives up, so a wrong address or password is an error.
     client
@@ -42,8 +42,8 @@ pub async fn connect(server: impl IntoConnectionInfo) -> RedisResult<ConnectionM
 
 /// Replaces the TCP settings, because the defaults of the client delay small requests, and may wait
 /// for a quarter of an hour for a server that has vanished from the network.
-pub(crate) fn tuned(server: ConnectionInfo) -> RedisResult<Client> {
-    let tcp = limited(TcpSettings::default().set_nodelay(true));
+pub(crate) fn with_tcp_settings(server: ConnectionInfo) -> RedisResult<Client> {
+    let tcp = with_user_timeout(TcpSettings::default().set_nodelay(true));
     Client::open(server.set_tcp_settings(tcp))
 }
 
@@ -61,11 +61,11 @@ pub(crate) fn is_demoted(error: &RedisError) -> bool {
 }
 
 #[cfg(any(target_os = "android", target_os = "linux"))]
-fn limited(settings: TcpSettings) -> TcpSettings {
+fn with_user_timeout(settings: TcpSettings) -> TcpSettings {
     settings.set_user_timeout(Duration::from_secs(3))
 }
 
 #[cfg(not(any(target_os = "android", target_os = "linux")))]
-fn limited(settings: TcpSettings) -> TcpSettings {
+fn with_user_timeout(settings: TcpSettings) -> TcpSettings {
     settings
 }

@@ -16,16 +16,16 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connect::{is_demoted, timed_out, tuned};
+use crate::connect::{is_demoted, timed_out, with_tcp_settings};
 use crate::sentinel::Sentinels;
 
 /// The shortest and the longest pause between two attempts to connect.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The limit of one attempt to find the server and to connect.
-const ATTEMPT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The server is looked up again if it has not responded to any request for this long.
-const SILENCE: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// A connection to the primary that recovers by itself. Clones share it.
 ///
@@ -58,7 +58,7 @@ struct Link {
     connection: MultiplexedConnection,
     address: ConnectionAddr,
     /// The time of the first request since the last response.
-    silent_since: Mutex<Option<Instant>>,
+    waiting_since: Mutex<Option<Instant>>,
 }
 
 /// Ends the task that connects when the last clone is dropped.
@@ -106,11 +106,11 @@ impl RedisConnection {
         let list = sentinels
             .into_iter()
             .map(IntoConnectionInfo::into_connection_info);
-        let (list, login) = (
+        let (list, primary_info) = (
             list.collect::<RedisResult<_>>()?,
             primary.into_connection_info()?,
         );
-        let sentinels = Arc::new(Sentinels::watch(list, login).await?);
+        let sentinels = Arc::new(Sentinels::watch(list, primary_info).await?);
         let shared = Arc::clone(&sentinels);
         let find = move || {
             let sentinels = Arc::clone(&shared);
@@ -160,12 +160,12 @@ impl RedisConnection {
             match state {
                 State::Up(link) if self.is_deposed(&link) => self.replace(&link),
                 State::Up(link) => {
-                    link.silence().get_or_insert_with(Instant::now);
+                    link.waiting_since().get_or_insert_with(Instant::now);
                     return Ok(link);
                 }
                 State::Down(error) => return Err(error),
                 // The timeout applies if the connecting task has ended with its runtime.
-                State::Connecting => match timeout(ATTEMPT, changes.changed()).await {
+                State::Connecting => match timeout(CONNECT_TIMEOUT, changes.changed()).await {
                     Ok(_) => {}
                     Err(_) => return Err(timed_out()),
                 },
@@ -205,7 +205,7 @@ impl RedisConnection {
     /// Replaces the connection if the response shows that it is broken, is not authenticated, or
     /// leads to a replica.
     fn observe(&self, link: &Arc<Link>, response: Result<&[Value], &RedisError>) {
-        *link.silence() = None;
+        *link.waiting_since() = None;
         let is_lost = match response {
             Ok(replies) => replies.iter().any(|reply| match reply {
                 Value::ServerError(error) => {
@@ -276,29 +276,31 @@ impl fmt::Debug for RedisConnection {
 impl Link {
     async fn open(client: impl Future<Output = RedisResult<Client>>) -> RedisResult<Arc<Self>> {
         let attempt = async {
-            let client = tuned(client.await?.get_connection_info().clone())?;
+            let client = with_tcp_settings(client.await?.get_connection_info().clone())?;
             let config = AsyncConnectionConfig::new()
-                .set_connection_timeout(Some(SILENCE))
+                .set_connection_timeout(Some(UNRESPONSIVE_AFTER))
                 .set_response_timeout(None);
             let connection = client.get_multiplexed_async_connection_with_config(&config);
             Ok(Arc::new(Self {
                 connection: connection.await?,
                 address: client.get_connection_info().addr().clone(),
-                silent_since: Mutex::default(),
+                waiting_since: Mutex::default(),
             }))
         };
-        timeout(ATTEMPT, attempt).await.map_err(|_| timed_out())?
+        timeout(CONNECT_TIMEOUT, attempt)
+            .await
+            .map_err(|_| timed_out())?
     }
 
-    fn silence(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.silent_since
+    fn waiting_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.waiting_since
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_silent(&self) -> bool {
-        self.silence()
-            .is_some_and(|since| since.elapsed() >= SILENCE)
+    fn is_unresponsive(&self) -> bool {
+        self.waiting_since()
+            .is_some_and(|since| since.elapsed() >= UNRESPONSIVE_AFTER)
     }
 }
 
@@ -319,8 +321,9 @@ async fn keep_connected<R>(
     let mut changes = state.subscribe();
     let mut pause = PAUSE_MIN;
     loop {
-        let is_well = matches!(&*changes.borrow_and_update(), State::Up(link) if !link.is_silent());
-        if is_well {
+        let is_healthy =
+            matches!(&*changes.borrow_and_update(), State::Up(link) if !link.is_unresponsive());
+        if is_healthy {
             _ = timeout(PAUSE_MAX, changes.changed()).await;
             continue;
         }

@@ -32,7 +32,7 @@ pub struct RedisLease<C> {
     is_requested: bool,
     held: Option<Grant>,
     /// The highest token that this node has seen. A server that lost its data continues from there.
-    high: Option<FencingToken>,
+    highest_token: Option<FencingToken>,
 }
 
 impl<C: Connection> RedisLease<C> {
@@ -51,7 +51,7 @@ impl<C: Connection> RedisLease<C> {
             attempt: 0,
             is_requested: false,
             held: None,
-            high: None,
+            highest_token: None,
         })
     }
 
@@ -61,9 +61,9 @@ impl<C: Connection> RedisLease<C> {
         script: &Script,
         arguments: impl Fn(&mut Cmd) + Send + Sync,
     ) -> Result<Vec<Value>, Error> {
-        let limit = self.part(4);
+        let limit = self.ttl_divided_by(4);
         let mut failure = None;
-        let mut pause = self.part(40);
+        let mut pause = self.ttl_divided_by(40);
         let response = timeout(limit, async {
             loop {
                 match self.server.run(script, &self.key, &arguments).await {
@@ -88,21 +88,21 @@ impl<C: Connection> RedisLease<C> {
     }
 
     /// Returns the ttl divided by `parts`.
-    fn part(&self, parts: u32) -> Duration {
+    fn ttl_divided_by(&self, parts: u32) -> Duration {
         self.timing.ttl().checked_div(parts).unwrap_or_default()
     }
 
     fn unavailable(&self, error: Error) -> AcquireError {
         AcquireError::Unavailable {
-            retry: self.part(10),
+            retry: self.ttl_divided_by(10),
             source: Some(Arc::new(error)),
         }
     }
 
-    fn see(&mut self, token: &[u8]) -> Result<FencingToken, AcquireError> {
+    fn record_token(&mut self, token: &[u8]) -> Result<FencingToken, AcquireError> {
         let token = FencingToken::from_text(token);
         let token = token.map_err(|_| self.unavailable(Error::Unreadable))?;
-        self.high = self.high.max(Some(token));
+        self.highest_token = self.highest_token.max(Some(token));
         Ok(token)
     }
 }
@@ -122,7 +122,9 @@ impl<C: Connection> LeaseStore for RedisLease<C> {
         self.held = None;
         self.attempt = self.attempt.saturating_add(1);
         self.is_requested = true;
-        let floor = floor.max(self.high).map_or(0, FencingToken::number);
+        let floor = floor
+            .max(self.highest_token)
+            .map_or(0, FencingToken::number);
         if i64::try_from(floor).is_err() {
             return Err(AcquireError::Exhausted);
         }
@@ -138,7 +140,7 @@ impl<C: Connection> LeaseStore for RedisLease<C> {
         let reply = reply.map_err(|error| self.unavailable(error))?;
         match &*reply {
             [Value::BulkString(name), Value::BulkString(token)] if name == b"acquired" => {
-                let grant = Grant::new(self.see(token)?, requested, &self.timing);
+                let grant = Grant::new(self.record_token(token)?, requested, &self.timing);
                 self.held = Some(grant);
                 Ok(grant)
             }
@@ -149,16 +151,16 @@ impl<C: Connection> LeaseStore for RedisLease<C> {
                 Value::Int(left),
             ] if name == b"taken" => {
                 self.is_requested = false;
-                self.see(token)?;
+                self.record_token(token)?;
                 let left = Duration::from_micros(u64::try_from(*left).unwrap_or_default());
                 Err(AcquireError::Taken {
                     leader: u32::try_from(*node).ok().map(NodeId),
-                    retry: left.min(self.part(10)),
+                    retry: left.min(self.ttl_divided_by(10)),
                 })
             }
             [Value::BulkString(name)] if name == b"exhausted" => Err(AcquireError::Exhausted),
             [Value::BulkString(name)] if name == b"late" => {
-                Err(self.unavailable(Error::TimedOut(self.part(4))))
+                Err(self.unavailable(Error::TimedOut(self.ttl_divided_by(4))))
             }
             _ => Err(self.unavailable(Error::Unreadable)),
         }

@@ -36,11 +36,11 @@ mod error;
 mod eviction;
 mod interval;
 mod lease;
+mod node_check;
 mod rate;
 mod script;
 mod sentinel;
 mod server;
-mod silence;
 mod slots;
 mod store;
 

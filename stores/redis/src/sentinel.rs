@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::connect::{timed_out, tuned};
+use crate::connect::{timed_out, with_tcp_settings};
 
 /// The pause between two requests to a Sentinel. Sentinel needs three ticks of 50 to 100 ms from
 /// `SENTINEL FAILOVER` to the promotion.
@@ -18,12 +18,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The timeout of one request, including the time to connect.
-const REQUEST: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The Sentinels of one primary. Their tasks end when this is dropped.
 pub(crate) struct Sentinels {
     reports: watch::Sender<Vec<Option<Report>>>,
-    login: ConnectionInfo,
+    primary_info: ConnectionInfo,
     _tasks: JoinSet<()>,
 }
 
@@ -37,19 +37,19 @@ struct Report {
 }
 
 impl Sentinels {
-    /// Returns when each Sentinel has responded or failed. The host of `login` is the name of the
-    /// primary.
+    /// Returns when each Sentinel has responded or failed. The host of `primary_info` is the name
+    /// of the primary.
     pub(crate) async fn watch(
         sentinels: Vec<ConnectionInfo>,
-        login: ConnectionInfo,
+        primary_info: ConnectionInfo,
     ) -> RedisResult<Self> {
         let reports = watch::Sender::new(vec![None; sentinels.len()]);
         let (mut tasks, mut responses) = (JoinSet::new(), Vec::new());
         for (at, sentinel) in sentinels.into_iter().enumerate() {
             let watcher = Watcher {
-                client: tuned(sentinel)?,
+                client: with_tcp_settings(sentinel)?,
                 connection: None,
-                named: login.addr().clone(),
+                named: primary_info.addr().clone(),
             };
             let (first, response) = oneshot::channel();
             tasks.spawn(watcher.run(reports.clone(), at, first));
@@ -61,7 +61,7 @@ impl Sentinels {
         }
         outcome.map(|()| Self {
             reports,
-            login,
+            primary_info,
             _tasks: tasks,
         })
     }
@@ -71,7 +71,7 @@ impl Sentinels {
         let mut changes = self.reports.subscribe();
         loop {
             if let Some(address) = primary(&changes.borrow_and_update()) {
-                return Client::open(self.login.clone().set_addr(address.clone()));
+                return Client::open(self.primary_info.clone().set_addr(address.clone()));
             }
             _ = changes.changed().await;
         }
@@ -112,7 +112,7 @@ impl Watcher {
     ) {
         let (mut first, mut last, mut was_failing) = (Some(first), None::<Report>, false);
         loop {
-            let response = timeout(REQUEST, self.ask()).await;
+            let response = timeout(REQUEST_TIMEOUT, self.ask()).await;
             let response = response.unwrap_or_else(|_| Err(timed_out()));
             let outcome = response.map(|report| last = Some(report));
             if let (Err(error), false) = (&outcome, was_failing) {

@@ -15,8 +15,8 @@ use crate::batch::Batches;
 use crate::connect::is_demoted;
 use crate::eviction::{EvictionWatch, eviction_policy};
 use crate::interval::Interval;
+use crate::node_check::NodeChecker;
 use crate::script::Script;
-use crate::silence::SilenceWatch;
 use crate::slots::Slots;
 use crate::{Error, RedisConfig};
 
@@ -40,7 +40,7 @@ pub(crate) struct Server<C> {
     /// Only if replicas must confirm writes.
     batches: Option<Arc<Batches>>,
     /// Only for a cluster.
-    silence: Option<Arc<SilenceWatch>>,
+    node_checker: Option<Arc<NodeChecker>>,
     evictions: Arc<EvictionWatch>,
     leaving: Arc<Interval>,
 }
@@ -52,7 +52,7 @@ impl<C: Connection> Server<C> {
         let batches = || Arc::new(Batches::new(slots.clone(), config.replicas));
         Self {
             batches: (config.replicas > 0).then(batches),
-            silence: slots.map(|slots| Arc::new(SilenceWatch::new(slots))),
+            node_checker: slots.map(|slots| Arc::new(NodeChecker::new(slots))),
             leaving: Arc::default(),
             connection,
             prefix: Arc::clone(&config.prefix),
@@ -115,12 +115,12 @@ impl<C: Connection> Server<C> {
                 None => self.send(command()).await,
             }
         };
-        let reply = self.observe("purge", key, limited(request)).await?;
+        let reply = self.observe("purge", key, with_timeout(request)).await?;
         Ok(reply == Value::Int(1))
     }
 
     pub(crate) async fn eviction_policy(&self) -> Result<Option<String>, Error> {
-        limited(async { Ok(eviction_policy(self.connection.clone()).await?) }).await
+        with_timeout(async { Ok(eviction_policy(self.connection.clone()).await?) }).await
     }
 
     async fn send(&self, command: Cmd) -> Result<Value, Error> {
@@ -134,9 +134,9 @@ impl<C: Connection> Server<C> {
         key: &[u8],
         request: impl Future<Output = Result<Value, Error>>,
     ) -> Result<Value, Error> {
-        if let Some(silence) = &self.silence {
+        if let Some(node_checker) = &self.node_checker {
             // The primaries must be known before one of them stops responding.
-            silence.slots.primaries();
+            node_checker.slots.primaries();
         }
         let mut timer = RequestTimer::start(self, name, key);
         let reply = timer.end(request.await);
@@ -158,7 +158,7 @@ impl<C: Connection> Server<C> {
     }
 }
 
-async fn limited<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+async fn with_timeout<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(LIMIT, request)
         .await
         .unwrap_or(Err(Error::TimedOut(LIMIT)))
@@ -181,7 +181,7 @@ struct RequestTimer<'a> {
     started: Instant,
     outcome: &'static str,
     /// `None` after a response.
-    silence: Option<&'a SilenceWatch>,
+    node_checker: Option<&'a NodeChecker>,
 }
 
 impl<'a> RequestTimer<'a> {
@@ -192,26 +192,26 @@ impl<'a> RequestTimer<'a> {
             key,
             started: Instant::now(),
             outcome: "cancelled",
-            silence: server.silence.as_deref(),
+            node_checker: server.node_checker.as_deref(),
         }
     }
 
     fn end<T>(&mut self, reply: Result<T, Error>) -> Result<T, Error> {
         self.outcome = if reply.is_ok() { "ok" } else { "error" };
-        let is_silent = match &reply {
+        let got_no_response = match &reply {
             Err(Error::Redis(error)) => error.is_timeout(),
             Err(Error::TimedOut(_) | Error::Overloaded) => true,
             Ok(_) | Err(Error::Unconfirmed { .. } | Error::Unreadable) => false,
         };
-        self.silence.take_if(|_| !is_silent);
+        self.node_checker.take_if(|_| !got_no_response);
         reply
     }
 }
 
 impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
-        if let Some(silence) = self.silence {
-            silence.suspect(self.key);
+        if let Some(node_checker) = self.node_checker {
+            node_checker.start_check(self.key);
         }
         histogram!(
             "mainstay_redis_request_seconds",

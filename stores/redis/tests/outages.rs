@@ -163,7 +163,7 @@ const FAULTS: [Fault; 4] = [
 ];
 
 #[tokio::test]
-async fn single_server_serves_again() {
+async fn single_server_recovers_from_each_fault() {
     let run = async |fault: Fault| {
         let Some(mut server) = redis(&["--appendonly", "no"]).await else {
             return;
@@ -259,7 +259,7 @@ impl Cluster {
 
 /// The client has its default settings, so it has no time limit for responses.
 #[tokio::test]
-async fn cluster_serves_again() {
+async fn cluster_recovers_from_each_fault() {
     let run = async |fault: Option<Fault>| {
         let Some(mut cluster) = Cluster::start().await else {
             return;

@@ -47,7 +47,7 @@ async fn charge<const N: usize>(
 }
 
 #[tokio::test]
-async fn released_limits_keep_their_use() {
+async fn usage_stored_by_an_earlier_release_is_kept() {
     let Some(redis) = redis(&[]).await else {
         return;
     };
@@ -66,7 +66,7 @@ async fn released_limits_keep_their_use() {
 
 /// With the user of the page.
 #[tokio::test]
-async fn call_pays_all_limits_or_none() {
+async fn call_is_charged_to_all_limits_or_none() {
     let Some(redis) = redis(&[]).await else {
         return;
     };

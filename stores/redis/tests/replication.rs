@@ -227,7 +227,7 @@ async fn one_wait_confirms_many_writes() {
 }
 
 #[tokio::test]
-async fn writes_that_were_given_up_are_not_sent() {
+async fn cancelled_writes_are_not_sent() {
     let Some(primary) = redis(&["--appendonly", "no"]).await else {
         return;
     };

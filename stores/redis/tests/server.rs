@@ -327,7 +327,7 @@ async fn server_that_hides_its_policy_causes_one_warning() {
 }
 
 #[tokio::test]
-async fn permissions_on_the_page_are_enough() {
+async fn permissions_in_the_readme_are_enough() {
     let Some(redis) = redis(&[]).await else {
         return;
     };

@@ -24,7 +24,7 @@ const FAULTS: [Fault; 6] = [
 const LEASES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 #[test]
-fn leases_come_back_after_a_fault() {
+fn leases_recover_after_a_fault() {
     comeback::check(FAULTS.len(), 2, async |seed| {
         let fault = FAULTS[usize::try_from(seed).unwrap() % FAULTS.len()];
         let situation = Situation::draw(fault, &mut StdRng::seed_from_u64(seed));

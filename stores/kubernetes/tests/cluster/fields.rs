@@ -84,7 +84,7 @@ async fn labels_and_annotations_of_others_survive() {
 }
 
 #[tokio::test]
-async fn largest_count_of_transitions_starts_again() {
+async fn count_of_transitions_wraps_after_its_largest_value() {
     let Some(cluster) = Shared::get() else { return };
     let leases = cluster.leases();
     let mut lease = store("counted", cluster.client(), &ManualClock::default());
@@ -199,7 +199,7 @@ async fn follower_waits_after_a_tool_replaces_the_lease() {
 }
 
 #[tokio::test]
-async fn manifest_of_the_page_continues_above_its_token() {
+async fn tokens_continue_above_the_one_in_the_readme_manifest() {
     let Some(cluster) = Shared::get() else { return };
     let page = include_str!("../../README.md");
     let (_, rest) = page.split_once("<<EOF\n").unwrap();

@@ -73,7 +73,7 @@ impl Pod {
 }
 
 #[test]
-fn page_has_the_tested_code() {
+fn readme_has_the_tested_code() {
     assert!(include_str!("../../README.md").contains(include_str!("first_page.rs")));
 }
 
@@ -103,7 +103,7 @@ async fn first_program_reports_a_missing_role() {
 }
 
 #[test]
-fn job_of_pods_that_exit_runs_once() {
+fn pods_that_exit_run_a_scheduled_job_once() {
     let Some(cluster) = Shared::get() else { return };
     // The runtime ends with the program, as in a process.
     let start = |late| {

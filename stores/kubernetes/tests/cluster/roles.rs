@@ -58,7 +58,7 @@ fn assert_forbidden(error: &Error, missing: &str) {
 }
 
 #[tokio::test]
-async fn role_of_the_page_is_enough() {
+async fn role_in_the_readme_is_enough() {
     let Some(cluster) = Shared::get() else { return };
     if grant(cluster, "billing", None).await.is_none() {
         return;

@@ -16,46 +16,46 @@ use tokio::time::{sleep, timeout};
 
 use crate::slots::{Address, Primaries, Slots, primary_of};
 
-/// A node is unresponsive if a `PING` takes this long, and a second one takes `RESPONSE`.
-const SILENCE: Duration = Duration::from_secs(2);
+/// A node is unresponsive if a `PING` takes this long, and a second one takes `RESPONSE_TIMEOUT`.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(2);
 /// The limit of the other requests of a check.
-const RESPONSE: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time that the client needs to reconnect: 1 s for a hung node, and two rounds of handshakes.
-const RECONNECT: Duration = Duration::from_secs(4);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The most nodes that one check asks for the slots.
-const WITNESSES: usize = 3;
+const NODES_ASKED_MAX: usize = 3;
 
 /// Checks the node of a request that got no response.
-pub(crate) struct SilenceWatch {
+pub(crate) struct NodeChecker {
     pub(crate) slots: Arc<Slots>,
     /// Has one permit, so one check runs at a time.
     turn: Arc<Semaphore>,
 }
 
 // A panic releases the permit.
-impl std::panic::RefUnwindSafe for SilenceWatch {}
+impl std::panic::RefUnwindSafe for NodeChecker {}
 
 /// A cause of missing responses that a new connection can fix.
 #[derive(Clone, Copy, Debug)]
 enum Cause {
-    /// The slot has a new primary. `witness` is a slot of the node that reported this, if known.
-    Replaced { witness: Option<Slot> },
+    /// The slot has a new primary. `asked_slot` is a slot of the node that reported this, if known.
+    Replaced { asked_slot: Option<Slot> },
     /// The node responds on a new connection.
     DeadConnection,
     /// No node responds, so a new connection delays no request.
-    AllSilent,
+    NoNodeResponds,
 }
 
-impl SilenceWatch {
+impl NodeChecker {
     pub(crate) fn new(slots: Arc<Slots>) -> Self {
         let turn = Arc::new(Semaphore::new(1));
         Self { slots, turn }
     }
 
     /// Starts a check of the node of `key` in the background, unless a check is running.
-    pub(crate) fn suspect(&self, key: &[u8]) {
+    pub(crate) fn start_check(&self, key: &[u8]) {
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let (Ok(turn), Ok(runtime)) = (turn, Handle::try_current()) else {
             return;
@@ -81,7 +81,7 @@ struct Check {
 
 impl Check {
     async fn run(&self) {
-        if self.responds(SILENCE).await {
+        if self.responds(UNRESPONSIVE_AFTER).await {
             return;
         }
         let Some(cause) = self.cause().await else {
@@ -90,14 +90,14 @@ impl Check {
         let cause_text = match cause {
             Cause::Replaced { .. } => "a silent primary was replaced",
             Cause::DeadConnection => "the connection to a primary is silent",
-            Cause::AllSilent => "no node responds",
+            Cause::NoNodeResponds => "no node responds",
         };
         tracing::warn!(target: "mainstay", cause = cause_text, "connecting to the Redis cluster again");
         self.reconnect().await;
-        if self.responds(RECONNECT).await {
+        if self.responds(RECONNECT_TIMEOUT).await {
             self.slots.forget();
         } else if let Cause::Replaced {
-            witness: Some(witness),
+            asked_slot: Some(asked_slot),
         } = cause
         {
             // The old primary may be the only node in the client's list. A redirect makes the
@@ -105,7 +105,8 @@ impl Check {
             // primary.
             let mut read = redis::cmd("HGET");
             read.arg(&self.key).arg("v");
-            self.send(read, primary_of(witness), RESPONSE).await;
+            self.send(read, primary_of(asked_slot), RESPONSE_TIMEOUT)
+                .await;
         }
     }
 
@@ -113,31 +114,32 @@ impl Check {
     async fn cause(&self) -> Option<Cause> {
         let known = self.slots.primaries();
         let mut reads = JoinSet::new();
-        for witness in self.witnesses(known.as_deref()) {
-            let node = witness.map_or(SingleNodeRoutingInfo::Random, primary_of);
+        for asked_slot in self.slots_to_ask(known.as_deref()) {
+            let node = asked_slot.map_or(SingleNodeRoutingInfo::Random, primary_of);
             let read = Arc::clone(&self.slots).read(node);
-            reads.spawn(async move { Some((witness, read.await?)) });
+            reads.spawn(async move { Some((asked_slot, read.await?)) });
         }
         // Another store on the same connection may have reconnected already.
-        if self.responds(RESPONSE).await {
+        if self.responds(RESPONSE_TIMEOUT).await {
             return None;
         }
-        let Some((witness, present)) = reads.join_all().await.into_iter().flatten().next() else {
-            return Some(Cause::AllSilent);
+        let Some((asked_slot, present)) = reads.join_all().await.into_iter().flatten().next()
+        else {
+            return Some(Cause::NoNodeResponds);
         };
         let primary = present.address(self.slot)?;
         if known.is_some_and(|known| known.address(self.slot) != Some(primary)) {
-            return Some(Cause::Replaced { witness });
+            return Some(Cause::Replaced { asked_slot });
         }
         accepts(primary).await.then_some(Cause::DeadConnection)
     }
 
     /// Returns slots of other primaries. `None` stands for any node.
-    fn witnesses(&self, known: Option<&Primaries>) -> Vec<Option<Slot>> {
+    fn slots_to_ask(&self, known: Option<&Primaries>) -> Vec<Option<Slot>> {
         let others = known.into_iter().flat_map(|known| known.others(self.slot));
-        let mut witnesses: Vec<_> = others.map(Some).take(WITNESSES).collect();
-        witnesses.resize(WITNESSES, None);
-        witnesses
+        let mut slots_to_ask: Vec<_> = others.map(Some).take(NODES_ASKED_MAX).collect();
+        slots_to_ask.resize(NODES_ASKED_MAX, None);
+        slots_to_ask
     }
 
     /// Returns false only if a `PING` to the slot's node times out. The client repairs a broken
@@ -187,6 +189,6 @@ async fn accepts(node: &Address) -> bool {
         let is_closed = error.is_connection_dropped() && !error.is_connection_refusal();
         is_closed || !error.is_io_error()
     };
-    let response = timeout(SILENCE, ping).await;
+    let response = timeout(UNRESPONSIVE_AFTER, ping).await;
     response.is_ok_and(|response| response.err().is_none_or(is_reaction))
 }
