@@ -6,7 +6,7 @@ use mainstay::trace::{TraceClientLayer, TraceContext};
 use tower::{Layer as _, ServiceExt as _};
 use tracing::{Instrument as _, info_span};
 
-use crate::kit::{
+use crate::fixtures::{
     CALLER, Callee, Reply, Spans, TIMEOUT, assert_child, assert_continues_caller, assert_ids,
     attribute, error, get,
 };

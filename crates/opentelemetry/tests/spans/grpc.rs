@@ -7,7 +7,7 @@ use opentelemetry::trace::SpanKind;
 use tonic::transport::{Endpoint, Server, server::TcpIncoming};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::kit::{Spans, assert_child, attribute, error};
+use crate::fixtures::{Spans, assert_child, attribute, error};
 
 #[tokio::test]
 async fn failed_call_of_tonic_has_its_code_on_both_sides() {

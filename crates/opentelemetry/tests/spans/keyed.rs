@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use tower::{ServiceExt as _, layer::layer_fn, service_fn};
 use tracing::{Instrument as _, debug_span};
 
-use crate::kit::{Callee, Spans, TIMEOUT, assert_child, error, get, post};
+use crate::fixtures::{Callee, Spans, TIMEOUT, assert_child, error, get, post};
 
 const NAME: &str = "POST /orders/{id}";
 const KEY: (&str, &str) = ("idempotency-key", "order-7");
@@ -44,7 +44,7 @@ fn shop(limit: u32, end: fn() -> Response) -> Router {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_and_failure_after_the_request_have_a_span() {
+async fn handler_that_outlives_its_request_gets_its_own_span() {
     let endings: [(fn() -> Response, _); 4] = [
         (|| StatusCode::CREATED.into_response(), None),
         (|| StatusCode::BAD_GATEWAY.into_response(), Some("502")),
@@ -70,7 +70,7 @@ async fn work_and_failure_after_the_request_have_a_span() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handler_of_a_waiting_client_has_no_further_span() {
+async fn handler_gets_no_extra_span_while_its_client_waits() {
     let spans = Spans::record();
     let server = shop(10, || StatusCode::BAD_GATEWAY.into_response());
     assert_eq!(post(server, &[KEY]).await, 502);

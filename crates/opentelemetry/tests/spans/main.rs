@@ -1,8 +1,8 @@
 //! The spans that OpenTelemetry's SDK exports, and the contexts that callees receive.
 
 mod client;
+mod fixtures;
 mod grpc;
 mod keyed;
-mod kit;
 mod server;
 mod tasks;

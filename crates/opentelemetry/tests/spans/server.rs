@@ -17,7 +17,7 @@ use opentelemetry_sdk::trace::Sampler;
 use tower::ServiceExt as _;
 use tracing::{Instrument as _, info_span};
 
-use crate::kit::{
+use crate::fixtures::{
     CALLER, CALLER_SPAN, Callee, Spans, TIMEOUT, TRACE, assert_child, assert_continues_caller,
     assert_ids, attribute, calling, error, get, post, server,
 };
@@ -60,7 +60,7 @@ async fn request_continues_the_trace_of_its_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn handler_finds_the_exported_id_in_every_place() {
+async fn handler_gets_the_exported_span_id_from_each_source() {
     let spans = Spans::record();
     let (sender, found) = std::sync::mpsc::channel();
     let handler = any(async move |request: Request<Body>| {

@@ -10,7 +10,7 @@ use mainstay_opentelemetry::WithOpenTelemetry as _;
 use tower::ServiceExt as _;
 use tracing::{Instrument as _, debug_span, info_span};
 
-use crate::kit::{
+use crate::fixtures::{
     CALLER, Callee, Reply, Spans, TIMEOUT, assert_child, assert_continues_caller, assert_ids,
     calling, get, post, server,
 };

@@ -15,7 +15,7 @@ use crate::lock;
 use super::{LogicalClock, StampError};
 
 /// The shortest time between two warnings of the process, so that a peer cannot fill the log.
-const QUIET: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Sends and receives the stamps of a clock with each request and each response.
 #[derive(Clone, Debug)]
@@ -162,7 +162,7 @@ fn report(header: &'static str, error: StampError) {
 
     metrics::counter!("mainstay_stamps_rejected_total", "header" => header).increment(1);
     let (now, mut last) = (Instant::now(), lock(&LAST_WARNING));
-    if last.is_some_and(|last| now.duration_since(last) < QUIET) {
+    if last.is_some_and(|last| now.duration_since(last) < WARNING_INTERVAL) {
         drop(last);
         tracing::debug!(target: "mainstay", layer = "stamp", header, %error, "rejected a stamp in the header of a message");
     } else {

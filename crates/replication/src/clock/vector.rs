@@ -41,7 +41,7 @@ impl VectorClock {
     /// Returns an error if the stamp has 64 other nodes.
     pub fn after(self, saved: VectorStamp) -> Result<Self, StampError> {
         let mut last = lock(&self.last);
-        *last = self.with_room(last.merge(&saved)?)?;
+        *last = self.check_capacity(last.merge(&saved)?)?;
         let own = last.0.entry(Arc::clone(&self.node)).or_default();
         *own = own.saturating_add(RESTART_GAP);
         drop(last);
@@ -49,9 +49,11 @@ impl VectorClock {
     }
 
     /// Checks that the stamp has an entry for this node, or capacity for one.
-    fn with_room(&self, stamp: VectorStamp) -> Result<VectorStamp, StampError> {
-        let has_room = stamp.0.len() < MAX_NODES || stamp.0.contains_key(&self.node);
-        has_room.then_some(stamp).ok_or(StampError::TooManyNodes)
+    fn check_capacity(&self, stamp: VectorStamp) -> Result<VectorStamp, StampError> {
+        let has_capacity = stamp.0.len() < MAX_NODES || stamp.0.contains_key(&self.node);
+        has_capacity
+            .then_some(stamp)
+            .ok_or(StampError::TooManyNodes)
     }
 
     fn count_event(&self, last: &mut VectorStamp) -> VectorStamp {
@@ -78,7 +80,7 @@ impl LogicalClock for VectorClock {
         for (node, counter) in &stamp.0 {
             check_jump(last.get(node), *counter)?;
         }
-        *last = self.with_room(last.merge(&stamp)?)?;
+        *last = self.check_capacity(last.merge(&stamp)?)?;
         Ok(self.count_event(&mut last))
     }
 }

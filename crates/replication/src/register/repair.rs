@@ -143,11 +143,11 @@ impl Repair<'_> {
                     }
                 }
             }
-            let stale = newest
+            let outdated = newest
                 .into_iter()
                 .filter(|(_, (_, holders))| holders.len() < pages.len());
-            let stale: Vec<_> = stale.map(|(key, (_, holders))| (key, holders)).collect();
-            for keys in stale.chunks(COPIES) {
+            let outdated: Vec<_> = outdated.map(|(key, (_, holders))| (key, holders)).collect();
+            for keys in outdated.chunks(COPIES) {
                 self.copy(keys).await;
             }
             after = end.cloned();

@@ -11,7 +11,7 @@ use mainstay_replication::clock::{
     VectorClock, VectorStamp,
 };
 
-use crate::kit::size;
+use crate::fixtures::size;
 
 const NODES: usize = 5;
 /// The events of one run. A bit for each of them fits a `u128`.
@@ -87,7 +87,7 @@ fn run(seed: u64) -> (Vec<Event>, u64) {
 
 /// Compares all pairs of events in each run. The thorough size is a million events.
 #[test]
-fn cause_is_smaller_and_vector_order_is_reachability() {
+fn stamps_order_each_cause_before_its_effect() {
     let (mut ordered, mut concurrent, mut rejected) = (0_u64, 0_u64, 0);
     for seed in 0..size(40, 8000) {
         let (events, rejections) = run(seed);

@@ -15,7 +15,7 @@ use mainstay_replication::clock::{
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
-use crate::kit::assert_fails;
+use crate::fixtures::assert_fails;
 
 fn hybrid(millis: u64) -> HybridClock {
     let wall = move || UNIX_EPOCH + Duration::from_millis(millis);
@@ -147,7 +147,7 @@ async fn layers_order_request_handler_and_response() {
 }
 
 #[tokio::test]
-async fn server_runs_a_request_from_too_far_ahead() {
+async fn server_runs_a_request_whose_stamp_is_too_far_ahead() {
     let (server, recorder) = (hybrid(1000), DebuggingRecorder::new());
     let _guard = metrics::set_default_local_recorder(&recorder);
     let response = call(hybrid(2000), server.clone()).await;

@@ -7,7 +7,7 @@ use mainstay_replication::replica::{
 };
 use tower::ServiceExt as _;
 
-use crate::kit::{Cluster, assert_fails, empty, request};
+use crate::fixtures::{Cluster, assert_fails, empty, request};
 
 const STAMPS: &str = include_str!("samples/stamps-1.json");
 /// Requests with their responses. The hash was computed with the package `xxhash` for Python.
@@ -122,7 +122,7 @@ async fn invalid_messages_name_their_fault() {
 }
 
 #[tokio::test]
-async fn changed_messages_never_panic() {
+async fn corrupted_messages_never_panic() {
     let (rng, replica, mut handled) = (Rng::seeded(3), empty(0), 0);
     for line in MESSAGES.lines().cycle().take(5000) {
         let mut bytes = line.as_bytes().to_vec();

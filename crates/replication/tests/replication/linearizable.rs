@@ -1,7 +1,7 @@
 //! A small run of the simulation. The package in `checker` runs 100,000 histories for each quorum.
 
+use crate::fixtures::size;
 use crate::history::{Event, holds};
-use crate::kit::size;
 use crate::simulation::{QUORUMS, WriteBack, history};
 
 #[test]

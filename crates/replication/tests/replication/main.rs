@@ -4,9 +4,9 @@ mod causality;
 #[path = "../../../../tests/coordination/linearizable/checker.rs"]
 mod checker;
 mod clocks;
+mod fixtures;
 mod forms;
 mod history;
-mod kit;
 mod linearizable;
 mod register;
 mod repair;

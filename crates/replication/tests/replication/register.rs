@@ -10,8 +10,8 @@ use mainstay_replication::{MemoryStore, Register, RegisterConfig, ReplicaId, Rep
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::kit::State::{Down, Faulty, Hung, ReadOnly, Slow, Up};
-use crate::kit::{Cluster, assert_fails, empty, entry, some};
+use crate::fixtures::State::{Down, Faulty, Hung, ReadOnly, Slow, Up};
+use crate::fixtures::{Cluster, assert_fails, empty, entry, some};
 
 fn config() -> RegisterConfig {
     RegisterConfig::default()
@@ -256,7 +256,7 @@ async fn full_store_rejects_growth_and_keeps_its_data() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn eventual_register_works_on_both_sides_and_converges() {
+async fn eventual_register_works_in_a_partition_and_converges() {
     let cluster = Cluster::new();
     let at = |seconds| {
         let wall =
@@ -284,7 +284,7 @@ async fn eventual_register_works_on_both_sides_and_converges() {
 }
 
 #[tokio::test]
-async fn eventual_write_follows_a_value_that_its_client_read() {
+async fn eventual_write_is_newer_than_a_value_its_client_read() {
     let cluster = Cluster::new();
     let at = |millis| {
         let wall =

@@ -7,8 +7,8 @@ use mainstay_replication::replica::{Key, Reply};
 use mainstay_replication::{MemoryStore, ReplicaId, ReplicaService};
 use tokio::time::{Instant, sleep};
 
-use crate::kit::State::{Down, Faulty, Hung, Up};
-use crate::kit::{Cluster, assert_fails, entry, size, some};
+use crate::fixtures::State::{Down, Faulty, Hung, Up};
+use crate::fixtures::{Cluster, assert_fails, entry, size, some};
 
 /// Returns the hashes and tags in all messages since the last call.
 fn exchanged(cluster: &Cluster) -> usize {

@@ -105,12 +105,12 @@ impl World {
                     None => writer.delete("key").await,
                 }
             };
-            let patience = if self.below(5) == 0 {
+            let cancel_after = if self.below(5) == 0 {
                 self.millis(15)
             } else {
                 Duration::MAX
             };
-            match timeout(patience, write).await {
+            match timeout(cancel_after, write).await {
                 Ok(Ok(())) => history.push((called, Some(self.step()), Event::Wrote(value))),
                 // Left out, so the check fails if a read finds this value.
                 Ok(Err(error)) if error.executed() == Executed::No => {}
