@@ -105,7 +105,7 @@ async fn order_takes_60_statements_and_14_commits_with_deadpool() {
 }
 
 #[tokio::test]
-async fn orders_on_a_busy_pool_take_half_as_much() {
+async fn busy_pool_halves_the_statements_and_commits_of_an_order() {
     const CUSTOMERS: u8 = 60;
     let Some(counter) = Counter::start().await else {
         return;

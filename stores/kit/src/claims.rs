@@ -108,7 +108,7 @@ impl Contest {
             claims.shuffle(&mut rand::rng());
             clients.spawn(async move {
                 for claim in claims {
-                    client.settle(claim).await;
+                    client.claim_until_done(claim).await;
                 }
             });
         }
@@ -118,7 +118,7 @@ impl Contest {
         // No result was lost in the meantime.
         let last = client(0);
         for claim in claims {
-            last.settle(claim).await;
+            last.claim_until_done(claim).await;
         }
         drop(last);
         let log = Arc::into_inner(log).expect("all clients have ended");
@@ -152,7 +152,7 @@ struct Client<S> {
 
 impl<S: Store> Client<S> {
     /// Claims the key until it is done, by this client or another one.
-    async fn settle(&self, claim: Claim) {
+    async fn claim_until_done(&self, claim: Claim) {
         loop {
             let owner = Owner::random(&Rng::thread());
             let claim = Claim { owner, ..claim };

@@ -10,7 +10,7 @@ use crate::engines::{POSTGRES, create_cluster, postgres_in};
 use crate::{Command, Engine, program};
 
 /// How long a server may take to accept connections.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// These methods are for an engine of [`postgres`](crate::postgres).
 impl Engine {
@@ -65,7 +65,7 @@ impl Engine {
                 return;
             }
             assert!(
-                started.elapsed() < PATIENCE,
+                started.elapsed() < START_TIMEOUT,
                 "the server is not ready: {text}"
             );
             sleep(Duration::from_millis(10)).await;

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn punctual_ticks_count_whole_and_a_stall_does_not() {
+    fn stopwatch_counts_ticks_on_time_but_not_a_stall() {
         let start = Instant::now();
         let mut clock = Clock::new(start);
         for ticks in 1..=100 {

@@ -49,7 +49,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// Records each key that is written in the session of another tenant. A key of [`Call::Result`] or
 /// [`Call::Release`] has its tenant as fingerprint.
-const WITNESS: &str = "
+const RECORD_TENANT_MIXUPS: &str = "
 CREATE TABLE strangers (operation text);
 CREATE FUNCTION witness() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE fingerprint bytea := coalesce(NEW.fingerprint, OLD.fingerprint);
@@ -120,7 +120,7 @@ async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
     let admin = admin(&primary).await;
     let pool = deadpool_postgres::Pool::with_hooks(&url(&primary), 1);
     Database::new(pool).migrate().await.unwrap();
-    admin.batch_execute(WITNESS).await.unwrap();
+    admin.batch_execute(RECORD_TENANT_MIXUPS).await.unwrap();
     let replica = primary.replica(&[]).await;
     crate::postgres::admin(&replica).await;
 
@@ -207,8 +207,8 @@ impl<P: TenantPool> Day<P> {
             if self.is_over.load(Relaxed) {
                 return;
             }
-            let patience = Duration::from_millis(rand::random_range(0..20));
-            timeout(patience, self.call(call)).await.ok();
+            let cancel_after = Duration::from_millis(rand::random_range(0..20));
+            timeout(cancel_after, self.call(call)).await.ok();
             sleep(Duration::from_millis(50)).await;
         }
     }

@@ -28,7 +28,7 @@ pub(crate) enum Use {
 pub(crate) struct Case {
     pub(crate) engine: Engine,
     pub(crate) uses: Vec<Use>,
-    pub(crate) situation: Situation,
+    pub(crate) scenario: Situation,
 }
 
 impl Case {
@@ -62,7 +62,7 @@ impl Case {
         Self {
             engine,
             uses: draw_uses(&mut rng),
-            situation: Situation::draw(fault, &mut rng),
+            scenario: Situation::draw(fault, &mut rng),
         }
     }
 }

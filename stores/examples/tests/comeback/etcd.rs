@@ -18,8 +18,8 @@ const KEY: &str = "mainstay/settings/shop";
 /// The time in which a new setting must apply.
 const APPLYING: Duration = Duration::from_millis(1_400);
 
-pub(crate) async fn run(situation: &Situation) -> Option<Report> {
-    let size = if situation.fault == Fault::Failover {
+pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
+    let size = if scenario.fault == Fault::Failover {
         3
     } else {
         1
@@ -27,10 +27,10 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let mut members = etcd_with(size, &["--bcrypt-cost=4"]).await?;
     // The operator's member. With a failover, it survives.
     let survivor = members[size - 1].server.address();
-    let has_password = situation.has_password;
+    let has_password = scenario.has_password;
     prepare(survivor, has_password).await;
     let member = &mut members[0];
-    if situation.fault == Fault::Restore {
+    if scenario.fault == Fault::Restore {
         let backup = member.folder.path().join("backup");
         let login = has_password.then_some("--user=root:secret");
         let save = etcdctl()
@@ -39,7 +39,7 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
         save.args(["snapshot", "save"]).args([backup]).run();
     }
 
-    let route = Route::new(member.server.address(), situation.distance).await;
+    let route = Route::new(member.server.address(), scenario.distance).await;
     let client = connect(route.address(), has_password).await.unwrap();
     let registry = Registry::new();
     let switch = Switch::new("offers", true);
@@ -61,16 +61,16 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
     let listed = admin.member_list().await.unwrap();
     let peer = listed.members()[0].peer_urls()[0].clone();
     let fault = async {
-        comeback::begin(situation, &mut member.server, &route);
-        sleep(situation.length).await;
-        if situation.fault == Fault::Restore {
+        comeback::begin(scenario, &mut member.server, &route);
+        sleep(scenario.length).await;
+        if scenario.fault == Fault::Restore {
             restore(member, &peer).await;
         }
         route.redirect(survivor);
-        comeback::end(situation, &mut member.server, &route).await;
+        comeback::end(scenario, &mut member.server, &route).await;
         until(async || put(survivor, has_password, "other", "").await.is_ok()).await;
     };
-    Some(set_up.endure(situation, Box::pin(fault)).await)
+    Some(set_up.endure(scenario, Box::pin(fault)).await)
 }
 
 fn election(client: &Client, node: u32) -> LeaderElection {

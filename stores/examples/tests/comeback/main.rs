@@ -26,17 +26,15 @@ async fn run(seed: u64) -> Option<(String, Report)> {
     let Case {
         engine,
         uses,
-        situation,
+        scenario,
     } = &Case::draw(seed);
     let report = match engine {
-        Engine::Deadpool0_14 => postgres::run::<deadpool_postgres::Pool>(situation, uses).await,
-        Engine::Deadpool0_15 => {
-            postgres::run::<deadpool_postgres_0_15::Pool>(situation, uses).await
-        }
-        Engine::Sqlx0_8 => postgres::run::<sqlx::PgPool>(situation, uses).await,
-        Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(situation, uses).await,
-        Engine::Redis => redis::run(situation).await,
-        Engine::Etcd => Box::pin(etcd::run(situation)).await,
+        Engine::Deadpool0_14 => postgres::run::<deadpool_postgres::Pool>(scenario, uses).await,
+        Engine::Deadpool0_15 => postgres::run::<deadpool_postgres_0_15::Pool>(scenario, uses).await,
+        Engine::Sqlx0_8 => postgres::run::<sqlx::PgPool>(scenario, uses).await,
+        Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(scenario, uses).await,
+        Engine::Redis => redis::run(scenario).await,
+        Engine::Etcd => Box::pin(etcd::run(scenario)).await,
     }?;
-    Some((format!("{engine:?}, {situation}"), report))
+    Some((format!("{engine:?}, {scenario}"), report))
 }

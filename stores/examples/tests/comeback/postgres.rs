@@ -36,52 +36,52 @@ struct Reader {
     route: Route,
 }
 
-pub(crate) async fn run<P: UserPool>(situation: &Situation, uses: &[Use]) -> Option<Report> {
+pub(crate) async fn run<P: UserPool>(scenario: &Situation, uses: &[Use]) -> Option<Report> {
     let mut primary = mainstay_store_tests::postgres(SETTINGS).await?;
-    prepare::<P>(&primary, situation.has_password).await;
-    let route = Route::new(primary.server.address(), situation.distance).await;
-    let mut spare = match situation.fault {
+    prepare::<P>(&primary, scenario.has_password).await;
+    let route = Route::new(primary.server.address(), scenario.distance).await;
+    let mut spare = match scenario.fault {
         Fault::Failover | Fault::Restore => Some(primary.replica(SETTINGS).await),
         _ => None,
     };
-    if let (Some(backup), Fault::Restore) = (&mut spare, situation.fault) {
+    if let (Some(backup), Fault::Restore) = (&mut spare, scenario.fault) {
         backup.server.kill();
     }
     let mut reader = None;
     if uses.contains(&Use::Replicas) {
         let engine = primary.replica(SETTINGS).await;
-        let route = Route::new(engine.server.address(), situation.distance).await;
+        let route = Route::new(engine.server.address(), scenario.distance).await;
         reader = Some(Reader { engine, route });
     }
 
-    let open = |route: &Route| P::open_lazily(&url(route.address()), situation.pool_size);
+    let open = |route: &Route| P::open_lazily(&url(route.address()), scenario.pool_size);
     let pool = open(&route);
     let replica = reader.as_ref().map(|reader| open(&reader.route));
     let key_operations = Arc::default();
     let has_reserve = |part: &&Use| matches!(part, Use::Leases | Use::Sagas | Use::Replicas);
     let reserves = uses.iter().filter(has_reserve).count();
     let set_up = SetUp {
-        parts: parts(situation, uses, &pool, replica, &key_operations),
+        parts: parts(scenario, uses, &pool, replica, &key_operations),
         route: &route,
         key_operations: &key_operations,
-        places: Some(situation.pool_size as usize + reserves),
+        places: Some(scenario.pool_size as usize + reserves),
     };
     let fault = async {
-        comeback::begin(situation, &mut primary.server, &route);
+        comeback::begin(scenario, &mut primary.server, &route);
         if let Some(Reader { engine, route }) = &mut reader {
-            comeback::begin(situation, &mut engine.server, route);
+            comeback::begin(scenario, &mut engine.server, route);
         }
         let mut queries = JoinSet::new();
-        if situation.fault == Fault::FullPool {
-            for _ in 0..3 * situation.pool_size {
+        if scenario.fault == Fault::FullPool {
+            for _ in 0..3 * scenario.pool_size {
                 queries.spawn(occupy(pool.clone()));
             }
         }
-        sleep(situation.length).await;
+        sleep(scenario.length).await;
         queries.shutdown().await;
 
         if let Some(spare) = &mut spare {
-            promote(spare, situation.fault).await;
+            promote(spare, scenario.fault).await;
             if let Some(reader) = &mut reader {
                 let rebuilt = spare.replica(SETTINGS).await;
                 reader.route.redirect(rebuilt.server.address());
@@ -91,27 +91,27 @@ pub(crate) async fn run<P: UserPool>(situation: &Situation, uses: &[Use]) -> Opt
             route.redirect(spare.server.address());
         }
         if let Some(Reader { engine, route }) = &mut reader {
-            comeback::end(situation, &mut engine.server, route).await;
+            comeback::end(scenario, &mut engine.server, route).await;
         }
-        comeback::end(situation, &mut primary.server, &route).await;
+        comeback::end(scenario, &mut primary.server, &route).await;
         admin(spare.as_ref().unwrap_or(&primary)).await;
     };
-    Some(set_up.endure(situation, fault).await)
+    Some(set_up.endure(scenario, fault).await)
 }
 
 fn parts<P: UserPool>(
-    situation: &Situation,
+    scenario: &Situation,
     uses: &[Use],
     pool: &P,
     replica: Option<P>,
     key_operations: &Arc<std::sync::atomic::AtomicU64>,
 ) -> Vec<Part> {
     let mut database = Database::new(pool.clone());
-    if situation.is_prepared {
+    if scenario.is_prepared {
         database = database.prepared();
     }
     // The wait must include the network latency: the pool's health check, and a round trip.
-    let wait = Duration::from_millis(100) + 4 * situation.distance.round_trip;
+    let wait = Duration::from_millis(100) + 4 * scenario.distance.round_trip;
     let config = ReplicasConfig::default().wait(wait);
     let servers = Replicas::new(pool.clone(), replica, config).unwrap();
     let parts = uses.iter().flat_map(|part| match part {

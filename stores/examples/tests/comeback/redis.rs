@@ -15,8 +15,8 @@ use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::parts;
 
-pub(crate) async fn run(situation: &Situation) -> Option<Report> {
-    let password = if situation.has_password { "secret" } else { "" };
+pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
+    let password = if scenario.has_password { "secret" } else { "" };
     let url = |address: SocketAddr| match password {
         "" => format!("redis://{address}/"),
         _ => format!("redis://:{password}@{address}/"),
@@ -41,14 +41,14 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
             .exec_async(&mut connection)
             .await
     };
-    if situation.fault == Fault::Failover {
+    if scenario.fault == Fault::Failover {
         let port = primary.server.address().port().to_string();
         command(&spare, &["REPLICAOF", "127.0.0.1", &port])
             .await
             .unwrap();
     }
 
-    let route = Route::new(primary.server.address(), situation.distance).await;
+    let route = Route::new(primary.server.address(), scenario.distance).await;
     let connection = RedisConnection::open(url(route.address())).await.unwrap();
     let store = RedisStore::new(connection.clone(), RedisConfig::default());
     let key_operations = Arc::default();
@@ -56,25 +56,25 @@ pub(crate) async fn run(situation: &Situation) -> Option<Report> {
         parts: vec![
             parts::keys(store.clone(), &key_operations),
             Part::leases([1, 2].map(|node| election(&connection, node))),
-            shared_limit(store, situation),
+            shared_limit(store, scenario),
         ],
         route: &route,
         key_operations: &key_operations,
         places: None,
     };
     let fault = async {
-        comeback::begin(situation, &mut primary.server, &route);
-        sleep(situation.length).await;
-        let is_replaced = matches!(situation.fault, Fault::Failover | Fault::Restore);
+        comeback::begin(scenario, &mut primary.server, &route);
+        sleep(scenario.length).await;
+        let is_replaced = matches!(scenario.fault, Fault::Failover | Fault::Restore);
         if is_replaced {
             command(&spare, &["REPLICAOF", "NO", "ONE"]).await.unwrap();
             route.redirect(spare.server.address());
         }
-        comeback::end(situation, &mut primary.server, &route).await;
+        comeback::end(scenario, &mut primary.server, &route).await;
         let serving = if is_replaced { &spare } else { &primary };
         until(async || command(serving, &["PING"]).await.is_ok()).await;
     };
-    Some(set_up.endure(situation, fault).await)
+    Some(set_up.endure(scenario, fault).await)
 }
 
 fn election(connection: &RedisConnection, node: u32) -> LeaderElection {
@@ -85,8 +85,8 @@ fn election(connection: &RedisConnection, node: u32) -> LeaderElection {
 
 /// The calls are within the limit, and ten times the share of this process. So they are admitted
 /// only while the layer uses its store.
-fn shared_limit(store: RedisStore<RedisConnection>, situation: &Situation) -> Part {
-    let timeout = Duration::from_millis(50) + 2 * situation.distance.round_trip;
+fn shared_limit(store: RedisStore<RedisConnection>, scenario: &Situation) -> Part {
+    let timeout = Duration::from_millis(50) + 2 * scenario.distance.round_trip;
     let sharing = Sharing::new(store, 100).timeout(timeout);
     let layer = RateLayer::shared("api", Rate::per_second(200), sharing).unwrap();
     let api = layer.layer(service_fn(async |()| Ok::<_, BoxError>(())));

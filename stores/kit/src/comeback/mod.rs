@@ -4,9 +4,9 @@
 //! Each seed generates a scenario. `MAINSTAY_SEED` sets the first seed, and `MAINSTAY_ROUNDS` the
 //! number of scenarios. `--nocapture` prints a line for each.
 
-mod law;
 mod load;
-mod situation;
+mod recovery;
+mod scenario;
 
 use std::sync::Mutex;
 use std::thread;
@@ -15,21 +15,21 @@ use tokio::runtime;
 
 use crate::rounds;
 
-pub use law::{Report, SetUp, begin, end, until};
 pub use load::Part;
-pub use situation::{Fault, Situation};
+pub use recovery::{Report, SetUp, begin, end, until};
+pub use scenario::{Fault, Situation};
 
-/// Checks the recovery for `situations` seeds. It runs `side_by_side` seeds at the same time.
+/// Checks the recovery for `scenarios` seeds. It runs `side_by_side` seeds at the same time.
 ///
 /// `run` returns a description of its seed's scenario and the report, or `None` if the server is
 /// not installed. It has a thread of its own, and may block it. Its tasks run on a worker.
 pub fn check(
-    situations: usize,
+    scenarios: usize,
     side_by_side: usize,
     run: impl AsyncFn(u64) -> Option<(String, Report)> + Sync,
 ) {
     let first = std::env::var("MAINSTAY_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let seeds = Mutex::new((first..).take(rounds(situations)));
+    let seeds = Mutex::new((first..).take(rounds(scenarios)));
     let next = || seeds.lock().unwrap().next();
     let violations = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -41,10 +41,10 @@ pub fn check(
                         .enable_all()
                         .build()
                         .unwrap();
-                    let Some((situation, report)) = runtime.block_on(run(seed)) else {
+                    let Some((scenario, report)) = runtime.block_on(run(seed)) else {
                         continue;
                     };
-                    println!("seed {seed}: {situation}\n{report}");
+                    println!("seed {seed}: {scenario}\n{report}");
                     for text in report.violations() {
                         violations
                             .lock()

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::load::{Load, Part, Record, capacity};
-use super::situation::{Fault, Situation};
+use super::scenario::{Fault, Situation};
 use crate::{Route, Server, Weather};
 
 /// The time that each use of the store gets to recover after the fault.
-const SETTLING: Duration = Duration::from_secs(10);
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const HEALTHY: Duration = Duration::from_secs(4);
 const JUDGED: Duration = Duration::from_secs(6);
 /// The share of the calls that must succeed afterwards.
@@ -69,12 +69,12 @@ struct Reading {
 
 impl SetUp<'_> {
     /// Runs the load through the fault. `fault` returns when the fault has ended.
-    pub async fn endure(self, situation: &Situation, fault: impl Future<Output = ()>) -> Report {
+    pub async fn endure(self, scenario: &Situation, fault: impl Future<Output = ()>) -> Report {
         for part in &self.parts {
             until(async || part.call().await.is_ok()).await;
         }
-        let callers = 2 * situation.pool_size;
-        let per_second = situation.load * capacity(&self.parts, callers, CAPACITY_MAX).await;
+        let callers = 2 * scenario.pool_size;
+        let per_second = scenario.load * capacity(&self.parts, callers, CAPACITY_MAX).await;
         let load = Load::start(&self.parts, per_second);
         sleep(Duration::from_secs(1)).await;
 
@@ -83,12 +83,12 @@ impl SetUp<'_> {
         let begin = self.read();
         fault.await;
         let end = self.read();
-        sleep(SETTLING + JUDGED).await;
+        sleep(RECOVERY_TIME + JUDGED).await;
         let records = load.stop().await;
 
         let mut work = vec![("operations on keys", work_on_keys(&records, &begin, &end))];
         // The user's own queries send packets too.
-        if situation.fault != Fault::FullPool {
+        if scenario.fault != Fault::FullPool {
             let usual = rate(begin.requests - start.requests, begin.at - start.at);
             let during = rate(end.requests - begin.requests, end.at - begin.at);
             work.push(("packets", if usual > 0.0 { during / usual } else { 0.0 }));
@@ -133,7 +133,7 @@ impl PartReport {
         let failures =
             own().filter_map(|record| Some((record.began, record.result.clone().err()?)));
         let (failed, last_error) = failures.max().unwrap_or((fault.end, String::new()));
-        let settled = fault.end + SETTLING;
+        let settled = fault.end + RECOVERY_TIME;
         Self {
             name,
             before: served(healthy.clone()),
@@ -191,14 +191,14 @@ impl fmt::Display for PartReport {
 }
 
 /// Causes the beginning of a fault that every engine can have.
-pub fn begin(situation: &Situation, server: &mut Server, route: &Route) {
-    match situation.fault {
+pub fn begin(scenario: &Situation, server: &mut Server, route: &Route) {
+    match scenario.fault {
         Fault::Hang | Fault::Failover => server.pause(),
         Fault::BlackHole => route.set(Weather::BlackHole),
-        Fault::SlowReplies => route.set(Weather::Slow(situation.slowness)),
+        Fault::SlowReplies => route.set(Weather::Slow(scenario.slowness)),
         Fault::Crash | Fault::Restore => {
             server.kill();
-            if situation.refuses {
+            if scenario.refuses {
                 route.set(Weather::Refusing);
             }
         }
@@ -207,8 +207,8 @@ pub fn begin(situation: &Situation, server: &mut Server, route: &Route) {
 }
 
 /// Ends that fault. After a failover or a restore, the route must lead to the new server already.
-pub async fn end(situation: &Situation, server: &mut Server, route: &Route) {
-    match situation.fault {
+pub async fn end(scenario: &Situation, server: &mut Server, route: &Route) {
+    match scenario.fault {
         Fault::Hang => server.resume(),
         Fault::Crash => server.restart().await,
         _ => {}
