@@ -30,8 +30,8 @@ pub(crate) enum Act {
     Hangs,
     /// Responds with 429 and this `Retry-After`.
     Limits(u32),
-    /// The same with 503.
-    Rests(u32),
+    /// Responds with 503 and this `Retry-After`.
+    Unavailable(u32),
     /// Responds at once with this status.
     Status(u16),
 }
@@ -102,7 +102,7 @@ pub(crate) async fn respond(number: usize, act: Act) -> io::Result<Response<usiz
         Act::Refuses => return Err(io::ErrorKind::ConnectionRefused.into()),
         Act::Hangs => std::future::pending().await,
         Act::Status(status) => return Ok(Response::builder().status(status).body(number).unwrap()),
-        Act::Limits(wait) | Act::Rests(wait) => {
+        Act::Limits(wait) | Act::Unavailable(wait) => {
             let status = if matches!(act, Act::Limits(_)) {
                 429
             } else {
@@ -185,7 +185,7 @@ pub(crate) fn ejected(handle: &BalanceHandle) -> Vec<usize> {
         .collect()
 }
 
-/// Returns true if the status page marks the balancer.
+/// Returns true if the status page marks the balancer as degraded.
 pub(crate) async fn is_degraded(handle: &BalanceHandle) -> bool {
     let registry = Registry::new();
     let stack = Stack::client("stock").part(handle.clone());

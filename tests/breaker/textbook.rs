@@ -1,4 +1,4 @@
-//! Compares the textbook breaker with a model of its page, decision by decision.
+//! Compares the textbook breaker with a model of its docs, decision by decision.
 
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
@@ -19,9 +19,9 @@ const LEASE: u64 = 30_000;
 #[derive(Clone, Copy, Debug)]
 enum Opens {
     Consecutive(usize),
-    /// At this percentage of the last calls.
+    /// Opens at this failure percentage, among this number of recent calls.
     Calls(usize, usize),
-    /// At this percentage of the calls of a time.
+    /// Opens at this failure percentage, among the calls of this time window.
     Time(usize, u64),
 }
 
@@ -253,7 +253,7 @@ fn textbook_breaker_decides_as_its_model() {
 }
 
 #[test]
-fn textbook_defaults_follow_the_rule_in_any_order() {
+fn textbook_defaults_are_derived_from_the_rule_in_any_order() {
     let (five, default) = (NonZeroU32::new(5), BreakerConfig::default);
     let textbook = BreakerConfig::textbook(SECOND);
     let rule_last = default().probes(3).consecutive_failures(five);
@@ -273,7 +273,7 @@ fn textbook_defaults_follow_the_rule_in_any_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn setting_outranks_the_textbook_defaults() {
+async fn setting_overrides_the_textbook_defaults() {
     let config = BreakerConfig::default()
         .failure_ratio(Ratio::percent(90).unwrap())
         .probe_successes(1)

@@ -1,4 +1,4 @@
-//! The three parts with reqwest, its middleware, hyper, tonic and an axum server.
+//! Fallback, switch and chaos with reqwest, its middleware, hyper, tonic and an axum server.
 
 use std::net::SocketAddr;
 
@@ -46,7 +46,7 @@ fn reqwest() -> reqwest::Client {
 }
 
 #[tokio::test]
-async fn all_parts_work_with_send_with_and_the_middleware() -> Result<(), BoxError> {
+async fn all_layers_work_with_send_with_and_the_middleware() -> Result<(), BoxError> {
     let (live, (_socket, dead), switch) = (echo().await, refusing(), Switch::new("a", true));
     let teapot = || Response::builder().status(418).body("".into()).unwrap();
     let chaos = ChaosLayer::with_response::<Response<reqwest::Body>>;
@@ -56,7 +56,8 @@ async fn all_parts_work_with_send_with_and_the_middleware() -> Result<(), BoxErr
     let stack = stack.chaos(chaos.clone()).retry(1).build()?;
     let middleware = reqwest_middleware::ClientBuilder::new(reqwest());
     let middleware = middleware.with(stack.clone()).build();
-    // Returns the status and the body of both ways, or `None` for an error.
+    // Returns the status and the body from `send_with` and from the middleware, or `None` for an
+    // error.
     let send = async |method: &str, url: String| {
         let method: http::Method = method.parse().unwrap();
         let direct = reqwest().request(method.clone(), &url).body("order");

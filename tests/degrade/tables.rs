@@ -1,4 +1,4 @@
-//! Only a change of its own table changes a switch, or starts faults.
+//! A reload changes a switch or starts faults only if that layer's own table has changed.
 
 use std::future::ready;
 
@@ -74,7 +74,7 @@ fn short_form_has_the_same_effect_with_any_code() -> Result<(), BoxError> {
 }
 
 #[test]
-fn code_returns_to_a_switch_that_outlives_its_stacks() -> Result<(), BoxError> {
+fn switch_that_outlives_its_stacks_reverts_to_the_code() -> Result<(), BoxError> {
     let (switch, registry) = (Switch::new("job", share(30)), Registry::new());
     registry.apply(json!({ "job": { "switch": "off" } }))?;
     for _ in 0..3 {

@@ -8,8 +8,8 @@ use tower::{Layer, ServiceExt};
 use super::kit::{Upstream, message, reply, request, status, streaming};
 use crate::support::{Body, Broken, Item};
 
-/// Returns the number of permits in use: after the head, after each frame, and after the body was
-/// dropped.
+/// Returns the number of permits in use: after the response headers, after each frame, and after
+/// the body was dropped.
 async fn permits_in_use(response: Response<Body>) -> Vec<u32> {
     let layer = BulkheadLayer::grpc("stock", BulkheadConfig::default()).unwrap();
     let service = layer.layer(Upstream::of([response]));
@@ -34,7 +34,7 @@ async fn permit_is_held_until_the_trailers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_in_head_releases_permit() {
+async fn status_in_headers_releases_permit() {
     assert_eq!(permits_in_use(status("14")).await, [0, 0]);
 }
 

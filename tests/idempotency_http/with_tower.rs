@@ -96,7 +96,7 @@ async fn boxed_rejection_keeps_its_grpc_code() {
 
 type Ids = ByMessageId<fn(&u8) -> Option<[u8; 1]>>;
 
-/// Returns keys that an error of the handler frees.
+/// Returns an idempotency layer that frees the key after an error of the handler.
 fn releasing_keys() -> IdempotencyLayer<Ids, RecordValue, mainstay::idempotency::MemoryStore> {
     let ids: Ids = ByMessageId::new(|id| Some([*id]));
     let responses = RecordValue::new().on_error(OnError::Release);
@@ -155,7 +155,7 @@ async fn handler_frees_the_key_of_its_boxed_timeout_by_a_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rejection_that_the_handler_has_boxed_is_no_proof() {
+async fn rejection_that_the_handler_has_boxed_may_have_run() {
     let runs = RunCounter::default();
     let charges = runs.clone();
     let handler = service_fn(move |_: u8| {

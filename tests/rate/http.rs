@@ -127,7 +127,7 @@ async fn cost_that_never_passes_is_a_400_without_retry_after() {
     assert_eq!(response.headers()["ratelimit"], r#""5 per 1s";a=5"#);
 }
 
-/// Answers preflight requests, and marks every response, as a CORS layer does.
+/// Responds to preflight requests, and marks every response, as a CORS layer does.
 fn with_cors(server: Server) -> Server {
     Server::new(tower::service_fn(move |request: Request<()>| {
         let server = server.clone();
@@ -163,7 +163,7 @@ async fn inside_cors_preflights_are_free_and_browsers_read_the_429() -> Result<(
 }
 
 #[tokio::test(start_paused = true)]
-async fn client_waits_as_told_and_its_breaker_stays_closed() -> Result<(), BoxError> {
+async fn client_obeys_the_wait_and_its_breaker_stays_closed() -> Result<(), BoxError> {
     let breaker = BreakerLayer::http("api", BreakerConfig::default().min_calls(1))?;
     let handle = breaker.handle();
     let client = ServiceBuilder::new()

@@ -97,10 +97,10 @@ async fn third_rate_limit_applies_too() {
 async fn one_key_leaves_a_quarter_to_the_others() {
     let alone = keyed(20.into());
     assert_eq!(hang(&alone, || from(1, "/hang")).await.len(), 20);
-    for (config, places) in [(20.into(), 15), (BulkheadConfig::from(20).queue(4), 18)] {
+    for (config, slots) in [(20.into(), 15), (BulkheadConfig::from(20).queue(4), 18)] {
         let app = keyed(config);
         assert_eq!(status(&app, from(2, "/")).await, 200);
-        assert_eq!(hang(&app, || from(1, "/hang")).await.len(), places);
+        assert_eq!(hang(&app, || from(1, "/hang")).await.len(), slots);
         assert_eq!(status(&app, from(1, "/")).await, 429);
         assert_eq!(status(&app, from(2, "/")).await, 200);
     }
@@ -109,7 +109,7 @@ async fn one_key_leaves_a_quarter_to_the_others() {
 #[tokio::test(start_paused = true)]
 async fn key_concurrency_bounds_each_key() {
     let app = keyed(BulkheadConfig::from(4).queue(4).key_concurrency(3));
-    // The places are free again after a cancelled call, a timeout and a wait that ends.
+    // The slots are free again after a cancelled call, a timeout and a wait that ends.
     for round in 0..3 {
         let first = hang(&app, || from(1, "/hang")).await;
         let second = hang(&app, || from(2, "/hang")).await;
@@ -148,17 +148,14 @@ async fn priorities_without_a_queue_share_the_permits() {
 #[tokio::test(start_paused = true)]
 async fn settings_of_the_queue_bring_a_queue() {
     let four = || BulkheadConfig::from(4);
-    for (config, places) in [
+    for (config, slots) in [
         (four(), 4),
         (four().max_wait(SECOND), 8),
         (four().backlog_wait(5 * MS), 8),
         (four().max_wait(SECOND).queue(1), 5),
         (four().max_wait(SECOND).queue(0), 4),
     ] {
-        assert_eq!(
-            hang(&keyed(config), || from(1, "/hang")).await.len(),
-            places
-        );
+        assert_eq!(hang(&keyed(config), || from(1, "/hang")).await.len(), slots);
     }
 }
 

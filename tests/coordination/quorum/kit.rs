@@ -109,7 +109,7 @@ pub(crate) enum Behaviour {
     LosesReplySilently,
     Panics,
     NeverReady,
-    /// Requests arrive, except waits. Those get the response that no lease is held.
+    /// Requests arrive, except wait requests, which get the response that no lease is held.
     RespondsFree,
 }
 
@@ -233,14 +233,14 @@ impl Service<LeaseRequest> for Link {
                 Behaviour::Fails => return Err(Broken.into()),
                 Behaviour::Panics => panic!("the link panics on demand"),
             }
-            let answer = acceptor.ready().await?.call(request).await?;
+            let response = acceptor.ready().await?.call(request).await?;
             if delay > Duration::ZERO {
                 sleep(delay).await;
             }
             match behaviour {
                 Behaviour::LosesReply => Err(Broken.into()),
                 Behaviour::LosesReplySilently => pending().await,
-                _ => Ok(answer),
+                _ => Ok(response),
             }
         })
     }

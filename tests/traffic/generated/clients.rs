@@ -1,4 +1,4 @@
-//! The clients that are compared in generated situations.
+//! The clients that are compared in generated scenarios.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(crate) const BARE: Client = |remote, traffic, _| {
 macro_rules! client {
     (|$stack:ident| $change:expr) => {
         |remote, traffic, rng| {
-            let $stack = if traffic.is_job() {
+            let $stack = if traffic.is_batch() {
                 Stack::preset(Preset::Batch, "peer")
             } else {
                 Stack::client("peer").deadline(Duration::MAX)
@@ -46,7 +46,7 @@ macro_rules! client {
     };
 }
 
-/// `Preset::Batch` for jobs, and the defaults for all other callers.
+/// `Preset::Batch` for batches, and the defaults for all other callers.
 pub(crate) const RECOMMENDED: Client = client!(|stack| stack);
 
 pub(crate) const HEDGE: Client = client!(|stack| stack.hedge(HedgeConfig::default()));
