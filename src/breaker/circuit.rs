@@ -94,6 +94,7 @@ impl Circuit {
     }
 
     /// Admits or rejects a call.
+    #[inline]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
         let scope = self.reports.calls.scope();
         self.log.observe_call(scope, &self.shards, now);
@@ -113,6 +114,7 @@ impl Circuit {
     }
 
     /// Returns whether a call would be admitted. Does not read the clock if the circuit is closed.
+    #[inline]
     pub(super) fn check(&self, now: impl Fn() -> Instant) -> Result<(), Rejected> {
         match self.shards.phase().check(&now) {
             Some(admission) => admission,
@@ -162,6 +164,7 @@ impl Circuit {
     }
 
     /// Records the result of an admitted call.
+    #[inline]
     pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
         let fault = failure.map(|failure| Fault {
             failure,

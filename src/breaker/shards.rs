@@ -277,6 +277,7 @@ impl Shards {
     }
 
     /// Converts an instant to nanoseconds since the origin.
+    #[inline]
     pub(super) fn nanos(&self, at: Instant) -> u64 {
         time::nanos(at.saturating_duration_since(self.origin))
     }
@@ -297,10 +298,12 @@ impl ShardWindow {
 
 impl Shard {
     /// Returns true if calls in flight are tracked and the next period is due.
+    #[inline]
     fn is_period_over(&self, now: u64) -> bool {
         self.config.tracks_in_flight() && self.in_flight.is_period_over(now)
     }
 
+    #[inline]
     fn begin(&mut self) -> Option<Period> {
         self.activity.began = self.activity.began.wrapping_add(1);
         self.activity.in_flight = self.activity.in_flight.wrapping_add(1);
@@ -308,6 +311,7 @@ impl Shard {
         is_tracked.then(|| self.in_flight.begin())
     }
 
+    #[inline]
     fn end(&mut self, role: Role) {
         self.activity.in_flight = self.activity.in_flight.wrapping_sub(1);
         if let Role::Call(Some(period)) = role {

@@ -68,6 +68,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
+    #[inline]
     fn add(&mut self, sample: Sample) {
         self.merge(Self {
             calls: 1,
@@ -117,6 +118,7 @@ impl TimeWindow {
     }
 
     /// Records a call that ended at `now`, or at the latest time seen if that is later.
+    #[inline]
     pub(super) fn record(&mut self, now: u64, sample: Sample) {
         self.advance(now);
         if let Some(bucket) = self.buckets.get_mut(self.head) {

@@ -88,6 +88,7 @@ fn warn_of_unused(scope: &Scope, why: Option<&'static str>) {
 }
 
 impl Metered for Shared {
+    #[inline]
     fn calls(&self) -> &Calls {
         &self.calls
     }

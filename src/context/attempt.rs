@@ -31,6 +31,7 @@ impl Attempt {
     }
 
     /// Returns the attempt that the running code belongs to, if there is an outer retry layer.
+    #[inline]
     pub fn current() -> Option<Self> {
         super::ambient::attempt()
     }

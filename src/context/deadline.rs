@@ -80,6 +80,7 @@ impl Deadline {
     }
 
     /// Returns the deadline of the running code, if it is inside a [`scope`](Self::scope).
+    #[inline]
     pub fn current() -> Option<Self> {
         super::ambient::deadline()
     }
@@ -137,6 +138,7 @@ impl Deadline {
 
     /// Returns the time left: zero after the deadline, [`Duration::MAX`] for
     /// [`NEVER`](Self::NEVER).
+    #[inline]
     pub fn remaining(self, now: Instant) -> Duration {
         self.instant()
             .map_or(Duration::MAX, |at| at.saturating_duration_since(now))
@@ -148,6 +150,7 @@ impl Deadline {
     }
 
     /// Returns true from the instant of the deadline on.
+    #[inline]
     pub fn has_passed(self, now: Instant) -> bool {
         self.instant().is_some_and(|at| at <= now)
     }

@@ -19,6 +19,7 @@ pub(crate) enum CallIfReady<S: Service<Req>, Req> {
 ///
 /// This check registers no waker, so a service that was pending must be polled again. An instance
 /// that was pending or has failed is replaced by a clone, because the next call must not use it.
+#[inline]
 pub(crate) fn call_if_ready<S, Req>(service: &mut S, request: Req) -> CallIfReady<S, Req>
 where
     S: Service<Req> + Clone,

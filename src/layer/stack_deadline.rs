@@ -43,6 +43,7 @@ impl StackDeadline {
         self.0.get_or_init(|| (AssertUnwindSafe(total), duties));
     }
 
+    #[inline]
     pub(crate) fn is_linked(&self) -> bool {
         self.0.get().is_some()
     }

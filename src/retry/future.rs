@@ -146,6 +146,7 @@ where
     R: Replay<Req>,
     X: CallContext<Req>,
 {
+    #[inline]
     fn poll_call(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

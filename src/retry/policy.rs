@@ -65,6 +65,7 @@ struct Wait {
 }
 
 impl RetryState {
+    #[inline]
     pub(super) fn new(attempts: u32, deadline: Deadline, gives_up_at: Option<Instant>) -> Self {
         Self {
             deadline,

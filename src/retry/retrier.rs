@@ -117,6 +117,7 @@ where
     /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,
     /// which the budget has then allowed, or if a job pauses.
     /// Returns `None` if the call ends with `result`.
+    #[inline]
     pub(super) fn on_result(
         &mut self,
         outcome: Outcome,

@@ -48,6 +48,7 @@ impl<T> Lock<T> {
         }
     }
 
+    #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -134,6 +135,7 @@ impl Toggle {
     }
 
     // Ordering: Relaxed suffices for both, because no other data is read after them.
+    #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -155,6 +157,7 @@ impl Number {
     }
 
     // Ordering: `get` pairs with `set`, so that numbers that were set before are visible too.
+    #[inline]
     pub(crate) fn get(&self) -> f64 {
         f64::from_bits(self.0.load(Ordering::Acquire))
     }

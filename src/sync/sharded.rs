@@ -216,7 +216,7 @@ mod threads {
 
     #[inline]
     pub(super) fn thread_index() -> usize {
-        match INDEX.get() {
+        match INDEX.try_with(Cell::get).unwrap_or(NONE) {
             NONE => assign_index(),
             index => index,
         }

@@ -21,9 +21,11 @@ thread_local! {
 }
 
 /// Returns the current time of tokio's clock, which tests can pause.
+#[inline]
 pub(crate) fn now() -> Instant {
     let now = Instant::now();
-    if NEXT_RECENT.get().is_none_or(|next| next <= now) {
+    let next = NEXT_RECENT.try_with(Cell::get).ok().flatten();
+    if next.is_none_or(|next| next <= now) {
         update_recent(now);
     }
     now
@@ -40,8 +42,9 @@ fn update_recent(now: Instant) {
 
 /// Returns the milliseconds since the first call of [`now`], up to this thread's last call. For
 /// telemetry, which must not read the clock for each call.
+#[inline]
 pub(crate) fn recent_millis() -> f64 {
-    RECENT_MILLIS.get()
+    RECENT_MILLIS.try_with(Cell::get).unwrap_or_default()
 }
 
 /// Returns the real milliseconds since the first call, which a paused test does not stop. Only for
@@ -54,11 +57,13 @@ pub(crate) fn elapsed_millis() -> f64 {
 }
 
 /// Returns `from + wait`, or `None` if that is beyond the range of the clock.
+#[inline]
 pub(crate) fn after(from: Instant, wait: Duration) -> Option<Instant> {
     from.checked_add(wait)
 }
 
 /// Converts a duration to nanoseconds. Saturates at `u64::MAX`, which is 584 years.
+#[inline]
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -16,7 +16,7 @@ thread_local! {
 /// If there is none.
 #[inline]
 pub(crate) fn needed_by(layer: &'static str) {
-    if !SEEN.get() {
+    if SEEN.try_with(Cell::get) != Ok(true) {
         drop(current(layer));
         SEEN.set(true);
     }

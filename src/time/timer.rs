@@ -44,11 +44,13 @@ impl Timer {
     }
 
     /// Returns when the timer fires, or `None` if it is unarmed.
+    #[inline]
     pub(crate) fn fires_at(&self) -> Option<Instant> {
         self.sleep.as_ref().map(Sleep::deadline)
     }
 
     /// Arms the timer, or replaces its instant. If `at` is `None`, the timer becomes unarmed.
+    #[inline]
     pub(crate) fn arm(self: Pin<&mut Self>, layer: &'static str, at: Option<Instant>) {
         self.project().sleep.set(at.map(|at| sleep(layer, at)));
     }

@@ -58,6 +58,7 @@ enum Phase {
 
 impl Phase {
     /// Returns true if the gauge of pending calls includes the call.
+    #[inline]
     fn is_pending(&self) -> bool {
         match self {
             Self::Unpolled(_) => false,
@@ -180,6 +181,7 @@ where
 }
 
 /// Checks whether a pending call has reached its limit.
+#[inline]
 fn poll_limit(
     mut timer: Pin<&mut Timer>,
     limit: EffectiveLimit,

@@ -28,6 +28,7 @@ impl Bounds {
         deadline: Deadline::NEVER,
     };
 
+    #[inline]
     pub(super) fn new(limit: Duration, deadline: Option<Deadline>) -> Self {
         Self {
             limit,
@@ -36,6 +37,7 @@ impl Bounds {
     }
 
     /// Returns the effective limit of a call that became pending at `now`.
+    #[inline]
     pub(super) fn start(self, now: Instant) -> EffectiveLimit {
         let left = self.deadline.remaining(now);
         if left <= self.limit && self.deadline != Deadline::NEVER {
@@ -74,6 +76,7 @@ pub(super) struct Expired {
 
 impl EffectiveLimit {
     /// Returns when a call that became pending at `started` ends; `None` means no limit.
+    #[inline]
     pub(super) fn ends(self, started: Instant) -> Option<Instant> {
         time::after(started, self.after)
     }
