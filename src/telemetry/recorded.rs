@@ -62,8 +62,15 @@ impl<T: Handle> Series<T> {
         }
     }
 
-    /// Updates the series.
+    /// Returns the handle of a series that was made without a recorder, and is never registered
+    /// again. It must still be updated, because a user's recorder without a size looks like none.
     #[inline]
+    fn only_handle(&self) -> Option<&T> {
+        self.recorder.is_none().then_some(&self.first)
+    }
+
+    /// Updates the series. Not inlined, so that the callers stay small without a recorder.
+    #[inline(never)]
     fn update(&self, update: impl Fn(&T)) {
         if recent_millis() > self.recent.get() {
             self.note_use();
@@ -120,8 +127,12 @@ impl<T> fmt::Debug for Series<T> {
 pub(crate) struct Counter(Arc<Series<metrics::Counter>>);
 
 impl Counter {
+    #[inline]
     pub(crate) fn increment(&self, by: u64) {
-        self.0.update(|counter| counter.increment(by));
+        match self.0.only_handle() {
+            Some(counter) => counter.increment(by),
+            None => self.0.update(move |counter| counter.increment(by)),
+        }
     }
 }
 
@@ -148,11 +159,18 @@ pub(crate) struct Gauge {
 }
 
 impl Gauge {
+    #[inline]
     pub(crate) fn increment(&self, by: f64) {
+        if let Some(handle) = self.series.only_handle() {
+            // Only a new registration would read the value.
+            return handle.increment(by);
+        }
         self.value.add(by);
-        self.series.update(|handle| self.value.report(handle, by));
+        self.series
+            .update(move |handle| self.value.report(handle, by));
     }
 
+    #[inline]
     pub(crate) fn decrement(&self, by: f64) {
         self.increment(-by);
     }
