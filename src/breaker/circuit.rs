@@ -113,9 +113,17 @@ impl Circuit {
         Permit::new(Epoch::FIRST, Role::Unadmitted, self.shards.nanos(now))
     }
 
-    /// Returns whether a call would be admitted. Does not read the clock if the circuit is closed.
+    /// Returns whether a call would be admitted. A closed circuit takes no lock and reads no clock.
     #[inline]
     pub(super) fn check(&self, now: impl Fn() -> Instant) -> Result<(), Rejected> {
+        if self.shards.admits_all() {
+            return Ok(());
+        }
+        self.check_phase(now)
+    }
+
+    #[cold]
+    fn check_phase(&self, now: impl Fn() -> Instant) -> Result<(), Rejected> {
         match self.shards.phase().check(&now) {
             Some(admission) => admission,
             None => self.check_by_policy(now()),

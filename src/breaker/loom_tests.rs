@@ -175,6 +175,38 @@ fn loom_call_admitted_in_new_epoch_is_counted() {
     });
 }
 
+#[test]
+fn loom_call_is_admitted_after_it_saw_the_circuit_close() {
+    loom::model(|| {
+        let now = time::now();
+        let circuit = circuit(config(), now);
+        circuit.control(Policy::force_open);
+        assert!(circuit.check(|| now).is_err());
+        let other = Arc::clone(&circuit);
+        let call = thread::spawn(move || {
+            if other.check(|| now).is_ok() {
+                assert!(other.admit(now).is_ok());
+            }
+        });
+        circuit.control(Policy::reset);
+        call.join().unwrap();
+    });
+}
+
+#[test]
+fn loom_readiness_follows_the_last_of_two_transitions() {
+    loom::model(|| {
+        let now = time::now();
+        let circuit = circuit(config(), now);
+        let other = Arc::clone(&circuit);
+        let opens = thread::spawn(move || other.control(Policy::force_open));
+        circuit.control(Policy::reset);
+        opens.join().unwrap();
+        let is_closed = circuit.state() == State::Closed;
+        assert_eq!(circuit.check(|| now).is_ok(), is_closed);
+    });
+}
+
 fn closed(epoch: Epoch) -> Phase {
     Phase {
         epoch,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::sync::atomic::{AtomicU32, Ordering};
+use crate::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use crate::sync::{Lock, MutexGuard, Sharded};
 use crate::time::{self, Instant};
 
@@ -22,6 +22,11 @@ use super::window::{CountWindow, Counts, Sample, TimeWindow, Window};
 #[derive(Debug)]
 pub(super) struct Shards {
     by_thread: Sharded<Lock<Shard>>,
+    /// True if the phase admits every call, so that `poll_ready` needs no lock.
+    ///
+    /// Ordering: Relaxed throughout. It changes only while all shards are locked, so a call that
+    /// has seen the change finds the new phase in its shard. Waiting tasks are notified after that.
+    admits_all: AtomicBool,
     /// The number of failures since the last success. Changed only under the lock of a shard.
     ///
     /// Ordering: Relaxed throughout. The locks order the changes before and after a reset.
@@ -64,6 +69,7 @@ impl Shards {
         };
         Self {
             by_thread: Sharded::new(|| Lock::new(shard())),
+            admits_all: AtomicBool::new(phase.admits_all()),
             consecutive_failures: AtomicU32::new(0),
             origin: now,
         }
@@ -75,6 +81,12 @@ impl Shards {
 
     pub(super) fn phase(&self) -> Phase {
         self.by_thread.mine().lock().phase
+    }
+
+    /// Returns true if the phase admits every call. Takes no lock.
+    #[inline]
+    pub(super) fn admits_all(&self) -> bool {
+        self.admits_all.load(Ordering::Relaxed)
     }
 
     /// Counts a rejected call, and returns the current epoch.
@@ -246,6 +258,7 @@ impl Shards {
             return;
         }
         let mut shards = self.lock_all();
+        self.admits_all.store(phase.admits_all(), Ordering::Relaxed);
         for shard in &mut shards {
             shard.phase = phase;
             if old.epoch != phase.epoch {

@@ -268,6 +268,11 @@ impl Rejected {
 }
 
 impl Phase {
+    /// Returns true if [`check`](Self::check) admits every call.
+    pub(super) const fn admits_all(self) -> bool {
+        matches!(self.mode, Mode::Closed | Mode::Disabled)
+    }
+
     /// Returns whether a call is admitted, or `None` if the policy must decide. Reads the clock
     /// only if the circuit is open for a limited time.
     pub(super) fn check(self, now: impl Fn() -> Instant) -> Option<Result<(), Rejected>> {
