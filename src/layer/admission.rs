@@ -180,11 +180,13 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                 }
                 Projection::Running(inner, slot) => {
                     slot.iter().for_each(C::resume);
-                    let polled = inner.poll(cx);
-                    let result = ready!(match slot.as_mut().and_then(C::cutoff) {
-                        Some(cutoff) => cutoff.apply(polled, cx),
-                        None => polled,
-                    });
+                    let result = match inner.poll(cx) {
+                        Poll::Ready(result) => result,
+                        Poll::Pending => match slot.as_mut().and_then(C::cutoff) {
+                            Some(cutoff) => Err(ready!(cutoff.poll(cx))),
+                            None => return Poll::Pending,
+                        },
+                    };
                     let mut claim = slot.take().expect(AFTER_READY);
                     claim.tally().judged(&result, judge);
                     self.set(Self::Ended(None));

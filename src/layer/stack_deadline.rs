@@ -103,17 +103,12 @@ struct Alarm {
 }
 
 impl Cutoff {
-    /// Returns the result of a poll of the inner future, or a rejection if the future is still
-    /// pending at the deadline.
+    /// Returns a rejection at the deadline. Poll it while the inner future is pending.
     #[inline]
-    pub(crate) fn apply<T, E: From<Rejection>>(
-        &mut self,
-        polled: Poll<Result<T, E>>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<T, E>> {
-        match (polled, &mut *self.0) {
-            (Poll::Pending, Some(alarm)) => alarm.as_mut().poll(cx).map(|late| Err(late.into())),
-            (polled, _) => polled,
+    pub(crate) fn poll<E: From<Rejection>>(&mut self, cx: &mut Context<'_>) -> Poll<E> {
+        match &mut *self.0 {
+            Some(alarm) => alarm.as_mut().poll(cx).map(E::from),
+            None => Poll::Pending,
         }
     }
 }

@@ -126,7 +126,10 @@ where
             StateProjection::Called(call) => call.poll_call(cx),
             StateProjection::Forwarded(forwarded) => {
                 let this = forwarded.project();
-                let result = ready!(this.cutoff.apply(this.inner.poll(cx), cx));
+                let result = match this.inner.poll(cx) {
+                    Poll::Ready(result) => result,
+                    Poll::Pending => Err(ready!(this.cutoff.poll(cx))),
+                };
                 let outcome = this.classify.classify(result.as_ref());
                 this.tally.end(End::classified(&result, outcome));
                 Poll::Ready(result)

@@ -85,7 +85,10 @@ where
     ) -> Poll<Result<S::Response, S::Error>> {
         let _entered = enter_attempt(self.guard.state.attempt());
         let _tried = self.tried.lend();
-        self.cutoff.apply(attempt.poll(cx), cx)
+        match attempt.poll(cx) {
+            Poll::Ready(result) => Poll::Ready(result),
+            Poll::Pending => self.cutoff.poll(cx).map(Err),
+        }
     }
 
     /// Classifies a result. The user's list of statuses and a balancer can make it a failure.
