@@ -117,67 +117,62 @@ where
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let mut state = self.project().state;
-        let result = match state.as_mut().project() {
-            StateProjection::Called(call) => ready!(call.poll_result(cx)),
-            StateProjection::Rejected(rejection) => {
-                Err(rejection.take().expect("polled after ready"))
+        let rejection = match state.as_mut().project() {
+            StateProjection::Called(call) => {
+                let call = call.project();
+                if let Poll::Ready(result) = call.inner.poll(cx) {
+                    call.tally.answered(&result);
+                    // Drops the inner future before the caller gets the result.
+                    state.set(State::Rejected(None));
+                    return Poll::Ready(result);
+                }
+                ready!(poll_expiry(call.timer, call.phase, call.tally, cx))
             }
+            StateProjection::Rejected(rejection) => rejection.take().expect("polled after ready"),
         };
-        // Drops the inner future before the caller gets the result.
-        Poll::Ready(match result {
-            Ok(result) => {
-                state.set(State::Rejected(None));
-                result
-            }
-            Err(rejection) => {
-                // A balancer counts this drop as a failure of the endpoint.
-                let _expired = rejection.limit_and_elapsed().map(|(_, it)| expire(it));
-                state.set(State::Rejected(None));
-                Err(rejection.into())
-            }
-        })
+        Poll::Ready(Err(state.end_with(rejection).into()))
     }
 }
 
-impl<F, T, E> Call<F>
-where
-    F: Future<Output = Result<T, E>>,
-    E: StackError,
-{
-    /// Returns the result of the inner future, or a rejection if the call has expired.
-    #[inline]
-    fn poll_result(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<F::Output, Rejection>> {
-        let mut this = self.project();
-        if let Poll::Ready(result) = this.inner.poll(cx) {
-            this.tally.answered(&result);
-            return Poll::Ready(Ok(result));
-        }
-        let expired = ready!(match this.phase {
-            Phase::Unpolled(bounds) => {
-                let now = time::now();
-                let limit = bounds.start(now);
-                // Arm the timer before the call counts as pending: without a tokio runtime, this
-                // panics.
-                this.timer.as_mut().arm("timeout", limit.ends(now));
-                this.tally.pending.increment(1.0);
-                *this.phase = Phase::Pending(limit);
-                poll_limit(this.timer, limit, cx)
-            }
-            Phase::Pending(limit) => poll_limit(this.timer, *limit, cx),
-            Phase::Uploading(progress) => poll_upload(this.timer, progress, this.tally, cx),
-        });
-        let rejection = this
-            .tally
-            .reject(expired.kind, expired.executed)
-            .with_limit(expired.limit, expired.elapsed);
-        Poll::Ready(Err(match expired.message {
-            Some(message) => rejection.message(message),
-            None => rejection,
-        }))
+impl<F> State<F> {
+    /// Drops the inner future of a rejected call, and returns the rejection.
+    #[cold]
+    fn end_with(mut self: Pin<&mut Self>, rejection: Rejection) -> Rejection {
+        // A balancer counts this drop as a failure of the endpoint.
+        let _expired = rejection.limit_and_elapsed().map(|(_, it)| expire(it));
+        self.set(Self::Rejected(None));
+        rejection
     }
+}
+
+/// Returns a rejection if a pending call has expired. It is not generic, so it is compiled once.
+fn poll_expiry(
+    mut timer: Pin<&mut Timer>,
+    phase: &mut Phase,
+    tally: &mut Tally<Shared, ShardedRef<Shared>>,
+    cx: &mut Context<'_>,
+) -> Poll<Rejection> {
+    let expired = ready!(match phase {
+        Phase::Unpolled(bounds) => {
+            let now = time::now();
+            let limit = bounds.start(now);
+            // Arm the timer before the call counts as pending: without a tokio runtime, this
+            // panics.
+            timer.as_mut().arm("timeout", limit.ends(now));
+            tally.pending.increment(1.0);
+            *phase = Phase::Pending(limit);
+            poll_limit(timer, limit, cx)
+        }
+        Phase::Pending(limit) => poll_limit(timer, *limit, cx),
+        Phase::Uploading(progress) => poll_upload(timer, progress, tally, cx),
+    });
+    let rejection = tally
+        .reject(expired.kind, expired.executed)
+        .with_limit(expired.limit, expired.elapsed);
+    Poll::Ready(match expired.message {
+        Some(message) => rejection.message(message),
+        None => rejection,
+    })
 }
 
 /// Checks whether a pending call has reached its limit.
