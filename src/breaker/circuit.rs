@@ -99,7 +99,8 @@ impl Circuit {
         let scope = self.reports.calls.scope();
         self.log.observe_call(scope, &self.shards, now);
         let admission = match self.shards.admit(now) {
-            Some(admission) => admission,
+            Some(Ok(permit)) => return Ok(permit),
+            Some(Err(rejected)) => Err(rejected),
             None => self.admit_by_policy(now),
         };
         if admission.is_err() && !self.trial.is_on() {

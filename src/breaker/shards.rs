@@ -103,6 +103,7 @@ impl Shards {
     }
 
     /// Admits or rejects a call. Returns `None` if the policy must decide.
+    #[inline]
     pub(super) fn admit(&self, now: Instant) -> Option<Result<Permit, Rejected>> {
         let nanos = self.nanos(now);
         let mut shard = self.by_thread.mine().lock();
