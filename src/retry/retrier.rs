@@ -21,7 +21,7 @@ use crate::time::{self, Instant, Timer};
 use super::Stop;
 use super::guard::RetryGuard;
 use super::job::can_wait_for;
-use super::policy::{ReplaySafety, RetryDecision};
+use super::policy::{ReplaySafety, RetryDecision, RetryState};
 
 /// The result of one attempt.
 pub(super) type AttemptResult<S, Req> =
@@ -39,6 +39,8 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
     pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
     pub(super) cutoff: Cutoff,
+    /// Not in the guard, so that a call writes it straight into its future.
+    pub(super) state: RetryState,
     pub(super) guard: RetryGuard<S>,
 }
 
@@ -83,7 +85,7 @@ where
         attempt: Pin<&mut S::Future>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<S::Response, S::Error>> {
-        let _entered = enter_attempt(self.guard.state.attempt());
+        let _entered = enter_attempt(self.state.attempt());
         let _tried = self.tried.lend();
         match attempt.poll(cx) {
             Poll::Ready(result) => Poll::Ready(result),
@@ -141,10 +143,10 @@ where
     fn on_ignored(&mut self, result: &mut AttemptResult<S, Req>) -> Option<Timer> {
         let rejection = result.as_ref().err().and_then(StackError::rejection);
         let has_copy = self.copy.is_some();
-        let next = self.guard.as_job(|job, layer, call| {
+        let next = self.guard.as_job(|job, layer| {
             let rejection = rejection.filter(|each| can_wait_for(each))?;
-            let wait =
-                has_copy.then(|| job.wait_for_admission(layer, call, rejection, time::now()));
+            let wait = has_copy
+                .then(|| job.wait_for_admission(layer, &self.state, rejection, time::now()));
             wait.or(Some(Err(Stop::NotReplayable)))
         });
         match next.unwrap_or(Err(Stop::NotTransient)) {
@@ -172,19 +174,20 @@ where
             _ => failure,
         };
         let now = time::now();
-        let stop = match self.guard.decide(failure, safety, now) {
+        let stop = match self.guard.decide(&mut self.state, failure, safety, now) {
             RetryDecision::Stop(stop) => stop,
             RetryDecision::RetryAt(_) if !self.guard.withdraw(now, failure) => Stop::Budget,
             RetryDecision::RetryAt(at) => {
                 let wait = at.saturating_duration_since(now);
+                let cause = Cause::of(result, failure, &self.classify);
                 self.guard
-                    .announce(Cause::of(result, failure, &self.classify), wait);
+                    .announce(self.state.attempt().number(), cause, wait);
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
         let pause = self
             .guard
-            .as_job(|job, layer, call| job.pause(layer, call, (stop, failure), now));
+            .as_job(|job, layer| job.pause(layer, &self.state, (stop, failure), now));
         if let Some(until) = pause {
             return Some(Timer::armed("retry", (until > now).then_some(until)));
         }
@@ -214,7 +217,7 @@ where
     fn keep_failure(&mut self, last: AttemptResult<S, Req>) {
         // A job also waits after a rejection, which is no failure of the service.
         let is_retry = self.guard.is_retry_due();
-        let Some(failure) = self.guard.state.attempt().previous().filter(|_| is_retry) else {
+        let Some(failure) = self.state.attempt().previous().filter(|_| is_retry) else {
             return;
         };
         let last = match last.map_err(|error| self.classify.box_client_error(error)) {
@@ -258,12 +261,12 @@ where
                 // block them.
                 ready!(coop::poll_proceed(cx)).made_progress();
             }
-            let check = self.guard.as_job(|job, layer, call| {
-                job.wait_for_service(layer, call, delayed_until, time::now())
+            let check = self.guard.as_job(|job, layer| {
+                job.wait_for_service(layer, &self.state, delayed_until, time::now())
             });
             wait.timer.as_mut().arm("retry", check);
             if !wait.timer.is_armed() {
-                if let Some(stop) = self.guard.as_job(|job, _, _| job.ends_with) {
+                if let Some(stop) = self.guard.as_job(|job, _| job.ends_with) {
                     return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
                 }
                 *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));
@@ -278,7 +281,7 @@ where
             return Poll::Ready(Err(self.give_up(Stop::NotReplayable, wait.last.take())));
         };
         let stop = match service.poll_ready(cx) {
-            Poll::Ready(Ok(())) => match self.guard.state.overdue(time::now()) {
+            Poll::Ready(Ok(())) => match self.state.overdue(time::now()) {
                 // The previous attempt may have continued to read the body after it was dropped.
                 None if !self.replay.is_intact(&request) => Stop::NotReplayable,
                 None => {
@@ -315,23 +318,23 @@ where
             let ready_max = *self.guard.shared().settings().get().ready_max;
             timer
                 .as_mut()
-                .arm("retry", self.guard.state.ready_by(ready_max, time::now()));
+                .arm("retry", self.state.ready_by(ready_max, time::now()));
         }
         ready!(timer.poll_fired(cx));
-        let overdue = self.guard.state.overdue(time::now());
+        let overdue = self.state.overdue(time::now());
         Poll::Ready(overdue.unwrap_or(Stop::NotReady))
     }
 
     fn send(&mut self, mut service: S, mut request: Req) -> S::Future {
-        let attempt = self.guard.state.attempt();
-        let copy = self.guard.copy(&request, &self.replay);
+        let attempt = self.state.attempt();
+        let copy = self.guard.copy(attempt, &request, &self.replay);
         self.context.mark(&mut request, attempt);
         self.guard.send();
-        if self.guard.state.may_have_run() {
+        if self.state.may_have_run() {
             count_resend();
         }
         // As for the first attempt. This future may be polled outside the caller's scope.
-        let _deadline = enter_deadline(self.guard.state.deadline());
+        let _deadline = enter_deadline(self.state.deadline());
         let _entered = enter_attempt(attempt);
         let sent = service.call(request);
         self.copy = copy;
@@ -341,7 +344,7 @@ where
     /// Adds the earlier attempts to a final rejection: whether they can have run, and the newest
     /// failure. The caller reads the rejection as a statement about the whole call.
     pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
-        let was_retried = self.guard.state.attempt().number() > 1;
+        let was_retried = self.state.attempt().number() > 1;
         let Some(last) = error.rejection() else {
             return self.hide_false_proof(error, was_retried);
         };
@@ -349,7 +352,7 @@ where
             return error;
         }
         let mut rejection = last.clone();
-        if last.executed() == Executed::No && self.guard.state.may_have_run() {
+        if last.executed() == Executed::No && self.state.may_have_run() {
             rejection = rejection.may_have_run();
         }
         let is_news = |failed: &Arc<dyn StdError + Send + Sync>| {
@@ -366,7 +369,7 @@ where
     /// Replaces an error of tower's layers that reports that nothing ran, if an earlier attempt may
     /// have run.
     fn hide_false_proof(&mut self, error: S::Error, was_retried: bool) -> S::Error {
-        if !was_retried || !self.guard.state.may_have_run() {
+        if !was_retried || !self.state.may_have_run() {
             return error;
         }
         if let Some(boxed) = boxed_rejection(&error).filter(|it| it.executed() == Executed::No) {
