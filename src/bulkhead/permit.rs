@@ -49,11 +49,10 @@ impl Permit {
 
     /// Records that the call has its response.
     #[inline]
-    pub(super) fn responded(self) -> Self {
+    pub(super) fn responded(&self) {
         if let Some(lease) = &self.lease {
             lease.set_response();
         }
-        self
     }
 
     /// Returns a reference through which the time limit of a response body releases this permit.
@@ -98,6 +97,7 @@ pub struct UntilResponse;
 impl<Res> Hold<Res> for UntilResponse {
     type Response = Res;
 
+    #[inline]
     fn hold(&self, response: Res, permit: Permit) -> Res {
         drop(permit);
         response

@@ -15,7 +15,8 @@ use crate::sync::{Lock, ShardedRef};
 use crate::telemetry::{End, Metered, Tally};
 use crate::time::{self, Instant, Timer};
 
-use super::{CallIfReady, Cutoff, call_if_ready};
+use super::Cutoff;
+use super::ready::{NotReady, ready_now};
 
 /// The permit or the payment of an admitted call. It is released on drop.
 pub(crate) trait Claim {
@@ -98,14 +99,14 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         let _deadline = enter_deadline(deadline);
         // A service that panics may already have sent the request.
         claim.set_sent(true);
-        match call_if_ready(inner, request) {
-            CallIfReady::Called(future) => Self::Running(future, Some(claim)),
-            CallIfReady::Failed(error) => {
+        match ready_now(inner) {
+            Ok(()) => Self::Running(inner.call(request), Some(claim)),
+            Err(NotReady::Failed(error)) => {
                 claim.set_sent(false);
                 claim.tally().end(End::Error);
                 Self::Ended(Some(error))
             }
-            CallIfReady::NotReady(inner, request) => {
+            Err(NotReady::Pending(inner)) => {
                 claim.set_sent(false);
                 let has_deadline = claim.has_deadline();
                 let deadline = if has_deadline {
@@ -120,6 +121,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
     }
 
     /// Waits for `turn`, and then for `inner`. `turn` must end by the deadline.
+    #[inline]
     pub(crate) fn later(
         inner: S,
         request: Req,
@@ -136,6 +138,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         Self::Ended(Some(rejection.into()))
     }
 
+    #[inline]
     fn waiting(
         inner: S,
         request: Req,
@@ -143,14 +146,8 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         deadline: Deadline,
         awaits: Awaits<C>,
     ) -> Self {
-        Self::Waiting(Some(Box::new(WaitingCall {
-            inner,
-            request,
-            started,
-            deadline,
-            caller: Caller::current(),
-            awaits,
-        })))
+        let call = WaitingCall::boxed(inner, request, started, deadline, awaits);
+        Self::Waiting(Some(call))
     }
 
     /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
@@ -201,6 +198,27 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
 }
 
 impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
+    /// Returns only the box. If a cold function returned the whole response future, the compiler
+    /// would also copy the future of a healthy call once more.
+    #[cold]
+    #[inline(never)]
+    fn boxed(
+        inner: S,
+        request: Req,
+        started: Instant,
+        deadline: Deadline,
+        awaits: Awaits<C>,
+    ) -> Box<Self> {
+        Box::new(Self {
+            inner,
+            request,
+            started,
+            deadline,
+            caller: Caller::current(),
+            awaits,
+        })
+    }
+
     /// Returns `Ready(Ok)` once the call has its claim and the inner service is ready.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         let (tally, timer) = loop {

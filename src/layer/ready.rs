@@ -24,15 +24,42 @@ pub(crate) fn call_if_ready<S, Req>(service: &mut S, request: Req) -> CallIfRead
 where
     S: Service<Req> + Clone,
 {
-    match service.poll_ready(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(Ok(())) => CallIfReady::Called(service.call(request)),
-        Poll::Ready(Err(error)) => {
-            *service = service.clone();
-            CallIfReady::Failed(error)
-        }
-        Poll::Pending => {
-            let fresh = service.clone();
-            CallIfReady::NotReady(mem::replace(service, fresh), request)
-        }
+    match ready_now(service) {
+        Ok(()) => CallIfReady::Called(service.call(request)),
+        Err(NotReady::Failed(error)) => CallIfReady::Failed(error),
+        Err(NotReady::Pending(service)) => CallIfReady::NotReady(service, request),
     }
+}
+
+/// The error of [`ready_now`].
+pub(super) enum NotReady<S, E> {
+    /// `poll_ready` failed.
+    Failed(E),
+    /// Contains the instance that was pending.
+    Pending(S),
+}
+
+/// Makes the check of [`call_if_ready`] without the call. The caller can then build the inner
+/// future in its own, which saves a copy.
+#[inline]
+pub(super) fn ready_now<S, Req>(service: &mut S) -> Result<(), NotReady<S, S::Error>>
+where
+    S: Service<Req> + Clone,
+{
+    let polled = service.poll_ready(&mut Context::from_waker(Waker::noop()));
+    match polled {
+        Poll::Ready(Ok(())) => Ok(()),
+        Poll::Ready(Err(error)) => {
+            drop(replace(service));
+            Err(NotReady::Failed(error))
+        }
+        Poll::Pending => Err(NotReady::Pending(replace(service))),
+    }
+}
+
+/// Replaces `service` by a clone, and returns the instance that was polled.
+#[cold]
+fn replace<S: Clone>(service: &mut S) -> S {
+    let fresh = service.clone();
+    mem::replace(service, fresh)
 }
