@@ -88,6 +88,10 @@ pub(crate) trait SettingsOnly {
 
     fn settings(&self) -> &Settings<Self::Config>;
 
+    fn apply(&self, config: Self::Config) {
+        self.settings().set(config);
+    }
+
     fn preload(&self) {}
 }
 
@@ -109,7 +113,7 @@ impl<T: SettingsOnly> Steer for T {
     }
 
     fn apply(&self, config: T::Config) {
-        self.settings().set(config);
+        SettingsOnly::apply(self, config);
     }
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {

@@ -10,11 +10,12 @@ use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
-use crate::sync::{Lock, ServiceArc, Settings, Toggle};
+use crate::sync::{Lock, ServiceArc, Settings, Summary, Toggle};
 use crate::telemetry::{Calls, Metered, Scope};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
+use super::call_settings::CallSettings;
 use super::counters::RetryCounters;
 use super::job::Waiters;
 use super::lists::RetryLists;
@@ -68,6 +69,14 @@ impl<S> Shared<S> {
         &self.handle.shared.settings
     }
 
+    #[inline]
+    pub(super) fn call_settings(&self) -> CallSettings {
+        match self.handle.shared.summary.get() {
+            Some(summary) => CallSettings::of_summary(summary),
+            None => CallSettings::of(&self.settings().get()),
+        }
+    }
+
     pub(super) fn counters(&self) -> &RetryCounters {
         &self.handle.shared.counters
     }
@@ -117,6 +126,7 @@ impl RetryLayer {
             budget: Arc::downgrade(&budget),
             has_own_budget: Toggle::new(false),
             stack_deadline: StackDeadline::default(),
+            summary: Summary::new(CallSettings::of(&config).summary()),
             settings: Settings::new(config),
             counters: RetryCounters::new(Scope::new("retry", name.into())),
             waiters: Waiters::new(),
@@ -271,6 +281,7 @@ handle! {
 #[derive(Debug)]
 struct LayerState {
     settings: Settings<RetryConfig>,
+    summary: Summary,
     counters: RetryCounters,
     waiters: Waiters,
     has_quota: Toggle,
@@ -328,7 +339,11 @@ impl Steer for RetryHandle {
             let result = budget.reconfigure(config.budget());
             debug_assert_eq!(result, Ok(()), "the settings were checked");
         }
-        self.shared.settings.set(config);
+        let shared = &self.shared;
+        let summary = CallSettings::of(&config).summary();
+        shared
+            .summary
+            .change(summary, || shared.settings.set(config));
     }
 
     fn is_at_rest(&self, _: Duration, _: Instant) -> bool {

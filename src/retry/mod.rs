@@ -276,6 +276,7 @@
 //! - When the layer wraps a service, it keeps a copy of it. Each retry calls a clone of this copy.
 
 mod backoff;
+mod call_settings;
 mod config;
 mod counters;
 mod factor;

@@ -16,6 +16,7 @@ mod primitives {
 mod keyed;
 mod service;
 mod sharded;
+mod summary;
 
 pub(crate) use keyed::{AtRest, Keyed, short_key};
 pub(crate) use primitives::{MutexGuard, atomic};
@@ -23,6 +24,7 @@ pub(crate) use service::{ServiceArc, ServiceRef};
 pub(crate) use sharded::{
     Padded, Sharded, ShardedArc, ShardedRef, is_unsharded, thread_number, unsharded,
 };
+pub(crate) use summary::Summary;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;

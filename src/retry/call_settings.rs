@@ -1,0 +1,63 @@
+//! The settings that a call reads at its start, and keeps until its end.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use super::{Nested, RetryConfig};
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct CallSettings {
+    pub(super) attempts: u32,
+    pub(super) nested: Nested,
+    pub(super) max_elapsed: Duration,
+    pub(super) is_enabled: bool,
+    pub(super) is_job: bool,
+}
+
+impl CallSettings {
+    #[inline]
+    pub(super) fn of(config: &RetryConfig) -> Self {
+        Self {
+            attempts: *config.attempts,
+            nested: config.nested,
+            max_elapsed: config.max_elapsed,
+            is_enabled: config.enabled,
+            is_job: *config.max_waiting > 0,
+        }
+    }
+
+    /// Returns the settings that have this [`summary`](Self::summary).
+    #[inline]
+    pub(super) fn of_summary(attempts: NonZeroU64) -> Self {
+        Self {
+            attempts: u32::try_from(attempts.get()).unwrap_or(u32::MAX),
+            nested: Nested::PassThrough,
+            max_elapsed: Duration::MAX,
+            is_enabled: true,
+            is_job: false,
+        }
+    }
+
+    /// Returns the number of attempts, if the other settings have their defaults.
+    pub(super) fn summary(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.attempts.into()).filter(|it| Self::of_summary(*it) == *self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_settings_have_a_summary() {
+        let settings = CallSettings::of(&RetryConfig::default());
+        let summary = settings.summary();
+        assert_eq!(summary.map(CallSettings::of_summary), Some(settings));
+    }
+
+    #[test]
+    fn other_settings_than_attempts_have_no_summary() {
+        let disabled = CallSettings::of(&RetryConfig::default().enabled(false));
+        assert_eq!(disabled.summary(), None);
+    }
+}
