@@ -52,7 +52,11 @@ impl Timer {
     /// Arms the timer, or replaces its instant. If `at` is `None`, the timer becomes unarmed.
     #[inline]
     pub(crate) fn arm(self: Pin<&mut Self>, layer: &'static str, at: Option<Instant>) {
-        self.project().sleep.set(at.map(|at| sleep(layer, at)));
+        let mut slot = self.project().sleep;
+        match at {
+            Some(at) => slot.set(Some(sleep(layer, at))),
+            None => slot.set(None),
+        }
     }
 
     /// Returns `Ready` once the instant has passed. An unarmed timer is pending and registers no
