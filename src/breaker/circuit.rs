@@ -94,7 +94,11 @@ impl Circuit {
     }
 
     /// Admits or rejects a call.
-    #[inline]
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a permit that is returned in memory must be copied"
+    )]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
         let scope = self.reports.calls.scope();
         self.log.observe_call(scope, &self.shards, now);

@@ -316,6 +316,7 @@ impl BreakerConfig {
     }
 
     /// Returns true if a call of this duration is slow.
+    #[inline]
     pub(super) fn is_slow(&self, took: Duration) -> bool {
         self.slow_ratio.is_some()
             && self.slow_duration != Duration::MAX
@@ -323,6 +324,7 @@ impl BreakerConfig {
     }
 
     /// Returns true if calls in flight can count as slow.
+    #[inline]
     pub(super) fn tracks_in_flight(&self) -> bool {
         *self.overdue_factor != 0 && self.is_slow(Duration::MAX)
     }

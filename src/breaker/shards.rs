@@ -103,7 +103,11 @@ impl Shards {
     }
 
     /// Admits or rejects a call. Returns `None` if the policy must decide.
-    #[inline]
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a permit that is returned in memory must be copied"
+    )]
     pub(super) fn admit(&self, now: Instant) -> Option<Result<Permit, Rejected>> {
         let nanos = self.nanos(now);
         let mut shard = self.by_thread.mine().lock();
