@@ -28,7 +28,11 @@ pub struct Permit {
 
 impl Permit {
     /// Creates the permit of a call that the semaphore has admitted.
-    #[inline]
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a permit that is returned in memory must be copied"
+    )]
     pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>, lease: Option<Arc<Lease>>) -> Self {
         if let Some(lease) = &lease {
             lease.set_permit();

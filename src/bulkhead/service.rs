@@ -39,7 +39,9 @@ pub struct Bulkhead<S, H = UntilResponse, X = Ambient, K = ByError> /* needs S::
 impl<S, H, X, K> Bulkhead<S, H, X, K> {
     crate::layer::accessors!();
 
-    #[inline]
+    /// Not inlined, so that it writes the future straight into the memory of its caller. That saves
+    /// four layers about 20 ns (`benches/peers`).
+    #[inline(never)]
     fn admit<Req>(&mut self, mut request: Req) -> Admission<S, Req, Admitted>
     where
         S: Service<Req, Error: StackError> + Clone,
@@ -75,18 +77,21 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         let may_upload = adaptive.is_on()
             && self.shared.shedder.is_server()
             && !matches!(method(), "GET" | "HEAD");
-        let admitted = move |permit| Admitted::new(permit, deadline, may_upload);
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
                 let permit = Permit::new(tally.hand_to(self.shared.hold()), lease);
-                Admission::now(&mut self.inner, request, deadline, admitted(permit))
+                let admitted = Admitted::new(permit, deadline, may_upload);
+                Admission::now(&mut self.inner, request, deadline, admitted)
             }
             AcquireResult::Queued(ticket, settings) => {
                 let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()), lease);
                 adaptive.widen_if_stalled(semaphore);
                 let now = time::now();
                 let wait = Wait::for_permit(now, deadline, settings);
-                let turn = async move { place.wait(wait).await.map(admitted) };
+                let turn = async move {
+                    let permit = place.wait(wait).await?;
+                    Ok(Admitted::new(permit, deadline, may_upload))
+                };
                 Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
             AcquireResult::Full { .. } if is_trial() => {
