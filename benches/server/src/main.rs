@@ -8,6 +8,7 @@ mod lane;
 mod memory;
 mod page;
 mod peers;
+mod publish;
 #[path = "../../instructions/recorder.rs"]
 mod recorder;
 mod rounds;

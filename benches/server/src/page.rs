@@ -1,15 +1,9 @@
-//! Writes the measurements into the docs.
+//! Formats the measurements as the tables of the docs.
 
-use std::fs;
-use std::path::Path;
-
-use crate::HAS_METRICS;
 use crate::instructions::Count;
 use crate::rounds::{Times, percentile};
 use crate::tables::Table;
-
-const PAGES: [&str; 2] = ["docs/benchmarks.md", "docs/measurements/server.md"];
-const END: &str = "<!-- end -->";
+use crate::{HAS_METRICS, publish};
 
 /// A run is cut into so many parts, and their differences show its noise.
 const PARTS: usize = 5;
@@ -89,15 +83,5 @@ fn markdown(
 /// Prints a table, and replaces the text after its marker if a page has that marker.
 pub fn publish(name: &str, text: &str, writes: bool) {
     let metrics = if HAS_METRICS { "" } else { ", no metrics" };
-    let marker = format!("<!-- benches/server: {name}{metrics} -->");
-    println!("{marker}\n{text}");
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    for path in PAGES.iter().filter(|_| writes).map(|page| root.join(page)) {
-        let page = fs::read_to_string(&path).expect("the page exists");
-        if let Some((head, rest)) = page.split_once(&marker) {
-            let (_, tail) = rest.split_once(END).expect("the table has an end");
-            let page = format!("{head}{marker}\n\n{text}\n{END}{tail}");
-            fs::write(&path, page).expect("it can be written");
-        }
-    }
+    publish::table(&format!("benches/server: {name}{metrics}"), text, writes);
 }

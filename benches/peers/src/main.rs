@@ -1,0 +1,66 @@
+//! The time that single layers add to a call, beside that of other crates.
+
+mod cases;
+mod columns;
+#[path = "../../server/src/publish.rs"]
+mod publish;
+#[path = "../../instructions/recorder.rs"]
+mod recorder;
+mod rounds;
+
+use std::process::ExitCode;
+
+use crate::columns::{Column, ROWS};
+use crate::rounds::{CALLS, ROUNDS, Subject};
+
+const HELP: &str = "\
+cargo run --profile plain [-- --write]
+
+Prints the nanoseconds that each layer adds to a call. `--write` also puts the table into the docs.
+";
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let writes = arguments == ["--write"];
+    if !writes && !arguments.is_empty() {
+        eprint!("{HELP}");
+        return ExitCode::FAILURE;
+    }
+    let runtime = cases::runtime();
+    let _entered = runtime.enter();
+    let mut bare = Subject::new(cases::AnswerLater);
+    let mut columns = vec![
+        ("**mainstay**", columns::mainstay()),
+        ("seatbelt", columns::seatbelt()),
+        ("tower-resilience", columns::tower_resilience()),
+        ("tower", columns::tower()),
+    ];
+    // A layer keeps the recorder that it was built with, so the columns above have none.
+    recorder::install(0_u8);
+    columns.push(("mainstay with a recorder", columns::mainstay()));
+
+    for _ in 0..ROUNDS {
+        bare.measure_round();
+        for (_, column) in &mut columns {
+            column.iter_mut().flatten().for_each(Subject::measure_round);
+        }
+    }
+    publish::table("benches/peers", &markdown(&columns, &bare), writes);
+    println!("The median of {ROUNDS} rounds of {CALLS} calls, on one thread.");
+    ExitCode::SUCCESS
+}
+
+fn markdown(columns: &[(&str, Column)], bare: &Subject) -> String {
+    let titles: Vec<_> = columns.iter().map(|(title, _)| *title).collect();
+    let rule = "--:|".repeat(titles.len());
+    let mut text = format!("| Nanoseconds | {} |\n|---|{rule}\n", titles.join(" | "));
+    for (row, name) in ROWS.iter().enumerate() {
+        let cell = |(_, column): &(_, Column)| match &column[row] {
+            Some(subject) => format!("{:+.0}", subject.added_to(bare)),
+            None => "-".to_owned(),
+        };
+        let cells: Vec<_> = columns.iter().map(cell).collect();
+        text += &format!("| {name} | {} |\n", cells.join(" | "));
+    }
+    text
+}
