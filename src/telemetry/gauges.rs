@@ -43,7 +43,7 @@ impl Value {
         loop {
             let number = self.number.get();
             handle.set(number);
-            if self.number.get().total_cmp(&number).is_eq() {
+            if self.number.get().to_bits() == number.to_bits() {
                 return;
             }
         }
