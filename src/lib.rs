@@ -220,7 +220,7 @@
 //! backon and seatbelt.
 //!
 //! A mainstay stack adds a few microseconds of CPU time to a request. That is more than tower's own
-//! layers, and in a client also more than seatbelt: see the [benchmarks](guide::benchmarks).
+//! layers, and about as much as seatbelt: see the [benchmarks](guide::benchmarks).
 //!
 //! [A retry storm](guide::retry_storm) shows how mainstay lets an overloaded service recover.
 //!
