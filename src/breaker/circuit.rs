@@ -94,11 +94,17 @@ impl Circuit {
     }
 
     /// Admits or rejects a call.
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a permit that is returned in memory must be copied"
+    )]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
         let scope = self.reports.calls.scope();
         self.log.observe_call(scope, &self.shards, now);
         let admission = match self.shards.admit(now) {
-            Some(admission) => admission,
+            Some(Ok(permit)) => return Ok(permit),
+            Some(Err(rejected)) => Err(rejected),
             None => self.admit_by_policy(now),
         };
         if admission.is_err() && !self.trial.is_on() {
@@ -112,8 +118,17 @@ impl Circuit {
         Permit::new(Epoch::FIRST, Role::Unadmitted, self.shards.nanos(now))
     }
 
-    /// Returns whether a call would be admitted. Does not read the clock if the circuit is closed.
+    /// Returns whether a call would be admitted. A closed circuit takes no lock and reads no clock.
+    #[inline]
     pub(super) fn check(&self, now: impl Fn() -> Instant) -> Result<(), Rejected> {
+        if self.shards.admits_all() {
+            return Ok(());
+        }
+        self.check_phase(now)
+    }
+
+    #[cold]
+    fn check_phase(&self, now: impl Fn() -> Instant) -> Result<(), Rejected> {
         match self.shards.phase().check(&now) {
             Some(admission) => admission,
             None => self.check_by_policy(now()),
@@ -162,6 +177,7 @@ impl Circuit {
     }
 
     /// Records the result of an admitted call.
+    #[inline]
     pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
         let fault = failure.map(|failure| Fault {
             failure,

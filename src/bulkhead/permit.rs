@@ -28,7 +28,11 @@ pub struct Permit {
 
 impl Permit {
     /// Creates the permit of a call that the semaphore has admitted.
-    #[inline]
+    #[inline(always)]
+    #[expect(
+        clippy::inline_always,
+        reason = "a permit that is returned in memory must be copied"
+    )]
     pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>, lease: Option<Arc<Lease>>) -> Self {
         if let Some(lease) = &lease {
             lease.set_permit();
@@ -49,11 +53,10 @@ impl Permit {
 
     /// Records that the call has its response.
     #[inline]
-    pub(super) fn responded(self) -> Self {
+    pub(super) fn responded(&self) {
         if let Some(lease) = &self.lease {
             lease.set_response();
         }
-        self
     }
 
     /// Returns a reference through which the time limit of a response body releases this permit.
@@ -98,6 +101,7 @@ pub struct UntilResponse;
 impl<Res> Hold<Res> for UntilResponse {
     type Response = Res;
 
+    #[inline]
     fn hold(&self, response: Res, permit: Permit) -> Res {
         drop(permit);
         response

@@ -16,6 +16,7 @@ mod primitives {
 mod keyed;
 mod service;
 mod sharded;
+mod summary;
 
 pub(crate) use keyed::{AtRest, Keyed, short_key};
 pub(crate) use primitives::{MutexGuard, atomic};
@@ -23,6 +24,7 @@ pub(crate) use service::{ServiceArc, ServiceRef};
 pub(crate) use sharded::{
     Padded, Sharded, ShardedArc, ShardedRef, is_unsharded, thread_number, unsharded,
 };
+pub(crate) use summary::Summary;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -48,6 +50,7 @@ impl<T> Lock<T> {
         }
     }
 
+    #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -134,6 +137,7 @@ impl Toggle {
     }
 
     // Ordering: Relaxed suffices for both, because no other data is read after them.
+    #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -155,6 +159,7 @@ impl Number {
     }
 
     // Ordering: `get` pairs with `set`, so that numbers that were set before are visible too.
+    #[inline]
     pub(crate) fn get(&self) -> f64 {
         f64::from_bits(self.0.load(Ordering::Acquire))
     }
