@@ -36,7 +36,7 @@ pub struct SafeMethods {
     idempotent: bool,
 }
 
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 impl SafeMethods {
     /// Also retries PUT and DELETE. Default: off.

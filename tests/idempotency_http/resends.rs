@@ -1,5 +1,6 @@
 //! Callers that send many idempotency keys into an outage of the server.
 
+use std::convert::Infallible;
 use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
@@ -11,9 +12,11 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::{Request, StatusCode};
 use mainstay::breaker::{BreakerConfig, State};
+use mainstay::context::Field;
+use mainstay::idempotency::IdempotencyKeyLayer;
 use mainstay::stack::{Preset, Stack};
 use tokio::time::{Instant, sleep};
-use tower::ServiceExt as _;
+use tower::{Layer as _, ServiceExt as _};
 
 use super::app::layer;
 use crate::support::{MS, SECOND};
@@ -49,6 +52,44 @@ async fn keys_of_an_old_outage_do_not_open_the_circuit() {
     for order in 0..=100 {
         let response = client.clone().oneshot(payment(order)).await.unwrap();
         assert_eq!(response.status(), if order < 100 { 409 } else { 200 });
+    }
+}
+
+/// Returns the request as it leaves a layer that generates a value for `field`.
+async fn with_generated(field: &'static str, request: Request<String>) -> Request<String> {
+    let layer = IdempotencyKeyLayer::http("bank").field(Field::new(field).unwrap());
+    let echo = tower::service_fn(async |request| Ok::<_, Infallible>(request));
+    let Ok(request) = layer.layer(echo).oneshot(request).await;
+    request
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_keys_behind_a_key_layer_do_not_open_the_circuit() {
+    for case in ["replaced key", "request id", "resent clone"] {
+        let bank = bank(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO..60 * SECOND);
+        let new_client = || {
+            let stack = Stack::client("bank").breaker(textbook()).build().unwrap();
+            stack.service(bank.clone())
+        };
+        let mut outbox = Vec::new();
+        for order in 0..10 {
+            let without_key = Request::post("/").body(String::new()).unwrap();
+            let mut request = with_generated("idempotency-key", without_key).await;
+            let mut first = payment(order);
+            match case {
+                "replaced key" => *request.headers_mut() = first.headers().clone(),
+                "request id" => request = with_generated("x-request-id", payment(order)).await,
+                _ => first = request.clone(),
+            }
+            assert_eq!(new_client().oneshot(first).await.unwrap().status(), 503);
+            outbox.push(request);
+        }
+        sleep(60 * SECOND).await;
+        let client = new_client();
+        for request in outbox {
+            let response = client.clone().oneshot(request).await.expect(case);
+            assert_eq!(response.status(), 409, "{case}");
+        }
     }
 }
 
