@@ -58,14 +58,16 @@ async fn tonic_client_keeps_one_message_or_64_kib_of_a_stream() {
 }
 
 /// Returns gRPC messages of these lengths, in the frames that a gateway reads from HTTP/2.
-fn forwarded(lengths: &[u32]) -> Vec<Vec<u8>> {
+fn forwarded(lengths: &[u32], first_frame: usize) -> Vec<Vec<u8>> {
     let mut body = Vec::new();
     for &length in lengths {
         body.push(0);
         body.extend(length.to_be_bytes());
         body.extend(vec![7; length as usize]);
     }
-    body.chunks(16 * 1024).map(<[u8]>::to_vec).collect()
+    let (first, rest) = body.split_at(first_frame);
+    let frames = [first].into_iter().chain(rest.chunks(16 * 1024));
+    frames.map(<[u8]>::to_vec).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,8 +87,10 @@ async fn forwarded_message_of_up_to_4_mib_is_retried() {
         (&[30_000, 30_000], 3),
     ];
     for (lengths, expected) in cases {
-        let attempts = attempts_with(forwarded(lengths), client).await;
-        assert_eq!(attempts, expected, "{lengths:?}");
+        for first_frame in [1, 4, 5] {
+            let attempts = attempts_with(forwarded(lengths, first_frame), client).await;
+            assert_eq!(attempts, expected, "{lengths:?}, {first_frame}");
+        }
     }
 }
 
