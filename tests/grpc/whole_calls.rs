@@ -17,7 +17,7 @@ use tonic::client::Grpc;
 use tonic::service::LayerExt as _;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
-use tower::util::MapRequestLayer;
+use tower::util::{MapErr, MapRequestLayer};
 
 use super::connection::connection;
 use super::tonic_kit::{BytesCodec, Kit, KitClient, one};
@@ -322,6 +322,12 @@ async fn connection_that_breaks_in_a_call_is_an_outage() {
 async fn retry_has_no_content_length() {
     let (kit, seen) = unavailable("content-length", MS);
     let channel = stack(READ).build().unwrap().boxed(serve(kit));
+    send(&channel, READ, |_| {}).await.unwrap_err();
+    assert_eq!(*seen.lock().unwrap(), [None, None, None]);
+
+    let (kit, seen) = unavailable("content-length", MS);
+    let transport = MapErr::new(serve(kit), tower::BoxError::from);
+    let channel = stack(READ).boxed_errors().build().unwrap().boxed(transport);
     send(&channel, READ, |_| {}).await.unwrap_err();
     assert_eq!(*seen.lock().unwrap(), [None, None, None]);
 }

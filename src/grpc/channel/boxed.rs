@@ -11,7 +11,7 @@ use tower::{BoxError, Layer, Service};
 
 use crate::context::Deadline;
 
-use super::transport::{grpc_timeout, timeout_of};
+use super::transport::{grpc_timeout, timeout_of, without_length};
 
 /// Does the work of [`ChannelLayer`](super::ChannelLayer), and keeps `BoxError` as the error type.
 ///
@@ -49,7 +49,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let deadline = grpc_timeout(request.headers());
         BoxedErrorsFuture {
-            inner: self.inner.call(request.map(Body::new)),
+            inner: self.inner.call(request.map(without_length)),
             deadline,
         }
     }
