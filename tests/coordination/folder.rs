@@ -194,6 +194,13 @@ async fn missing_permission_fails_at_once() {
         assert!(text.contains("Permission denied"), "{text}");
         create(&folder.0).unwrap();
     }
+
+    let folder = Folder::new();
+    let mut lease = folder.lease();
+    let left_by_a_crash = folder.0.join("invoices/tokens.new");
+    fs::write(&left_by_a_crash, b"").unwrap();
+    set_mode(&left_by_a_crash, 0o444);
+    lease.acquire(None).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -211,6 +211,8 @@ fn replace(
 ) -> Result<(File, usize), StoreError> {
     let image = journal::image(name, last)?;
     let new = beside(path, ".new");
+    // After a crash, this file can be left over, and belong to another user.
+    _ = fs::remove_file(&new);
     let mut file = File::create(&new)?;
     access::copy_owner_and_mode(path, &file)?;
     file.write_all(&image)?;
