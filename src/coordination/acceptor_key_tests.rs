@@ -17,6 +17,7 @@ enum Stage {
     Serving {
         promised: Option<Ballot>,
         released: Option<Ballot>,
+        candidate: Option<Ballot>,
         lease: Option<(Ballot, Duration)>,
     },
     Failed,
@@ -39,9 +40,12 @@ impl Acceptor {
                            promised,
                            lease,
                            released,
+                           candidate,
                        }| Stage::Serving {
             promised,
             released,
+            // A candidate matters only while it is above the promise.
+            candidate: candidate.filter(|candidate| Some(*candidate) > promised),
             // Every handler first drops a lease that has ended.
             lease: lease
                 .filter(|lease| now < lease.until)
