@@ -95,7 +95,8 @@ pub enum Reply {
 /// See [`Message::Prepare`].
 ///
 /// While the lease of another owner is active, the acceptor only reports its state, and promises
-/// nothing. So a candidate cannot make it reject the leader's renewal.
+/// nothing. So a candidate cannot make it reject the leader's renewal, unless that renewal is
+/// overdue and resent. The leader then starts again with a higher ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
