@@ -103,8 +103,16 @@
 //! }
 //! ```
 //!
-//! A [rate limit](guide::limits) is `rate::RateLayer::http("api", Rate::per_second(10))?`. The
-//! ready-made stacks for tonic are `Stack::grpc_server` and `Stack::tonic_client`.
+//! - A [rate limit](guide::limits) is `rate::RateLayer::http("api", Rate::per_second(10))?`. Its
+//!   `.key(..)` returns an `Option<RateKey>`, made with `RateKey::of`.
+//! - The default breaker opens only in an outage: when 90 % of the recent calls fail, and later for
+//!   a service that has failed before. For fixed thresholds, use
+//!   [`BreakerConfig::textbook`](guide::breaker#the-textbook-breaker).
+//! - For your own error responses, put `map_response` outside the layers, and read the `Rejection`
+//!   in the response's extensions.
+//! - The ready-made stacks for tonic are `Stack::grpc_server("stock")` and
+//!   `Stack::tonic_client("stock", reads)`.
+//!
 //! [Servers](guide::servers) and [gRPC](guide::grpc) show where authentication and interceptors go,
 //! and how to send your own error responses. [Migrating](guide::migrating#towers-layers-in-axum)
 //! replaces tower's layers and `HandleErrorLayer`.
