@@ -310,13 +310,13 @@ async fn pushback_time_is_capped_unless_open_max_is_set() {
 async fn one_early_failure_delays_opening_by_500_failures() {
     let service = tower::service_fn(async |fails: bool| {
         if fails {
-            return Err(tower::BoxError::from("down"));
+            return Err(BoxError::from("down"));
         }
         Ok(())
     });
     for (first_call_fails, expected) in [(false, 18), (true, 500)] {
         let layer = BreakerLayer::new("api", BreakerConfig::default()).unwrap();
-        let call = |fails| tower::Layer::layer(&layer, service).oneshot(fails);
+        let call = |fails| layer.layer(service).oneshot(fails);
         drop(call(first_call_fails).await);
         call(false).await.unwrap();
         let mut failures = 0;
